@@ -1,4 +1,4 @@
-//! Judges the small histories in `cases/`, and tries the program of `ops/judge`.
+//! Judges the small histories in `cases/`, and tries the program of `ops/dev/judge`.
 //!
 //! A case says what is expected in lines such as `# expect broken: out of order`. The other words are `holds`,
 //! `unknown`, `untimed` and `noted`. Rules that it does not name are not asked, because a case is no complete run.

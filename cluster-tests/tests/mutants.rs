@@ -1,4 +1,4 @@
-//! Checks that `mutants.txt` lists exactly the deliberate bugs in the sources. `ops/mutants` runs them.
+//! Checks that `mutants.txt` lists exactly the deliberate bugs in the sources. `ops/dev/mutants` runs them.
 
 use std::collections::BTreeSet;
 use std::fs;

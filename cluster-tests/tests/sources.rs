@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 const KEPT_TO: &[(&str, &[&str], &str)] = &[
     (
         "opentelemetry",
-        &["node/member/src/observe"],
+        &["node/queue/context/src/observe"],
         "one folder exports traces",
     ),
     (
         "task_local",
-        &["node/portal/src/brand.rs"],
+        &["node/interfaces/portal/src/brand.rs"],
         "a person is an argument",
     ),
     ("TcpListener", SOCKETS, "one crate opens sockets"),
@@ -23,15 +23,18 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ("UdpSocket", SOCKETS, "one crate opens sockets"),
     ("UnixListener", SOCKETS, "one crate opens sockets"),
     ("TcpStream::connect", SOCKETS, "one crate opens sockets"),
-    ("lookup_host", &["node/net"], "one crate asks the DNS"),
+    ("lookup_host", &["node/queue/net"], "one crate asks the DNS"),
     (
         "Router::new",
-        &["node/portal/src/web/routes.rs", "node/src/barrier.rs"],
+        &[
+            "node/interfaces/portal/src/web/routes.rs",
+            "node/src/barrier.rs",
+        ],
         "a route declares its cost",
     ),
     (
         "ApiRouter::new",
-        &["node/portal/src/web/routes.rs"],
+        &["node/interfaces/portal/src/web/routes.rs"],
         "a route declares its cost",
     ),
     ("Message::read", DECODING, "a worker decodes messages"),
@@ -53,36 +56,36 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
 ];
 
 const ACCEPTING: &[&str] = &[
-    "node/cluster/src/acceptor",
+    "node/queue/cluster/src/acceptor",
     // These only read the commands.
-    "node/ledger",
-    "node/cluster/src/raft",
-    "node/cluster/src/bodies/gate.rs",
+    "node/queue/ledger",
+    "node/queue/cluster/src/raft",
+    "node/queue/cluster/src/bodies/gate.rs",
     // These are tests.
-    "node/cluster/src/simulation",
-    "node/fuzz",
+    "node/queue/cluster/src/simulation",
+    "node/tests/fuzz",
 ];
 
 /// The command line reads files in a process of its own.
 const DECODING: &[&str] = &[
-    "node/worker",
-    "node/message",
-    "node/recipient-files",
-    "node/fuzz",
+    "node/service/decoder",
+    "node/queue/message",
+    "node/service/recipient-files",
+    "node/tests/fuzz",
     "ops",
 ];
 
-const SOCKETS: &[&str] = &["node/net", "ops", "cluster-tests"];
+const SOCKETS: &[&str] = &["node/queue/net", "ops", "cluster-tests"];
 
 /// Crates whose results depend only on their arguments, and the crates that each may use.
 const PURE: &[(&str, &[&str])] = &[
-    ("node/mail", &["idna", "psl", "serde", "thiserror"]),
+    ("node/queue/mail", &["idna", "psl", "serde", "thiserror"]),
     (
-        "node/smtp",
+        "node/queue/smtp",
         &["holdfast-mail", "base64", "idna", "memchr", "thiserror"],
     ),
     (
-        "node/recipient-files",
+        "node/service/recipient-files",
         &[
             "holdfast-mail",
             "base64",
@@ -97,7 +100,7 @@ const PURE: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "node/message",
+        "node/queue/message",
         &[
             "holdfast-mail",
             "ammonia",
@@ -115,7 +118,7 @@ const PURE: &[(&str, &[&str])] = &[
         ],
     ),
     (
-        "node/ledger",
+        "node/queue/ledger",
         &["holdfast-mail", "holdfast-proto", "prost", "thiserror"],
     ),
 ];
@@ -123,14 +126,14 @@ const PURE: &[(&str, &[&str])] = &[
 /// What a crate must not depend on. The compiler then keeps the rest.
 const APART: &[(&str, &[&str])] = &[
     ("proto", &["tonic"]),
-    ("node/cluster", &["holdfast-admin-proto"]),
-    ("node/member", DOORS),
-    ("node/operations", DOORS),
-    ("node/inbound", DOORS),
-    ("node/delivery", DOORS),
-    ("node/inbound", &["holdfast-delivery"]),
-    ("node/delivery", &["holdfast-inbound"]),
-    ("node/portal", &["holdfast-delivery", "tonic"]),
+    ("node/queue/cluster", &["holdfast-admin-proto"]),
+    ("node/queue/context", DOORS),
+    ("node/service/operations", DOORS),
+    ("node/queue/inbound", DOORS),
+    ("node/queue/delivery", DOORS),
+    ("node/queue/inbound", &["holdfast-delivery"]),
+    ("node/queue/delivery", &["holdfast-inbound"]),
+    ("node/interfaces/portal", &["holdfast-delivery", "tonic"]),
 ];
 
 const DOORS: &[&str] = &["holdfast-admin", "holdfast-admin-proto", "holdfast-portal"];
@@ -174,7 +177,7 @@ fn the_pure_crates_name_no_clock_task_chance_or_machine() {
         assert!(!sources.is_empty(), "{root} is found");
         for (path, text) in sources {
             // The switch for mutants is not compiled into production builds.
-            if path == "node/mail/src/mutant.rs" {
+            if path == "node/queue/mail/src/mutant.rs" {
                 continue;
             }
             for name in WORLD.iter().filter(|name| names(&text, name)) {
@@ -246,10 +249,10 @@ fn the_rules_catch_what_they_are_for() {
             "node/src/lib.rs",
             "let s = tokio::net::TcpStream::connect(a);",
         ),
-        ("node/inbound/src/a.rs", "TcpStream::connect(a)"),
+        ("node/queue/inbound/src/a.rs", "TcpStream::connect(a)"),
         ("node/network/a.rs", "UdpSocket::bind(a)"),
         (
-            "node/operations/src/drill/a.rs",
+            "node/service/operations/src/drill/a.rs",
             "Command::Accept { envelope }",
         ),
     ] {
@@ -257,11 +260,11 @@ fn the_rules_catch_what_they_are_for() {
     }
     for (path, text) in [
         (
-            "node/member/src/config.rs",
+            "node/queue/context/src/config.rs",
             "let quiet = \"lookup_host\"; // UdpSocket",
         ),
-        ("node/net/src/dns/mod.rs", "lookup_host(name)"),
-        ("node/inbound/src/a.rs", "fn f(stream: TcpStream) {}"),
+        ("node/queue/net/src/dns/mod.rs", "lookup_host(name)"),
+        ("node/queue/inbound/src/a.rs", "fn f(stream: TcpStream) {}"),
     ] {
         assert_eq!(misplaced(path, &code(text)), [""; 0], "{path}: {text}");
     }

@@ -12,9 +12,9 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use holdfast_admin::NodeState;
+use holdfast_context::Cluster;
+use holdfast_context::config::Config;
 use holdfast_mail::Timestamp;
-use holdfast_member::Cluster;
-use holdfast_member::config::Config;
 use holdfast_system::rounds::Tasks;
 use serde_json::{Value, json};
 

@@ -6,11 +6,11 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use holdfast_context::Cluster;
+use holdfast_context::config::Config;
 use holdfast_ledger::acme::AcmeIssued;
 use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
-use holdfast_member::Cluster;
-use holdfast_member::config::Config;
 use holdfast_net::tls::{Identity, TlsError};
 use holdfast_operations::acme::tlsa_record;
 

@@ -14,10 +14,10 @@ use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use holdfast_cluster::Measurements;
+use holdfast_context::Cluster;
 use holdfast_ledger::drill::{Drill, DrillVerdict, drills};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_member::Cluster;
 use holdfast_net::authority;
 use holdfast_net::tls::WebServer;
 use holdfast_operations::domains::backlog;

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdfast_cluster::Options;
+use holdfast_context::config::Config;
+use holdfast_context::observe::supervisor;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
-use holdfast_member::config::Config;
-use holdfast_member::observe::supervisor;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_storage::{FlushTimes, Severity};
 use parking_lot::Mutex;

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use holdfast_cluster::StartError;
-use holdfast_member::config::ConfigError;
+use holdfast_context::config::ConfigError;
 use holdfast_system::open_files::TooMany;
 
 use super::listeners::SOCKET_UNITS;

@@ -36,9 +36,9 @@ mod tests;
 
 use std::path::Path;
 
-use holdfast_member::config::Config;
-use holdfast_member::observe;
-use holdfast_member::observe::supervisor;
+use holdfast_context::config::Config;
+use holdfast_context::observe;
+use holdfast_context::observe::supervisor;
 use holdfast_net::authority;
 use holdfast_storage::Severity;
 use holdfast_system::open_files;

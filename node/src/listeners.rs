@@ -3,9 +3,9 @@
 
 use std::net::SocketAddr;
 
+use holdfast_context::config::Config;
 use holdfast_inbound as inbound;
 use holdfast_inbound::ListenerKind;
-use holdfast_member::config::Config;
 use holdfast_net::accept;
 use holdfast_net::listen::{Listener, accept_any, lacks_ipv6};
 use holdfast_net::socket_activation::InheritedSockets;

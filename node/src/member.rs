@@ -7,12 +7,12 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use holdfast_admin::NodeState;
 use holdfast_cluster::Stores;
+use holdfast_context::config::Config;
+use holdfast_context::primary::{monitor, other_nodes};
+use holdfast_context::{Cluster, Sources, history};
 use holdfast_delivery as delivery;
 use holdfast_inbound as inbound;
 use holdfast_ledger::Command;
-use holdfast_member::config::Config;
-use holdfast_member::primary::{monitor, other_nodes};
-use holdfast_member::{Cluster, Sources, history};
 use holdfast_net::dns::Resolver;
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_operations::pickup::{atrn, finger};
@@ -70,7 +70,7 @@ impl Node {
         let replica = holdfast_cluster::start(options, stores, listener, bootstrap);
         let cluster = Cluster::new(self.consensus.run(replica).await?, sources);
         domain_check::answer_others(&cluster);
-        holdfast_member::fault_injector::answer_others(&cluster);
+        holdfast_context::fault_injector::answer_others(&cluster);
         history::answer_others(&cluster);
         tracing::info!(
             node = %cluster.me().id,

@@ -1,9 +1,9 @@
 //! Whether senders should connect to this node, for `/readyz`.
 
 use holdfast_admin::NodeState;
+use holdfast_context::Cluster;
+use holdfast_context::observe::Check;
 use holdfast_ledger::query;
-use holdfast_member::Cluster;
-use holdfast_member::observe::Check;
 
 pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
     let mut checks = vec![

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use holdfast_member::config::{Config, difference};
-use holdfast_member::observe;
+use holdfast_context::config::{Config, difference};
+use holdfast_context::observe;
 use holdfast_system::open_files;
 
 use super::certificate::CertificateWatch;

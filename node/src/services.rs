@@ -10,8 +10,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_member::Cluster;
 use holdfast_system::vital;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

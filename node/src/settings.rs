@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use holdfast_context::Cluster;
+use holdfast_context::config::Config;
 use holdfast_delivery as delivery;
 use holdfast_inbound as inbound;
 use holdfast_inbound::filters::Filters;
 use holdfast_mail::Address;
-use holdfast_member::Cluster;
-use holdfast_member::config::Config;
 use holdfast_net::tls;
 use holdfast_net::tls::{Identity, SmtpServer, WebServer};
 

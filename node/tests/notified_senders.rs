@@ -5,6 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use holdfast_context::Cluster;
+use holdfast_context::observe::Metrics;
+use holdfast_context::primary::relay::Relay;
 use holdfast_fixtures::dns::{Zone, changing_name_server};
 use holdfast_fixtures::ledger::domain;
 use holdfast_fixtures::node::{self, TIME_MAX};
@@ -14,9 +17,6 @@ use holdfast_ledger::{
     Cause, Command, Fate, PolicyChange, Reply, SenderCheck, Silence, level, query,
 };
 use holdfast_mail::{MessageId, Network};
-use holdfast_member::Cluster;
-use holdfast_member::observe::Metrics;
-use holdfast_member::primary::relay::Relay;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::{connect, tls};
 use parking_lot::Mutex;

@@ -1,4 +1,4 @@
-//! Applies the rules to kept histories. `ops/judge` builds and runs it.
+//! Applies the rules to kept histories. `ops/dev/judge` builds and runs it.
 
 use std::io::{self, Write};
 use std::process::ExitCode;
@@ -7,8 +7,8 @@ use std::{env, fs};
 use holdfast_cluster_tests::history::History;
 use holdfast_cluster_tests::invariants::{self, RULES};
 
-const USAGE: &str = "usage: ops/judge FILE…
-       ops/judge --cut RULE FILE";
+const USAGE: &str = "usage: ops/dev/judge FILE…
+       ops/dev/judge --cut RULE FILE";
 
 fn main() -> ExitCode {
     let arguments: Vec<String> = env::args().skip(1).collect();

@@ -12,12 +12,12 @@ use super::{Event, History};
 
 #[derive(Debug)]
 pub struct Limits {
-    /// From a node's write to the record of it. Simulated in `node/delivery/src/tests/half_well/rules.rs`.
+    /// From a node's write to the record of it. Simulated in `node/queue/delivery/src/tests/half_well/rules.rs`.
     pub under_way: f64,
     /// Good seconds without a delivery. A node that cannot connect needs the most, about 14, until another one
     /// delivers. Simulated in the same file.
     pub good_seconds: u32,
-    /// Until a node shows that no mail is accepted. Simulated in `node/cluster/src/simulation/copies.rs`.
+    /// Until a node shows that no mail is accepted. Simulated in `node/queue/cluster/src/simulation/copies.rs`.
     pub stall_shown: f64,
 
     /// Until a node learns what the cluster knows about a domain, or that it is cut off.

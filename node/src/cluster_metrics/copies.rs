@@ -4,8 +4,8 @@ use std::fmt;
 
 use holdfast_admin::DAMAGED_COUNTED;
 use holdfast_cluster::Measurements;
+use holdfast_context::Cluster;
 use holdfast_ledger::query;
-use holdfast_member::Cluster;
 
 use super::Page;
 

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use holdfast_cluster::Measurements;
-use holdfast_member::Cluster;
+use holdfast_context::Cluster;
 
 use super::Page;
 

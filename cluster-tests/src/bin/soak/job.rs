@@ -160,7 +160,7 @@ impl Trial {
             Job::SimulatedDelivery | Job::SimulatedHalfWell => folder.join("simulated-delivery"),
             Job::Fuzz => folder.join("fuzz"),
             Job::Once(_) => "cargo".into(),
-            Job::Mutant(_) => "ops/mutants".into(),
+            Job::Mutant(_) => "ops/dev/mutants".into(),
         });
         command
             .env_remove(ALONE_VARIABLE)

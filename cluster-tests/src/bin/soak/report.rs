@@ -9,7 +9,7 @@ use crate::job::Job;
 use crate::journal::{Journal, Part, Run};
 use crate::process::log_name;
 
-/// `jobs` are all that exist, whatever the filter. `ignored` is the output of `ops/ignored`.
+/// `jobs` are all that exist, whatever the filter. `ignored` is the output of `ops/dev/ignored`.
 pub(crate) fn report(journal: &Journal, jobs: &[Job], ignored: &str) -> String {
     let all = Sum::of(&journal.runs);
     let open = Vec::from_iter(jobs.iter().filter(|job| journal.is_open(job)));

@@ -1,0 +1,180 @@
+//! The accounts that manage domains, and their tokens.
+
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::account::{AccessToken, Account, AccountChange, Scopes, account_name};
+use holdfast_ledger::{Command, Role, query};
+use holdfast_operations::Error;
+use holdfast_operations::accounts::change::{self, Change, hashed, parse};
+use holdfast_operations::accounts::{Enrolment, NewToken};
+
+use super::{Call, pages};
+use crate::Pieces;
+
+/// Accounts read from the state at a time.
+const PAGE: usize = 256;
+
+pub(super) async fn set(
+    call: &Call,
+    request: wire::AccountSetRequest,
+) -> Result<wire::AccountSetReply, Error> {
+    let account = query::account(&call.cluster()?.view(), &account_name(&request.name))?;
+    if call.role < Role::Admin && account.is_some_and(|it| it.role.is_some()) {
+        return Err(Error::conflict(
+            "an account of the console is changed only with the role admin; nothing was changed",
+        ));
+    }
+    let change = Change {
+        name: request.name,
+        add: request.add,
+        remove: request.remove,
+        domains: (request.add || request.set_domains).then_some(request.domains),
+        password: request.password,
+        may_read: request.may_read,
+        send_recipients: request.send_recipients,
+        send_bytes: request.send_bytes,
+        without_second_factor: request.without_second_factor,
+        unlock: request.unlock,
+        sign_out: request.sign_out,
+    };
+    Ok(wire::AccountSetReply {
+        password: change::set(
+            &call.cluster()?,
+            &call.person,
+            &call.admin.authenticator,
+            change,
+        )
+        .await?,
+        second_factor: String::new(),
+    })
+}
+
+/// Adds an account for the console. It has a second factor from the beginning.
+pub(super) async fn add_operator(
+    call: &Call,
+    request: wire::OperatorAddRequest,
+) -> Result<wire::AccountSetReply, Error> {
+    let name = parse(&request.name)?;
+    let role = Role::parse(&request.role).filter(|role| *role <= Role::Operator);
+    let role =
+        role.ok_or_else(|| Error::wrong("the roles at the console are viewer and operator"))?;
+    let (password, generated) = hashed(&call.admin.authenticator, request.password).await?;
+    let Enrolment { secret, uri, .. } = Enrolment::new(&name, "Holdfast console")?;
+    call.propose(Command::AddOperator {
+        name,
+        role,
+        password,
+        second_factor: secret,
+    })
+    .await?;
+    Ok(wire::AccountSetReply {
+        password: generated,
+        second_factor: uri,
+    })
+}
+
+pub(super) fn list(call: &Call) -> Result<wire::AccountList, Error> {
+    pages::whole(reader(call.cluster()?)).map(listed)
+}
+
+/// All accounts, or the one of that name if there is one.
+pub(super) fn in_pages(call: &Call, name: &str) -> Result<Pieces<wire::AccountList>, Error> {
+    let cluster = call.cluster()?;
+    if name.is_empty() {
+        return Ok(pages::send(reader(cluster), listed));
+    }
+    let found = query::account(&cluster.view(), name)?;
+    let found = found.into_iter().map(account_to_wire).collect();
+    Ok(pages::of(found, listed))
+}
+
+fn listed(accounts: Vec<wire::Account>) -> wire::AccountList {
+    let now_ms = now().0;
+    wire::AccountList { accounts, now_ms }
+}
+
+/// Reads the next accounts at each call, by name.
+fn reader(cluster: Cluster) -> impl FnMut() -> Result<Vec<wire::Account>, Error> {
+    let mut after: Option<String> = None;
+    move || {
+        let page = query::accounts(&cluster.view(), after.as_deref(), PAGE)?;
+        after = page.last().map(|account| account.name.clone());
+        Ok(page.into_iter().map(account_to_wire).collect())
+    }
+}
+
+pub(super) async fn add_token(
+    call: &Call,
+    request: wire::TokenAddRequest,
+) -> Result<wire::TokenAddReply, Error> {
+    let scopes =
+        Scopes::from_names(request.scopes.iter().map(String::as_str)).map_err(|other| {
+            Error::wrong(format!(
+                "{other:?} is not one of read, deliver, mail, settings, send, fetch, links"
+            ))
+        })?;
+    let valid_for = (request.valid_ms > 0).then(|| Duration::from_millis(request.valid_ms));
+    let level = call.cluster()?.level();
+    let made = NewToken::draw(&request.label, scopes, valid_for, now(), level)?;
+    let id = made.token.name();
+    call.propose(Command::OfAccount {
+        name: account_name(&request.account),
+        change: AccountChange::AddToken(made.token),
+    })
+    .await?;
+    Ok(wire::TokenAddReply {
+        token: made.text,
+        id,
+    })
+}
+
+pub(super) async fn remove_token(
+    call: &Call,
+    request: wire::TokenRemoveRequest,
+) -> Result<wire::Empty, Error> {
+    let name = account_name(&request.account);
+    let account = query::account(&call.cluster()?.view(), &name)?;
+    let tokens = account.map(|account| account.tokens).unwrap_or_default();
+    let token = tokens.iter().find(|token| token.name() == request.id);
+    let id = token.map(|token| token.id).ok_or_else(|| {
+        Error::not_found(format!(
+            "{name} has no token {}; nothing was changed",
+            request.id
+        ))
+    })?;
+    let change = AccountChange::RemoveToken(id);
+    call.propose(Command::OfAccount { name, change }).await?;
+    Ok(wire::Empty {})
+}
+
+fn account_to_wire(account: Account) -> wire::Account {
+    wire::Account {
+        ordered: account.ordered.iter().map(ToString::to_string).collect(),
+        role: account
+            .role
+            .map_or_else(String::new, |role| role.to_string()),
+        second_factor: account.second_factor.is_some(),
+        may_not_read: !account.may_read,
+        locked_until_ms: account.locked_until.map_or(0, |at| at.0),
+        signed_in_at_ms: account.signed_in_at.map_or(0, |at| at.0),
+        name: account.name,
+        domains: account.domains.iter().map(ToString::to_string).collect(),
+        signed_in_from: account.signed_in_from,
+        created_at_ms: account.created_at.0,
+        tokens: account.tokens.iter().map(token_to_wire).collect(),
+        send_recipients: account.send_limits.recipients,
+        send_bytes: account.send_limits.bytes,
+    }
+}
+
+fn token_to_wire(token: &AccessToken) -> wire::Token {
+    wire::Token {
+        id: token.name(),
+        label: token.label.clone(),
+        scopes: token.scopes.names().map(str::to_owned).collect(),
+        expires_at_ms: token.expires_at.map_or(0, |at| at.0),
+    }
+}

@@ -1,0 +1,98 @@
+//! Events about drills.
+
+use std::collections::BTreeMap;
+
+use holdfast_admin_proto as wire;
+use holdfast_context::Cluster;
+use holdfast_ledger::drill::{self, DrillVerdict};
+use holdfast_mail::Timestamp;
+use holdfast_operations::Error;
+
+use super::Events;
+use crate::drills;
+
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(super) struct Drill {
+    pub(super) kind: String,
+    /// When something was last noted of it.
+    pub(super) at: Timestamp,
+    /// What fails, in words.
+    pub(super) what: String,
+    /// The verdict and its reason. `None`: the drill is running, or its end is not known.
+    pub(super) ended: Option<(DrillVerdict, String)>,
+    pub(super) under_way: bool,
+}
+
+/// The stored drills by id.
+pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error> {
+    let all = drill::drills(&cluster.view())?.into_iter();
+    let listed = all.map(|drill| drills::to_wire(cluster, drill));
+    Ok(listed.map(|drill| (drill.id.clone(), of(&drill))).collect())
+}
+
+fn of(drill: &wire::Drill) -> Drill {
+    let nodes = if drill.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" of {}", drill.nodes.join(", "))
+    };
+    let report = drill.report.as_ref();
+    let noted_ms = drill.events.last().map_or(0, |event| event.at_ms);
+    Drill {
+        kind: drill.kind.clone(),
+        at: Timestamp(drill.began_at_ms.saturating_add(noted_ms)),
+        what: format!("{}{nodes}", drill.kind),
+        ended: report.map(|report| (report.verdict(), report.why.clone())),
+        under_way: drill.under_way,
+    }
+}
+
+/// The drills that the first look does not report: neither running, nor failed without a later success.
+pub(super) fn that_are_old_news(drills: &BTreeMap<String, Drill>) -> BTreeMap<String, Drill> {
+    let failed = failed_last(drills);
+    let is_old =
+        |(id, drill): &(&String, &Drill)| !drill.under_way && !failed.contains(&id.as_str());
+    let old = drills.iter().filter(is_old);
+    old.map(|(id, drill)| (id.clone(), drill.clone())).collect()
+}
+
+/// The drills that failed, if no drill of the same kind has ended since: as the alert HoldfastDrillFailed.
+fn failed_last(drills: &BTreeMap<String, Drill>) -> Vec<&str> {
+    let mut last: BTreeMap<&str, (&str, bool)> = BTreeMap::new();
+    for (id, drill) in drills {
+        let failed = match drill.ended {
+            Some((DrillVerdict::Failed, _)) => true,
+            Some((DrillVerdict::Passed, _)) => false,
+            _ => continue,
+        };
+        last.insert(drill.kind.as_str(), (id.as_str(), failed));
+    }
+    let failed = last.into_values().filter(|(_, failed)| *failed);
+    failed.map(|(id, _)| id).collect()
+}
+
+impl Events {
+    pub(super) fn of_drill(&mut self, was: Option<&Drill>, is: &Drill) {
+        let what = &is.what;
+        if is.under_way && was.is_none() {
+            let text = format!("a drill is running, {what}: what fails may be simulated");
+            self.add("drill_begun", false, text);
+        }
+        let (Some((verdict, why)), true) = (&is.ended, was.is_none_or(|was| was.ended.is_none()))
+        else {
+            return;
+        };
+        let (word, good, alert) = match verdict {
+            DrillVerdict::Passed => ("has passed", true, ""),
+            DrillVerdict::Failed => ("failed", false, "HoldfastDrillFailed"),
+            DrillVerdict::Stopped => ("was stopped", true, ""),
+            DrillVerdict::Unknown | DrillVerdict::Unspecified => ("has no result", false, ""),
+        };
+        let text = format!("the drill is over; {what} {word}: {why}");
+        let event = self.add("drill_ended", good, text);
+        event.alert = alert.into();
+        if was.is_none() {
+            event.at_ms = is.at.0;
+        }
+    }
+}

@@ -1,0 +1,448 @@
+//! What changes in the cluster, as it changes: for an operator who watches.
+//!
+//! Every second, the node that is asked looks at the whole cluster and tells what differs from the look before. The
+//! first look is compared with a cluster in which all is well. `kind` in an event is a word for programs and stays
+//! as it is.
+
+mod cancellations;
+mod copies;
+mod domain;
+mod drill;
+mod incidents;
+mod links;
+mod node;
+mod problems;
+#[cfg(test)]
+mod tests;
+mod undelivered;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_mail::Timestamp;
+use holdfast_mail::readable::count;
+use holdfast_operations::Error;
+use holdfast_operations::domains::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_operations::mail_search::finished;
+use holdfast_operations::watch::Surveys;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep};
+
+use super::health;
+use super::status;
+use crate::Pieces;
+use cancellations::Cancellations;
+use copies::Copies;
+use domain::Domain;
+use drill::Drill;
+use links::Links;
+use node::Node;
+use undelivered::{ByDomain, Watch};
+
+/// The delay between two looks.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Looking at many domains takes time. At most one part in so many of all time is spent on it.
+const SHARE: u32 = 20;
+
+/// Messages that were given back to their senders within this time are reported by the first look.
+const RETURNED_LATELY: Duration = Duration::from_secs(86_400);
+
+/// The cluster at one moment, as far as events tell of it.
+#[derive(Clone, Debug, Default, PartialEq)]
+struct ClusterState {
+    at: Timestamp,
+    leader: String,
+    term: u64,
+    quorum: bool,
+    /// There is a quorum, and entries do not commit.
+    is_stalled: bool,
+    /// Before the quorum is lost.
+    nodes_may_fail: u32,
+    copies: Copies,
+    links: Links,
+    incidents: Vec<wire::Incident>,
+    /// The feature level, and the one that could be finalized.
+    level: u32,
+    next_level: Option<u32>,
+    authority: Authority,
+    /// The stored drills by id, the newest last.
+    drills: BTreeMap<String, Drill>,
+    nodes: BTreeMap<String, Node>,
+    /// The name of the record with the nodes' addresses.
+    published: String,
+    domains: BTreeMap<String, Domain>,
+    /// Messages that expired without a notification. Also those of external domains.
+    missed: ByDomain,
+    cancellations: Cancellations,
+}
+
+/// The certificate authority.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum Authority {
+    #[default]
+    Stays,
+    /// Nodes move to another one.
+    Moves,
+    /// All nodes have moved. The old one is still trusted.
+    HasMoved,
+}
+
+pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<wire::Event> {
+    let (out, events) = mpsc::channel(64);
+    tokio::spawn(async move {
+        let watch = Watch::begin(&cluster);
+        let mut before: Option<ClusterState> = None;
+        loop {
+            let began = Instant::now();
+            let mut state = match look(&cluster, &surveys, before.as_ref()).await {
+                Ok(state) => state,
+                Err(error) => {
+                    let _gone = out.send(Err(error)).await;
+                    return;
+                }
+            };
+            if let Some(before) = &before {
+                state.keep_reports_of_silent_nodes(before);
+                state.count_undelivered(before, &watch.take());
+            }
+            let known = before.unwrap_or_else(|| state.if_all_were_well());
+            for event in differences(&known, &state) {
+                if out.send(Ok(event)).await.is_err() {
+                    return;
+                }
+            }
+            before = Some(state);
+            if !follow {
+                return;
+            }
+            tokio::select! {
+                () = sleep(LOOK_EVERY.max(began.elapsed() * SHARE)) => {}
+                () = out.closed() => return,
+            }
+        }
+    });
+    events
+}
+
+async fn look(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    before: Option<&ClusterState>,
+) -> Result<ClusterState, Error> {
+    let status = status::status(cluster, surveys).await?;
+    let leader = status.nodes.iter().find(|node| node.id == status.leader);
+    let leader = leader.map(|node| node.name.clone()).unwrap_or_default();
+    let nodes = status.nodes.iter();
+    let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
+    let missed = missed.await?.into_iter();
+    let (at, service) = (now(), cluster.service());
+    let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
+    let mut state = ClusterState {
+        at,
+        leader,
+        term: status.term,
+        quorum: status.quorum,
+        is_stalled: status.stalled,
+        nodes_may_fail: health::spare_voters(&status.nodes),
+        copies: Copies::of(&status),
+        links: Links::of(&status.nodes, before.map(|it| &it.links), at),
+        incidents: status.incidents.clone(),
+        level: status.level,
+        next_level: next_level(&status),
+        authority: authority(status.rotation.as_ref()),
+        drills: drill::stored(cluster)?,
+        nodes: nodes
+            .map(|node| (node.name.clone(), Node::of(node, &status.nodes)))
+            .collect(),
+        published: Published::name_in(cluster),
+        domains: domains.await?,
+        cancellations: cluster
+            .read_long(move |view| Cancellations::at(view, at))
+            .await?,
+        missed: missed.map(|(of, count)| (of.to_string(), count)).collect(),
+    };
+    for returned in &status.returned {
+        if let Some(domain) = state.domains.get_mut(&returned.domain) {
+            domain.returned = returned.messages;
+            domain.was_returned_long_ago = at.since(Timestamp(returned.last_ms)) >= RETURNED_LATELY;
+        }
+    }
+    for unknown in &status.clients_unknown {
+        if let Some(domain) = state.domains.get_mut(&unknown.domain) {
+            domain.client_unknown = Some(unknown.why.clone());
+        }
+    }
+    Ok(state)
+}
+
+/// The level above the cluster's that every node knows, if there is one.
+fn next_level(status: &wire::StatusReply) -> Option<u32> {
+    let known = status.nodes.iter().map(|node| node.level).min()?;
+    (known > status.level).then_some(known)
+}
+
+fn authority(rotation: Option<&wire::Rotation>) -> Authority {
+    match rotation {
+        None => Authority::Stays,
+        Some(it) if it.not_trusting.is_empty() && it.not_using.is_empty() => Authority::HasMoved,
+        Some(_) => Authority::Moves,
+    }
+}
+
+impl ClusterState {
+    /// The state that the first look is compared with.
+    fn if_all_were_well(&self) -> Self {
+        let nodes = self.nodes.iter();
+        let domains = self.domains.iter();
+        Self {
+            quorum: true,
+            is_stalled: false,
+            copies: Copies::default(),
+            links: Links::default(),
+            incidents: Vec::new(),
+            drills: drill::that_are_old_news(&self.drills),
+            nodes_may_fail: self.nodes_may_fail.max(1),
+            nodes: nodes
+                .map(|(name, node)| (name.clone(), node.if_all_were_well()))
+                .collect(),
+            domains: domains
+                .map(|(name, domain)| (name.clone(), domain.if_all_were_well()))
+                .collect(),
+            missed: ByDomain::new(),
+            cancellations: Cancellations::default(),
+            ..self.clone()
+        }
+    }
+
+    /// Some facts are known only to the node that saw them. While a node does not answer, its last report counts.
+    /// Otherwise the same mail would be reported as given back again when the node answers.
+    fn keep_reports_of_silent_nodes(&mut self, before: &Self) {
+        if self.nodes.values().all(|node| node.silent.is_none()) {
+            return;
+        }
+        for (name, domain) in &mut self.domains {
+            if let Some(known) = before.domains.get(name) {
+                domain.keep_reports(known);
+            }
+        }
+    }
+
+    /// `ended`: the messages that were seen to end without delivery since the look before.
+    fn count_undelivered(&mut self, before: &Self, ended: &ByDomain) {
+        for (name, domain) in &mut self.domains {
+            if let Some(was) = before.domains.get(name) {
+                domain.count_undelivered(was, ended.get(name).copied().unwrap_or(0));
+            }
+        }
+    }
+
+    /// The names under which the nodes send and receive mail.
+    fn hosts(&self) -> BTreeSet<&str> {
+        let hosts = self.nodes.values().map(|node| node.smtp_name.as_str());
+        hosts.filter(|host| !host.is_empty()).collect()
+    }
+}
+
+/// Collects the events of one look.
+struct Events {
+    at: Timestamp,
+    list: Vec<wire::Event>,
+}
+
+/// A fault of a node or a domain, and the event for its begin and for its end.
+struct Fault {
+    was: bool,
+    is: bool,
+    /// Kind, alert (empty: there is none) and text.
+    begins: (&'static str, &'static str, String),
+    /// Kind and text.
+    ends: (&'static str, String),
+}
+
+impl Events {
+    fn add(&mut self, kind: &str, is_good: bool, text: String) -> &mut wire::Event {
+        self.list.push(wire::Event {
+            at_ms: self.at.0,
+            kind: kind.into(),
+            good: is_good,
+            text,
+            ..wire::Event::default()
+        });
+        let last = self.list.len() - 1;
+        &mut self.list[last]
+    }
+
+    /// The event, if the fault has just begun or ended.
+    fn of_fault(&mut self, fault: Fault) -> Option<&mut wire::Event> {
+        match (fault.was, fault.is) {
+            (false, true) => {
+                let (kind, alert, text) = fault.begins;
+                let event = self.add(kind, false, text);
+                event.alert = alert.into();
+                Some(event)
+            }
+            (true, false) => {
+                let (kind, text) = fault.ends;
+                Some(self.add(kind, true, text))
+            }
+            _ => None,
+        }
+    }
+
+    /// The quorum, the leader and what the cluster can lose.
+    fn of_quorum(&mut self, was: &ClusterState, is: &ClusterState) {
+        match (was.quorum, is.quorum) {
+            (true, false) => {
+                let text = "no quorum: no mail is accepted, nothing acknowledged is lost";
+                self.add("quorum_lost", false, text.into()).alert = "HoldfastNoQuorum".into();
+            }
+            (false, true) => {
+                let text = "there is a quorum again: mail is accepted";
+                self.add("quorum", true, text.into());
+            }
+            _ => {}
+        }
+        self.of_fault(Fault {
+            was: was.is_stalled,
+            is: is.is_stalled,
+            begins: (
+                "stalled",
+                "HoldfastStalled",
+                "there is a leader, but entries do not commit: no mail is accepted or delivered"
+                    .into(),
+            ),
+            ends: ("commits", "the log is no longer stalled".into()),
+        });
+        if was.leader != is.leader && !is.leader.is_empty() {
+            let text = format!("{} leads (term {})", is.leader, is.term);
+            self.add("leader", true, text).node = is.leader.clone();
+        }
+        match (was.nodes_may_fail, is.nodes_may_fail) {
+            (1.., 0) if is.quorum => {
+                let text = "no spare node: if one more fails, no mail is accepted; bring a node back, or add one";
+                self.add("no_tolerance", false, text.into()).alert =
+                    "HoldfastNoFailureTolerance".into();
+            }
+            (0, 1..) => {
+                let nodes = count(is.nodes_may_fail.into(), "node");
+                let text = format!("the cluster can lose {nodes} again");
+                self.add("tolerance", true, text);
+            }
+            _ => {}
+        }
+    }
+
+    /// The feature level and the certificate authority.
+    fn of_versions(&mut self, was: &ClusterState, is: &ClusterState) {
+        if was.level != is.level {
+            let text = format!("the cluster uses feature level {} now", is.level);
+            self.add("level", true, text);
+        }
+        if let Some(next) = is.next_level
+            && was.next_level != is.next_level
+        {
+            let text = format!(
+                "every node knows feature level {next}, and the cluster uses {}: `holdfast cluster \
+                 finalize-upgrade`, once you will not go back",
+                is.level
+            );
+            self.add("level_to_finalize", true, text);
+        }
+        if was.authority == is.authority {
+            return;
+        }
+        let (kind, text) = match is.authority {
+            Authority::Moves => (
+                "authority_rotates",
+                "the certificate authority is being replaced: `holdfast cluster rotate-ca` follows it",
+            ),
+            Authority::HasMoved => (
+                "authority_may_go",
+                "every node has a certificate of the new authority: `holdfast cluster rotate-ca --finish` drops the \
+                 old one",
+            ),
+            Authority::Stays => (
+                "authority_rotated",
+                "the old certificate authority is no longer trusted",
+            ),
+        };
+        self.add(kind, true, text.into());
+    }
+
+    /// Customers' servers that know the nodes by address have to know of a change.
+    fn of_addresses(&mut self, was: &ClusterState, is: &ClusterState) {
+        let (old, new) = (was.hosts(), is.hosts());
+        if old == new {
+            return;
+        }
+        let mut dependents = Dependents::default();
+        for (name, _) in is.domains.iter().filter(|(_, it)| it.knows_addresses) {
+            dependents.add(name);
+        }
+        let joined = new.difference(&old).copied().map(NodeChange::Joined);
+        let left = old.difference(&new).copied().map(NodeChange::Left);
+        for change in joined.chain(left) {
+            if let Some(text) = dependents.notice(change, &is.published) {
+                self.add("node_addresses", false, text);
+            }
+        }
+    }
+}
+
+/// What differs, the cluster first.
+fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> {
+    let mut events = Events {
+        at: after.at,
+        list: Vec::new(),
+    };
+    events.of_links(&before.links, &after.links);
+    events.of_quorum(before, after);
+    events.of_copies(&before.copies, &after.copies);
+    events.of_incidents(&before.incidents, &after.incidents);
+    events.of_versions(before, after);
+    for (id, is) in &after.drills {
+        events.of_drill(before.drills.get(id), is);
+    }
+    for (name, is) in &after.nodes {
+        match before.nodes.get(name) {
+            Some(was) => events.of_node(name, was, is),
+            None => {
+                let text = format!("{name} has joined");
+                events.add("node_joined", true, text).node = name.clone();
+            }
+        }
+    }
+    let is_gone = |name: &&String| !after.nodes.contains_key(*name);
+    for name in before.nodes.keys().filter(is_gone) {
+        let text = format!("{name} has left for good");
+        events.add("node_left", true, text).node = name.clone();
+    }
+    events.of_addresses(before, after);
+    for (name, is) in &after.domains {
+        match before.domains.get(name) {
+            Some(was) => events.of_domain(name, was, is),
+            None => {
+                let text = format!("{name} was added");
+                events.add("domain_added", true, text).domain = name.clone();
+            }
+        }
+    }
+    let is_gone = |name: &&String| !after.domains.contains_key(*name);
+    for name in before.domains.keys().filter(is_gone) {
+        let text = format!("{name} was removed");
+        events.add("domain_removed", true, text).domain = name.clone();
+    }
+    events.of_cancellations(&before.cancellations, &after.cancellations);
+    events.of_missed(&before.missed, &after.missed);
+    events.list
+}
+
+/// `1 message`, `2 messages`.
+fn messages(number: u64) -> String {
+    count(number, "message")
+}

@@ -1,0 +1,84 @@
+//! Mail that ended without delivery.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{Effect, Fate};
+use parking_lot::Mutex;
+use tokio::sync::broadcast::error::RecvError;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::{Events, Fault, messages};
+
+/// Numbers of messages by domain.
+pub(super) type ByDomain = BTreeMap<String, u64>;
+
+/// Counts what ends between two looks. The lists of finished mail do not tell all: below level 6 there are none, and
+/// old mail leaves them while new mail comes.
+pub(super) struct Watch {
+    ended: Arc<Mutex<ByDomain>>,
+    _task: AbortOnDropHandle<()>,
+}
+
+impl Watch {
+    pub(super) fn begin(cluster: &Cluster) -> Self {
+        let ended = Arc::new(Mutex::new(ByDomain::new()));
+        let (mut effects, counts) = (cluster.effects(), ended.clone());
+        let task = tokio::spawn(async move {
+            loop {
+                match effects.recv().await {
+                    Ok(Effect::Ended { domain, mail })
+                        if mail.recipients.iter().any(|to| to.fate != Fate::Delivered) =>
+                    {
+                        let mut counts = counts.lock();
+                        *counts.entry(domain.to_string()).or_default() += 1;
+                    }
+                    Ok(_) | Err(RecvError::Lagged(_)) => {}
+                    Err(RecvError::Closed) => return,
+                }
+            }
+        });
+        Self {
+            ended,
+            _task: AbortOnDropHandle::new(task),
+        }
+    }
+
+    /// What has ended since the last call.
+    pub(super) fn take(&self) -> ByDomain {
+        std::mem::take(&mut self.ended.lock())
+    }
+}
+
+impl Events {
+    /// Mail that expired without a notification. Each further message is news.
+    pub(super) fn of_missed(&mut self, before: &ByDomain, after: &ByDomain) {
+        let gone = before.keys().filter(|name| !after.contains_key(*name));
+        for name in after.keys().chain(gone) {
+            let [was, is] = [before, after].map(|it| it.get(name).copied().unwrap_or(0));
+            let fault = Fault {
+                was: was >= is,
+                is: is > 0,
+                begins: (
+                    "mail_missed",
+                    "HoldfastMailMissed",
+                    format!(
+                        "{} of {name} expired, and no sender was notified: `holdfast mail list --domain {name} \
+                         --missed`, then `mail redeliver` or `mail dismiss`",
+                        messages(is)
+                    ),
+                ),
+                ends: (
+                    "mail_missed_no_more",
+                    format!(
+                        "no mail of {name} that expired without a notification waits for a person any more"
+                    ),
+                ),
+            };
+            if let Some(event) = self.of_fault(fault) {
+                event.domain.clone_from(name);
+            }
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! Connects to a node: to its admin socket, or from another machine with an identity file.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
+
+use holdfast_admin_proto::admin_client::AdminClient;
+use holdfast_context::config::Config;
+use holdfast_net::grpc;
+use holdfast_net::node_finder::NodeFinder;
+use holdfast_net::operator_identity::OperatorIdentity;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status, Streaming};
+
+use crate::cli::Global;
+use crate::failure::{Exit, Failure};
+
+pub(crate) type Client = AdminClient<Channel>;
+
+const SOCKET_DEFAULT: &str = "/run/holdfast/admin.sock";
+const SOCKET_VARIABLE: &str = "HOLDFAST_SOCKET";
+/// The file of a node that was installed from the package. It can name another socket.
+const FILE_DEFAULT: &str = "/etc/holdfast/holdfast.toml";
+const NODE_VARIABLE: &str = "HOLDFAST_NODE";
+const IDENTITY_VARIABLE: &str = "HOLDFAST_IDENTITY";
+
+/// An answer may have to wait for the election of a leader, which takes seconds in a global cluster.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The node that the options, the environment or this machine name.
+pub(crate) async fn connect(global: &Global) -> Result<Client, Failure> {
+    match remote(global) {
+        Some(address) => connect_remote(global, &address).await,
+        None => at(&socket(global)?).await,
+    }
+}
+
+/// The address of a node on another machine, if one is named. An option comes before a variable, and a variable
+/// before the file in the home directory.
+fn remote(global: &Global) -> Option<String> {
+    if global.node.is_some() || global.socket.is_some() || global.config.is_some() {
+        return global.node.clone();
+    }
+    variable(NODE_VARIABLE)
+        .and_then(|node| node.into_string().ok())
+        .or_else(|| {
+            // The node of this machine comes first.
+            let here = variable(SOCKET_VARIABLE).is_some() || Path::new(SOCKET_DEFAULT).exists();
+            let written = std::fs::read_to_string(home()?.join("node")).ok()?;
+            (!here).then(|| written.trim().to_owned())
+        })
+        .filter(|node| !node.is_empty())
+}
+
+/// The socket, if this user may not open it. Then it is unknown whether the node runs.
+pub(crate) async fn forbidden(global: &Global) -> Option<PathBuf> {
+    if remote(global).is_some() {
+        return None;
+    }
+    let socket = socket(global).ok()?;
+    let error = tokio::net::UnixStream::connect(&socket).await.err()?;
+    (error.kind() == io::ErrorKind::PermissionDenied).then_some(socket)
+}
+
+fn variable(name: &str) -> Option<std::ffi::OsString> {
+    std::env::var_os(name).filter(|value| !value.is_empty())
+}
+
+/// The user's own files.
+fn home() -> Option<PathBuf> {
+    let folder = variable("XDG_CONFIG_HOME").map(PathBuf::from);
+    let folder = folder.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")));
+    Some(folder?.join("holdfast"))
+}
+
+const CONNECT_TIME_MAX: Duration = Duration::from_secs(10);
+
+async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failure> {
+    let file = global
+        .identity
+        .clone()
+        .or_else(|| variable(IDENTITY_VARIABLE).map(PathBuf::from))
+        .or_else(|| Some(home()?.join("identity.pem")));
+    let refused = format!("{address} was not asked");
+    let Some(file) = file else {
+        return Err(
+            Failure::new(refused, "there is no identity file").fix("name one with --identity")
+        );
+    };
+    let pass = OperatorIdentity::read(&file).map_err(|error| {
+        Failure::new(&refused, error).fix(
+            "name the file that `holdfast access grant` wrote with --identity, or ask an admin for a new one",
+        )
+    })?;
+    let ended = pass.expires().is_none_or(|at| {
+        let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
+        now.is_ok_and(|now| u64::try_from(at).unwrap_or(0) <= now.as_secs())
+    });
+    if ended {
+        let why = format!("the identity in {} has expired", file.display());
+        return Err(
+            Failure::new(refused, why).fix("ask an admin for a new one: holdfast access grant")
+        );
+    }
+    let client = pass
+        .client()
+        .map_err(|error| Failure::new(&refused, error))?;
+    // Connects first: a gRPC channel would hide the reason for a failure.
+    let unreachable = |why: &dyn std::fmt::Display| {
+        Failure::new(format!("no node answers at {address}"), why)
+            .exit(Exit::Unreachable)
+            .fix("check that the address is a node's admin.listen, or try another node")
+    };
+    let connecting = grpc::reach(address, PEOPLE, &client);
+    match tokio::time::timeout(CONNECT_TIME_MAX, connecting).await {
+        Ok(Ok(())) => {}
+        // Another node would give the same TLS error.
+        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
+            return Err(unreachable(&error).fix(
+                "the identity is of another cluster, or older than the cluster's certificate authority: ask an admin for \
+                 a new one (holdfast access grant)",
+            ));
+        }
+        Ok(Err(error)) => return Err(unreachable(&error)),
+        Err(_) => return Err(unreachable(&"no answer in time")),
+    }
+    Ok(over(grpc::channel(
+        address,
+        PEOPLE,
+        &client,
+        &NodeFinder::default(),
+    )))
+}
+
+/// Bytes. Pages are much shorter, but older nodes send whole lists.
+const ANSWER_OCTETS_MAX: usize = 128 << 20;
+
+fn over(channel: Channel) -> Client {
+    AdminClient::new(channel).max_decoding_message_size(ANSWER_OCTETS_MAX)
+}
+
+/// A name for TLS that every node accepts.
+const PEOPLE: &str = "people.holdfast.internal";
+
+/// The node behind `socket`.
+pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
+    // Connects first: a gRPC channel would hide the reason for a failure.
+    if let Err(error) = tokio::net::UnixStream::connect(socket).await {
+        let failure = Failure::new(format!("no node answers at {}", socket.display()), &error)
+            .exit(Exit::Unreachable);
+        return Err(match error.kind() {
+            io::ErrorKind::NotFound => failure.fix(
+                "start the node: systemctl start holdfast; or name its socket with --socket, or its file with \
+                 --config",
+            ),
+            io::ErrorKind::PermissionDenied => {
+                failure.fix(
+                    "run this as root, or join the group holdfast (sudo adduser $USER holdfast), and log in again",
+                )
+            }
+            io::ErrorKind::ConnectionRefused => {
+                failure.fix("the node has stopped; start it: systemctl start holdfast")
+            }
+            _ => failure,
+        });
+    }
+    Ok(over(grpc::unix_channel(socket)))
+}
+
+/// Waits for the answer to one request. In an error, `failed` says what was not done.
+pub(crate) async fn answer<T>(
+    failed: &str,
+    asked: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Failure> {
+    match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) => Err(Failure::from_status(failed, &status)),
+        Err(_) => {
+            let why = format!("no answer within {} s", ANSWER_TIME_MAX.as_secs());
+            Err(Failure::unanswered(failed, &why))
+        }
+    }
+}
+
+/// A list that arrives in pages.
+pub(crate) enum Pages<T> {
+    Coming(Box<Streaming<T>>),
+    /// From an older node, which sends no pages.
+    Whole(Option<T>),
+}
+
+/// Asks for a list in pages, and an older node for the whole list.
+pub(crate) async fn pages<T>(
+    failed: &str,
+    asked: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
+    whole: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<Pages<T>, Failure> {
+    let asked = async {
+        match asked.await {
+            Err(status) if status.code() == Code::Unimplemented => {
+                let list = whole.await?.into_inner();
+                Ok(Response::new(Pages::Whole(Some(list))))
+            }
+            asked => Ok(asked?.map(|pages| Pages::Coming(Box::new(pages)))),
+        }
+    };
+    answer(failed, asked).await
+}
+
+impl<T> Pages<T> {
+    /// None after the last page.
+    pub(crate) async fn next(&mut self, failed: &str) -> Result<Option<T>, Failure> {
+        match self {
+            Self::Whole(list) => Ok(list.take()),
+            Self::Coming(pages) => {
+                let page = async { pages.message().await.map(Response::new) };
+                answer(failed, page).await
+            }
+        }
+    }
+}
+
+pub(crate) fn request<T>(message: T) -> Request<T> {
+    Request::new(message)
+}
+
+fn socket(global: &Global) -> Result<PathBuf, Failure> {
+    if let Some(socket) = &global.socket {
+        return Ok(socket.clone());
+    }
+    if let Some(file) = &global.config {
+        return Ok(read_config(file)?.admin_socket());
+    }
+    if let Some(socket) = variable(SOCKET_VARIABLE) {
+        return Ok(PathBuf::from(socket));
+    }
+    let usual = PathBuf::from(SOCKET_DEFAULT);
+    let file = Path::new(FILE_DEFAULT);
+    if usual.exists() || !file.exists() {
+        Ok(usual)
+    } else {
+        Ok(Config::read(file).map_or(usual, |config| config.admin_socket()))
+    }
+}
+
+/// Reads a node's configuration file.
+pub(crate) fn read_config(file: &Path) -> Result<Config, Failure> {
+    Config::read(file).map_err(|error| {
+        let unread = std::fs::File::open(file).err().map(|error| error.kind());
+        let fix = match unread {
+            Some(io::ErrorKind::NotFound) => "name the node's file with --config",
+            Some(io::ErrorKind::PermissionDenied) => "run this as root, or as the node's user",
+            _ => "correct the file, and check it: holdfast config check FILE",
+        };
+        Failure::new("the configuration file cannot be used", error).fix(fix)
+    })
+}

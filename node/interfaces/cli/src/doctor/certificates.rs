@@ -1,0 +1,126 @@
+//! Certificates of the node, of the cluster and for SMTP.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use holdfast_cluster::Identity;
+use holdfast_context::config::Config;
+use holdfast_net::{authority, tls};
+
+use super::Check;
+use crate::output;
+
+/// The same as in the alert HoldfastCertificateEnds.
+const CERTIFICATE_SOON: Duration = Duration::from_secs(14 * 86_400);
+
+pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
+    let mut checks = Vec::new();
+    match (&config.smtp.tls_cert, &config.smtp.tls_key) {
+        (Some(cert), Some(key)) => {
+            let read = tls::Identity::read(cert, key).and_then(|identity| {
+                let expires = identity.expires();
+                // Certificate and key must belong together.
+                tls::smtp_server(identity).map(|_| expires)
+            });
+            checks.push(match read {
+                Ok(Some(at)) => judge_certificate(
+                    "of smtp.tls_cert",
+                    at,
+                    now,
+                    "renew the certificate; the node reads the new file within seconds",
+                ),
+                Ok(None) => Check::fault(
+                    "certificate",
+                    format!("{} has no certificate", cert.display()),
+                    "write the certificate and its chain to this file, as PEM",
+                ),
+                Err(error) => Check::fault(
+                    "certificate",
+                    error.to_string(),
+                    "check that the node can read both files, and that they belong together",
+                ),
+            });
+        }
+        _ => checks.push(Check::warn(
+            "certificate",
+            "smtp.tls_cert is not set: senders get a self-signed certificate, unless the cluster has ordered one",
+            "set smtp.tls_cert and smtp.tls_key, or order one for the cluster (holdfast cluster acme use). Senders that \
+             check certificates keep their mail until then",
+        )),
+    }
+    match Identity::read(&config.data_dir) {
+        Ok(None) if is_closed(&config.data_dir) => checks.push(Check::warn(
+            "certificate",
+            format!("this user cannot read {}", config.data_dir.display()),
+            "run this as root, or as the node's user",
+        )),
+        Ok(None) => checks.push(Check::ok(
+            "certificate",
+            "the node is not in a cluster yet, so it has no cluster certificate",
+        )),
+        Ok(Some(identity)) => {
+            let shown = holdfast_cluster::credentials(&config.data_dir, &identity);
+            let mut all = vec![("of this node", &shown.certificate)];
+            let authorities = shown.authorities.iter();
+            all.extend(authorities.map(|authority| ("of the cluster's authority", authority)));
+            for (of, certificate) in all {
+                let fix = "see /usr/share/doc/holdfast/runbooks/HoldfastCertificateEnds.md";
+                checks.push(match authority::expires(certificate) {
+                    Ok(at) => judge_certificate(of, at, now, fix),
+                    Err(error) => Check::fault("certificate", format!("{of}: {error}"), fix),
+                });
+            }
+        }
+        Err(error) => checks.push(Check::warn(
+            "certificate",
+            error.to_string(),
+            "run this as the node's user, or as root",
+        )),
+    }
+    checks
+}
+
+fn is_closed(folder: &Path) -> bool {
+    let read = std::fs::read_dir(folder);
+    read.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
+}
+
+fn judge_certificate(of: &str, expires: i64, now: Duration, fix: &str) -> Check {
+    let left = u64::try_from(expires)
+        .ok()
+        .and_then(|at| Duration::from_secs(at).checked_sub(now));
+    match left {
+        None => Check::fault(
+            "certificate",
+            format!("the certificate {of} has expired"),
+            fix,
+        ),
+        Some(left) => {
+            let found = format!("the certificate {of} is valid for {}", output::span(left));
+            if left < CERTIFICATE_SOON {
+                Check::warn("certificate", found, fix)
+            } else {
+                Check::ok("certificate", found)
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::Verdict;
+    use super::*;
+
+    #[test]
+    fn a_warning_comes_before_the_end_of_a_certificate() {
+        let now = Duration::from_secs(1_800_000_000);
+        let verdict = |days: i64| {
+            let expires = 1_800_000_000 + days * 86_400;
+            judge_certificate("of smtp", expires, now, "").verdict
+        };
+        assert_eq!(verdict(60), Verdict::Ok);
+        assert_eq!(verdict(10), Verdict::Warn);
+        assert_eq!(verdict(-1), Verdict::Fault);
+    }
+}

@@ -1,0 +1,167 @@
+//! `holdfast doctor`: checks this machine, and prints a fix for each problem.
+//!
+//! It changes nothing. Some checks need a running node, or more rights than the user has. They say so, and are no
+//! faults.
+
+mod certificates;
+mod machine;
+mod network;
+mod nodes;
+mod postmaster;
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, SystemTime};
+
+use holdfast_admin_proto::StatusReply;
+use holdfast_context::config::Config;
+use serde_json::json;
+
+use crate::cli::Global;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output};
+use crate::{client, config, status};
+
+pub(crate) const EXAMPLES: &str = r#"Example:
+  holdfast doctor --config /etc/holdfast/holdfast.toml"#;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Verdict {
+    Ok,
+    Warn,
+    Fault,
+}
+
+impl Verdict {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Ok => "ok",
+            Self::Warn => "warn",
+            Self::Fault => "fault",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+struct Check {
+    name: &'static str,
+    verdict: Verdict,
+    found: String,
+    fix: Option<String>,
+}
+
+impl Check {
+    fn ok(name: &'static str, found: impl Into<String>) -> Self {
+        Self {
+            name,
+            verdict: Verdict::Ok,
+            found: found.into(),
+            fix: None,
+        }
+    }
+
+    fn warn(name: &'static str, found: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self {
+            verdict: Verdict::Warn,
+            fix: Some(fix.into()),
+            ..Self::ok(name, found)
+        }
+    }
+
+    fn fault(name: &'static str, found: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self {
+            verdict: Verdict::Fault,
+            ..Self::warn(name, found, fix)
+        }
+    }
+}
+
+pub(crate) async fn run(global: &Global, output: Output) -> Result<Exit, Failure> {
+    let file = global
+        .needed_config("doctor needs the node's configuration file: holdfast doctor --config FILE");
+    let checks = examine(global, file).await;
+    let faulty = checks.iter().any(|check| check.verdict == Verdict::Fault);
+    if output.is_json() {
+        output.json("doctor/v1", &as_json(&checks))?;
+    } else {
+        for check in &checks {
+            output.line(line(check))?;
+        }
+    }
+    Ok(if faulty { Exit::Unhealthy } else { Exit::Done })
+}
+
+fn as_json(checks: &[Check]) -> serde_json::Value {
+    json!({
+        "good": checks.iter().all(|check| check.verdict != Verdict::Fault),
+        "checks": checks.iter().map(|check| json!({
+            "name": check.name,
+            "verdict": check.verdict.word(),
+            "found": check.found,
+            "fix": check.fix,
+        })).collect::<Vec<_>>(),
+    })
+}
+
+fn line(check: &Check) -> String {
+    let found = output::plain(&check.found);
+    let mut line = format!("{:<5}  {:<11}  {found}", check.verdict.word(), check.name);
+    if let Some(fix) = &check.fix {
+        line += &format!("\n       fix: {}", output::plain(fix));
+    }
+    line
+}
+
+async fn examine(global: &Global, file: &Path) -> Vec<Check> {
+    let config = match Config::read(file) {
+        Ok(config) => config,
+        Err(error) => {
+            let fix = "correct this line first; nothing else was checked";
+            return vec![Check::fault("file", error.to_string(), fix)];
+        }
+    };
+    let mut checks = vec![Check::ok("file", config::summary(file, &config))];
+    // The node may not have been started yet, which is no fault.
+    let (answer, forbidden) = match client::connect(global).await {
+        Ok(mut node) => (Some(status::ask(&mut node).await), None),
+        Err(_) => (None, client::forbidden(global).await),
+    };
+    let running = match (&answer, &forbidden) {
+        (Some(_), _) => Some(true),
+        (None, Some(_)) => None,
+        (None, None) => Some(false),
+    };
+    let is_member = matches!(&answer, Some(Ok(status)) if !status.cluster_id.is_empty());
+    checks.push(postmaster::check(&config, is_member).await);
+    checks.extend(machine::rights(&config, file));
+    checks.push(machine::clock());
+    checks.extend(machine::disk(&config));
+    let is_rehearsal = matches!(&answer, Some(Ok(status)) if status.rehearsal);
+    checks.extend(network::ports(&config, running, is_rehearsal));
+    let is_cut_off = is_member
+        && matches!(&answer, Some(Ok(status)) if !status.quorum && status.nodes.len() > 1);
+    checks.extend(network::names(&config, is_cut_off).await);
+    checks.extend(certificates::all(&config, time(answer.as_ref())));
+    match forbidden {
+        Some(socket) => checks.push(nodes::unknown(&socket)),
+        None => checks.extend(nodes::all(answer)),
+    }
+    checks
+}
+
+/// The output of a program that succeeds.
+fn output_of(program: &str, arguments: &[&str]) -> Option<String> {
+    let ran = Command::new(program).args(arguments).output().ok()?;
+    let text = String::from_utf8_lossy(&ran.stdout).trim().to_owned();
+    (ran.status.success() && !text.is_empty()).then_some(text)
+}
+
+/// The time since 1970. The cluster's clock comes first, because the clock of a sandbox can be ahead.
+fn time(answer: Option<&Result<StatusReply, Failure>>) -> Duration {
+    match answer {
+        Some(Ok(status)) if status.now_ms > 0 => Duration::from_millis(status.now_ms),
+        _ => SystemTime::now()
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .unwrap_or_default(),
+    }
+}

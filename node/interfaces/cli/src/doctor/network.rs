@@ -1,0 +1,382 @@
+//! Addresses to listen on, and names in the DNS.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use holdfast_context::config::Config;
+use holdfast_net::dns::{Memory, Resolver};
+use holdfast_net::listen::lacks_ipv6;
+use holdfast_net::node_finder::NodeFinder;
+
+use super::{Check, output_of};
+
+/// Until a name server counts as down.
+const RESOLVER_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// For one question to the DNS, with its repetitions.
+const DNS_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// All addresses in the configuration file, with the names of their systemd units.
+fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
+    let all = [
+        ("smtp", &config.smtp.listen),
+        ("cluster", &config.cluster.listen),
+        ("portal", &config.portal.listen),
+        ("finger", &config.finger.listen),
+        ("atrn", &config.atrn.listen),
+        ("acme", &config.acme.listen),
+        ("submission", &config.submission.listen),
+        ("submissions", &config.submission.listen_tls),
+        ("metrics", &config.metrics.listen),
+        ("admin", &config.admin.listen),
+        ("console", &config.console.listen),
+    ];
+    let each = all.into_iter();
+    each.flat_map(|(of, listen)| listen.iter().map(move |at| (of, *at)))
+        .collect()
+}
+
+/// The process that should have a port now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Holder {
+    /// The node runs.
+    Node,
+    /// systemd, until the node starts.
+    Unit,
+    None,
+    /// This user cannot ask whether the node runs.
+    Unknown,
+}
+
+/// `running` is None if this user cannot ask. A rehearsal closes the ports at which customers ask for their mail.
+pub(super) fn ports(config: &Config, running: Option<bool>, is_rehearsal: bool) -> Vec<Check> {
+    let bound = holdfast_net::listen::try_bind;
+    let holder = |of: &str| {
+        let unit = format!("holdfast-{of}.socket");
+        let active = || output_of("systemctl", &["is-active", &unit]).is_some();
+        match running {
+            Some(true) => Holder::Node,
+            None => Holder::Unknown,
+            Some(false) if active() => Holder::Unit,
+            Some(false) => Holder::None,
+        }
+    };
+    listeners(config)
+        .into_iter()
+        .filter(|(of, _)| !(is_rehearsal && ["finger", "atrn"].contains(of)))
+        .filter(|(_, at)| !bound(*at).is_err_and(|error| lacks_ipv6(*at, &error)))
+        .map(|(of, at)| judge_port(of, at, bound(at), holder(of)))
+        .collect()
+}
+
+fn judge_port(of: &str, at: SocketAddr, bound: io::Result<()>, holder: Holder) -> Check {
+    let kind = bound.as_ref().map_err(io::Error::kind);
+    match (kind, holder) {
+        (Ok(()), Holder::Node) => Check::fault(
+            "port",
+            format!("{of}: the node runs, but does not listen on {at}"),
+            "the file has changed since the node started: restart the node",
+        ),
+        (Ok(()), _) => Check::ok("port", format!("{of}: {at} is free")),
+        (Err(io::ErrorKind::AddrInUse), Holder::Node) => {
+            Check::ok("port", format!("{of}: the node listens on {at}"))
+        }
+        (Err(io::ErrorKind::AddrInUse), Holder::Unit) => {
+            Check::ok("port", format!("{of}: systemd keeps {at} for the node"))
+        }
+        (Err(io::ErrorKind::AddrInUse), Holder::Unknown) => Check::ok(
+            "port",
+            format!("{of}: {at} is in use, probably by the node"),
+        ),
+        (Err(io::ErrorKind::AddrInUse), Holder::None) => Check::fault(
+            "port",
+            format!("{of}: another program uses {at}, and the node does not run"),
+            format!("find the program: ss -ltnp 'sport = :{}'", at.port()),
+        ),
+        (Err(io::ErrorKind::PermissionDenied), _) => Check::warn(
+            "port",
+            format!("{of}: this user cannot check {at}"),
+            "run this as root (systemd gives the node its ports)",
+        ),
+        (Err(io::ErrorKind::AddrNotAvailable), _) => Check::fault(
+            "port",
+            format!("{of}: {at} is not an address of this machine"),
+            "use an address that `ip address` shows, or 0.0.0.0 or [::]",
+        ),
+        (Err(_), _) => Check::fault(
+            "port",
+            format!("{of}: {at} cannot be used: {}", text(bound)),
+            "use an address that `ip address` shows",
+        ),
+    }
+}
+
+fn text(outcome: io::Result<()>) -> String {
+    outcome.err().map_or_else(String::new, |e| e.to_string())
+}
+
+/// Whether the node's names lead to its addresses, and back.
+pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
+    let resolver = match Resolver::new(&config.dns.servers, Memory::None) {
+        Ok(resolver) => resolver,
+        Err(error) => {
+            let fix = "set name servers in /etc/resolv.conf, or in dns.servers";
+            return vec![Check::fault("dns", error.to_string(), fix)];
+        }
+    };
+    // One fault for all names.
+    if !resolver.answers(RESOLVER_TIME_MAX).await {
+        let servers = config.dns.servers.iter().map(ToString::to_string);
+        let servers: Vec<String> = servers.collect();
+        let (who, fix) = if servers.is_empty() {
+            (
+                "the name servers of this machine do not answer".to_owned(),
+                "see /etc/resolv.conf, or set others in dns.servers",
+            )
+        } else {
+            (
+                format!("no name server answers at {}", servers.join(", ")),
+                "correct dns.servers, or remove the line to use those in /etc/resolv.conf",
+            )
+        };
+        return vec![Check::fault("dns", who, fix)];
+    }
+    let look = async {
+        let name = &config.smtp.name;
+        let mut found = Vec::new();
+        for address in resolver.addresses(name).await.map_err(|e| e.to_string())? {
+            let back = resolver.pointers(address).await;
+            found.push((address, back.map_err(|error| error.to_string())));
+        }
+        Ok(found)
+    };
+    let late = |_| Err("the name server did not answer in time".to_owned());
+    let looked = tokio::time::timeout(DNS_TIME_MAX, look).await;
+    let mut checks = judge_name(&config.smtp.name, looked.unwrap_or_else(late));
+
+    let finder = NodeFinder::new(&config.dns.servers);
+    let found = finder.find(&config.cluster.address).await;
+    checks.push(judge_address(
+        config,
+        found.map_err(|e| e.to_string()),
+        is_cut_off,
+    ));
+    checks
+}
+
+/// `found`: where `cluster.address` leads. `is_cut_off`: the node is one of several members, and has no quorum.
+fn judge_address(
+    config: &Config,
+    found: Result<Vec<SocketAddr>, String>,
+    is_cut_off: bool,
+) -> Check {
+    let address = &config.cluster.address;
+    let host = address.rsplit_once(':').map_or("", |(host, _)| host);
+    let is_always_local =
+        host.eq_ignore_ascii_case("localhost") || address.parse::<SocketAddr>().is_ok();
+    let is_local = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
+    let is_heard = |at: &SocketAddr| {
+        config
+            .cluster
+            .listen
+            .iter()
+            .any(|it| it.is_ipv4() == at.is_ipv4())
+    };
+    match found {
+        Ok(found) if !found.iter().any(is_heard) => Check::fault(
+            "dns",
+            format!("{address} has only addresses of a family that cluster.listen does not have"),
+            "remove cluster.listen, so that the node listens on IPv4 and IPv6",
+        ),
+        // A sandbox takes mail only from its own machine, too.
+        Ok(found) if is_local(&found) && is_local(&config.smtp.listen) => Check::ok(
+            "dns",
+            format!("only nodes on this machine can find this node at {address}"),
+        ),
+        Ok(found) if is_local(&found) && is_always_local => Check::fault(
+            "dns",
+            format!("on another machine, {address} is that machine and not this node"),
+            "set cluster.address to a name or address at which the other nodes reach this machine",
+        ),
+        // Debian gives the machine's own name such an address in /etc/hosts.
+        Ok(found) if is_local(&found) => Check::warn(
+            "dns",
+            format!(
+                "here {host} has a loopback address, so it is not known whether the other nodes find it"
+            ),
+            format!("on another machine, check that {host} leads to this one: getent hosts {host}"),
+        ),
+        Ok(_) if is_cut_off => Check::warn(
+            "dns",
+            format!(
+                "this node has no quorum, so the other nodes may not know that it is at {address}"
+            ),
+            "if the cluster.address of several nodes has changed at once, let the old names lead to the new \
+             machines, in the DNS or in /etc/hosts",
+        ),
+        Ok(_) => Check::ok(
+            "dns",
+            format!("this machine finds an address for {address}"),
+        ),
+        Err(error) => Check::fault(
+            "dns",
+            format!("the other nodes cannot find this node at {address}: {error}"),
+            format!(
+                "add an address for {host} to the DNS or to /etc/hosts, or change cluster.address"
+            ),
+        ),
+    }
+}
+
+/// The names of an address, or an error.
+type Back = Result<Vec<String>, String>;
+
+fn judge_name(name: &str, found: Result<Vec<(IpAddr, Back)>, String>) -> Vec<Check> {
+    let found = match found {
+        Ok(found) => found,
+        Err(error) => {
+            return vec![Check::fault(
+                "dns",
+                format!("{name} has no address: {error}"),
+                format!(
+                    "add this machine's address for {name} to the DNS: customers' MX records have this name"
+                ),
+            )];
+        }
+    };
+    let judge = |(address, back): (IpAddr, Back)| {
+        let back = match back {
+            Ok(back) => back,
+            Err(error) => {
+                return Check::warn(
+                    "dns",
+                    format!(
+                        "{name} has the address {address}, but its PTR record cannot be read: {error}"
+                    ),
+                    "try again; if the error stays, check this machine's name servers",
+                );
+            }
+        };
+        if back.iter().any(|back| back.eq_ignore_ascii_case(name)) {
+            return Check::ok("dns", format!("{name} and {address} lead to each other"));
+        }
+        let back = match back.first() {
+            Some(back) => format!("its PTR record says {back}"),
+            None => "it has no PTR record".to_owned(),
+        };
+        Check::warn(
+            "dns",
+            format!("{name} has the address {address}, but {back}"),
+            format!(
+                "ask the provider to set the PTR record to {name}: many servers refuse mail without it"
+            ),
+        )
+    };
+    found.into_iter().map(judge).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::super::Verdict;
+    use super::*;
+
+    #[test]
+    fn every_address_is_checked_under_the_name_of_its_unit() {
+        let text = r#"
+            data_dir = "/var/lib/holdfast"
+            name = "n1"
+            region = "eu"
+            [smtp]
+            listen = ["127.0.0.1:1"]
+            name = "mx1.example"
+            [cluster]
+            listen = "127.0.0.1:2"
+            address = "127.0.0.1:2"
+            [portal]
+            listen = "127.0.0.1:3"
+            [finger]
+            listen = "127.0.0.1:4"
+            [atrn]
+            listen = "127.0.0.1:5"
+            [acme]
+            listen = "127.0.0.1:6"
+            [submission]
+            listen = "127.0.0.1:7"
+            listen_tls = "127.0.0.1:8"
+            [metrics]
+            listen = "127.0.0.1:9"
+            [admin]
+            listen = "127.0.0.1:10"
+        "#;
+        let config = Config::parse(text, Path::new("/etc/holdfast/holdfast.toml")).unwrap();
+        let listeners = listeners(&config);
+        assert_eq!(listeners.len(), 10);
+        let units = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../ops/systemd");
+        for entry in std::fs::read_dir(units).unwrap() {
+            let name = entry.unwrap().file_name().into_string().unwrap();
+            let of = name.strip_prefix("holdfast-");
+            if let Some(of) = of.and_then(|rest| rest.strip_suffix(".socket")) {
+                assert!(listeners.iter().any(|(known, _)| *known == of), "{of}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_port_is_free_or_in_use_by_the_node_or_by_another_program() {
+        let at = "127.0.0.1:25".parse().unwrap();
+        let verdict = |bound: Result<(), io::ErrorKind>, holder| {
+            judge_port("smtp", at, bound.map_err(io::Error::from), holder).verdict
+        };
+        let in_use = Err(io::ErrorKind::AddrInUse);
+        assert_eq!(verdict(Ok(()), Holder::None), Verdict::Ok);
+        assert_eq!(verdict(Ok(()), Holder::Node), Verdict::Fault);
+        assert_eq!(verdict(in_use, Holder::Node), Verdict::Ok);
+        assert_eq!(verdict(in_use, Holder::Unit), Verdict::Ok);
+        assert_eq!(verdict(in_use, Holder::None), Verdict::Fault);
+        assert_eq!(verdict(in_use, Holder::Unknown), Verdict::Ok);
+        let denied = Err(io::ErrorKind::PermissionDenied);
+        assert_eq!(verdict(denied, Holder::None), Verdict::Warn);
+    }
+
+    #[test]
+    fn a_loopback_address_is_only_for_a_node_that_takes_no_mail_from_outside() {
+        let verdict = |listen: &str, found: &str| {
+            let text = format!(
+                "data_dir = \"/data\"\nname = \"n1\"\nregion = \"eu\"\nsmtp.name = \"mx1.example\"\n\
+                 smtp.listen = \"{listen}\"\ncluster.address = \"localhost:7400\""
+            );
+            let config = Config::parse(&text, Path::new("holdfast.toml")).unwrap();
+            judge_address(&config, Ok(vec![found.parse().unwrap()]), false).verdict
+        };
+        assert_eq!(verdict("0.0.0.0:25", "127.0.0.1:7400"), Verdict::Fault);
+        assert_eq!(verdict("127.0.0.1:25", "127.0.0.1:7400"), Verdict::Ok);
+        assert_eq!(verdict("0.0.0.0:25", "192.0.2.1:7400"), Verdict::Ok);
+    }
+
+    #[test]
+    fn a_name_needs_an_address_and_should_have_a_ptr_record() {
+        let verdict = |back: &[&str]| {
+            let back = back.iter().map(|name| (*name).to_owned()).collect();
+            let found = vec![("192.0.2.1".parse().unwrap(), Ok(back))];
+            judge_name("mx1.holdfast.example", Ok(found))[0].verdict
+        };
+        assert_eq!(verdict(&["MX1.holdfast.example"]), Verdict::Ok);
+        assert_eq!(verdict(&["dynamic.isp.example"]), Verdict::Warn);
+        assert_eq!(verdict(&[]), Verdict::Warn);
+        let nowhere = judge_name("mx1.holdfast.example", Err("no such name".into()));
+        assert_eq!(nowhere[0].verdict, Verdict::Fault);
+    }
+
+    #[test]
+    fn a_name_in_the_dns_does_not_show_that_the_other_nodes_know_it() {
+        let text = "data_dir = \"/data\"\nname = \"n1\"\nregion = \"eu\"\nsmtp.name = \"mx1.example\"\n\
+                    cluster.address = \"new.example:7400\"";
+        let config = Config::parse(text, Path::new("holdfast.toml")).unwrap();
+        let check = judge_address(&config, Ok(vec!["192.0.2.1:7400".parse().unwrap()]), true);
+        assert_eq!(check.verdict, Verdict::Warn);
+        assert!(check.fix.unwrap().contains("the old names"));
+    }
+}

@@ -1,0 +1,76 @@
+//! Whether the node takes mail for `<postmaster>`, as RFC 5321 section 4.5.1 wants. The check asks as a sender would,
+//! and sends no message.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
+
+use holdfast_context::config::Config;
+
+use super::Check;
+use crate::smtp_wire::{Reply, Wire};
+
+const NAME: &str = "postmaster";
+
+/// For the whole dialogue. The node may ask a primary about the mailbox.
+const TIME_MAX: Duration = Duration::from_secs(15);
+
+const FIX: &str = "smtp.postmaster must be a mailbox that exists, in a domain that `holdfast domain list` shows; after a \
+                   change: systemctl reload holdfast";
+
+/// `is_member`: the node runs, can be asked by this user, and belongs to a cluster.
+pub(super) async fn check(config: &Config, is_member: bool) -> Check {
+    let Some(listen) = config.smtp.listen.first().filter(|_| is_member) else {
+        return match config.smtp.postmaster {
+            Some(_) => Check::warn(
+                NAME,
+                "it is not known yet whether the node takes mail to <postmaster>",
+                "check again as root when the node runs and belongs to a cluster",
+            ),
+            None => Check::warn(NAME, "smtp.postmaster is not set", FIX),
+        };
+    };
+    let asked = tokio::time::timeout(TIME_MAX, ask(local(*listen))).await;
+    judge(asked.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())))
+}
+
+/// Where a client on this machine reaches the listener.
+fn local(listen: SocketAddr) -> SocketAddr {
+    match listen.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => (Ipv4Addr::LOCALHOST, listen.port()).into(),
+        IpAddr::V6(ip) if ip.is_unspecified() => (Ipv6Addr::LOCALHOST, listen.port()).into(),
+        _ => listen,
+    }
+}
+
+/// The node's answer about the recipient.
+async fn ask(node: SocketAddr) -> io::Result<Reply> {
+    let mut wire = Wire::connect(node).await?;
+    let mut reply = wire.reply().await?;
+    for command in ["EHLO localhost", "MAIL FROM:<>", "RCPT TO:<postmaster>"] {
+        if !reply.is_positive() {
+            return Err(io::Error::other(reply.text));
+        }
+        wire.write(format!("{command}\r\n").as_bytes()).await?;
+        reply = wire.reply().await?;
+    }
+    // The answer is known, whatever becomes of this.
+    let _ended = wire.write(b"QUIT\r\n").await;
+    Ok(reply)
+}
+
+fn judge(asked: io::Result<Reply>) -> Check {
+    let reply = match asked {
+        Ok(reply) => reply,
+        Err(error) => {
+            let found = format!("the node cannot be asked about <postmaster>: {error}");
+            return Check::warn(NAME, found, "see `holdfast status`, and check again");
+        }
+    };
+    let mail = "mail to <postmaster>";
+    match reply.code {
+        ..400 => Check::ok(NAME, format!("{mail} is accepted")),
+        400..500 => Check::warn(NAME, format!("{mail} is deferred: {}", reply.text), FIX),
+        _ => Check::fault(NAME, format!("{mail} is rejected: {}", reply.text), FIX),
+    }
+}

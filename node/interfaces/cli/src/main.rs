@@ -1,0 +1,146 @@
+//! `holdfast`: the server and its clients in one binary.
+//!
+//! `serve` runs a node, which starts its workers as `holdfast worker`. `dev` and `demo` run several nodes as processes. All other commands ask a running node.
+//!
+//! | question | file |
+//! |---|---|
+//! | What does a command of the command line do? | the file of its noun, then `node/interfaces/admin/`, `node/service/operations/` and `node/queue/ledger/src/apply/` |
+//! | Which group of the help has a command, and which options does `-h` show? | `help.rs` |
+//! | Which key may a file for `domain apply` have? | `domain/entry.rs` |
+//! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `postfix/settings.rs` |
+
+#![recursion_limit = "256"]
+
+mod access;
+mod account;
+mod acme;
+mod audit;
+mod brand;
+mod cli;
+mod client;
+mod cluster;
+mod config;
+mod confirm;
+mod demo;
+mod dev;
+mod doctor;
+mod domain;
+mod drill;
+mod events;
+mod failure;
+mod fates;
+mod generate;
+mod help;
+mod mail;
+mod money;
+mod name_use;
+mod node;
+mod notify;
+mod output;
+mod owner;
+mod plan;
+mod postfix;
+mod processor;
+mod progress;
+mod recipients;
+mod recover;
+mod route;
+mod serve;
+mod smtp_wire;
+mod snapshot;
+mod status;
+mod stopped;
+mod top;
+mod usage;
+mod values;
+
+use std::process::ExitCode;
+
+use cli::{Cli, Command, Global};
+use failure::{Exit, Failure};
+use output::Output;
+
+/// RocksDB uses it too. Its buffers come and go on many threads, and the C library's allocator would keep about twice
+/// the memory that a node uses.
+#[cfg(feature = "jemalloc")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
+
+fn main() -> ExitCode {
+    if let Err(failure) = processor::check() {
+        return failure.report();
+    }
+    // Before any thread is started.
+    if std::env::args_os().skip(1).eq([holdfast_decoder::ARGUMENT]) {
+        return holdfast_decoder::serve();
+    }
+    end_with_the_reader();
+    let cli = help::parse();
+    let runtime = match tokio::runtime::Runtime::new() {
+        Ok(runtime) => runtime,
+        Err(error) => {
+            return Failure::new("the program could not start its threads", error).report();
+        }
+    };
+    match runtime.block_on(run(cli)) {
+        Ok(exit) => exit.into(),
+        Err(failure) => failure.report(),
+    }
+}
+
+/// Ends the process quietly when the reader of standard error has gone, as `head` does.
+fn end_with_the_reader() {
+    let usual = std::panic::take_hook();
+    std::panic::set_hook(Box::new(move |panic| {
+        let text = panic.payload_as_str().unwrap_or_default();
+        if text.starts_with("failed printing to std") {
+            std::process::exit(Exit::Failed as i32);
+        }
+        usual(panic);
+    }));
+}
+
+async fn run(cli: Cli) -> Result<Exit, Failure> {
+    let output = Output::new(cli.global.format());
+    match carry_out(&cli.global, cli.command, output).await {
+        Err(failure) if failure.exists() && cli.global.if_missing => {
+            if output.is_json() {
+                output.json(
+                    "unchanged/v1",
+                    &serde_json::json!({"changed": false, "why": failure.why()}),
+                )?;
+            } else {
+                output.line("It exists already. Nothing was changed.")?;
+            }
+            Ok(Exit::Done)
+        }
+        outcome => outcome,
+    }
+}
+
+async fn carry_out(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
+    match command {
+        Command::Serve(args) => serve::run(global, args).await,
+        Command::Doctor => doctor::run(global, output).await,
+        Command::Config(command) => config::run(command, output),
+        Command::Status(asked) => status::run(global, asked, output).await,
+        Command::Events(asked) => events::run(global, asked, output).await,
+        Command::Top => top::run(&mut client::connect(global).await?).await,
+        Command::Cluster(command) => cluster::run(global, command, output).await,
+        Command::Node(command) => node::run(global, command, output).await,
+        Command::Domain(command) => domain::run(global, command, output).await,
+        Command::Mail(command) => mail::run(global, command, output).await,
+        Command::Notify(asked) => notify::run(global, asked, output).await,
+        Command::Account(command) => account::run(global, command, output).await,
+        Command::Brand(asked) => brand::run(global, asked, output).await,
+        Command::Plan(command) => plan::run(global, command, output).await,
+        Command::Usage(asked) => usage::run(global, asked, output).await,
+        Command::Snapshot(command) => snapshot::run(global, command, output).await,
+        Command::Drill(command) => drill::run(global, command, output).await,
+        Command::Access(command) => access::run(global, command, output).await,
+        Command::Audit(which) => audit::run(global, which, output).await,
+        Command::Dev(args) => dev::run(args, output).await,
+        Command::Generate { dir } => generate::run(&dir, output),
+        Command::Demo(args) => demo::run(args, output).await,
+    }
+}

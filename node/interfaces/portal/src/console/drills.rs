@@ -1,0 +1,276 @@
+//! Drills: their list, their reports, and the buttons that start and stop one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect};
+use holdfast_admin::drills;
+use holdfast_admin::reports::drill::{RATE, figures, plan, seconds, state_word};
+use holdfast_admin::reports::plain;
+use holdfast_admin_proto::{Drill, DrillRunRequest, DrillSchedule};
+use holdfast_context::notation;
+use holdfast_ledger::drill::{KINDS, kind};
+use holdfast_operations::Error;
+use holdfast_operations::drill::plan::{cuts_off, takes_node};
+use holdfast_proto::ledger::DrillReport;
+
+use super::Console;
+use super::chart::{Chart, Flow};
+use super::page::{Answer, Frame, Refusal, capital, label, lasting, moment, render};
+use super::session::{Posted, SignedIn};
+use crate::web::Problem;
+
+/// Pairs of bars in the chart of a report, at most.
+const BARS_MAX: usize = 80;
+
+/// What the form asks for.
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Asked {
+    kind: String,
+    /// `node:NAME` or `region:NAME`. Empty: the cluster chooses.
+    target: String,
+    duration: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/drills.html")]
+struct List {
+    frame: Frame,
+    /// The word of each kind, and its name.
+    kinds: Vec<(&'static str, String)>,
+    nodes: Vec<String>,
+    regions: BTreeSet<String>,
+    /// The newest first.
+    drills: Vec<Summary>,
+    schedules: Vec<Schedule>,
+}
+
+struct Summary {
+    id: String,
+    title: String,
+    began: String,
+    colour: &'static str,
+    result: String,
+    /// The longest time without an accepted canary.
+    gap: String,
+    lost: String,
+    is_running: bool,
+}
+
+struct Schedule {
+    name: String,
+    kind: String,
+    every: String,
+    next: String,
+    not_run: String,
+}
+
+#[derive(Template)]
+#[template(path = "console/drill_question.html")]
+struct Question {
+    frame: Frame,
+    asked: Asked,
+    title: String,
+    plan: String,
+    /// The node that serves this page is cut off in the drill.
+    fails_here: bool,
+}
+
+#[derive(Template)]
+#[template(path = "console/drill.html")]
+struct Report {
+    frame: Frame,
+    drill: Summary,
+    plan: String,
+    why: String,
+    figures: Vec<(String, String)>,
+    chart: Option<Chart>,
+    /// The time since the beginning, and what happened.
+    events: Vec<(String, String)>,
+}
+
+pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
+    let (known, members) = (drills::list(&console.cluster)?, console.cluster.members());
+    render(&List {
+        frame: Frame::of(&who, "/drills"),
+        kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
+        nodes: members.iter().map(|it| it.name.clone()).collect(),
+        regions: members.iter().map(|it| it.region.clone()).collect(),
+        drills: known.drills.iter().rev().map(summary).collect(),
+        schedules: known.schedules.into_iter().map(schedule).collect(),
+    })
+}
+
+pub(super) async fn report(
+    State(console): State<Arc<Console>>,
+    who: SignedIn,
+    Path(id): Path<String>,
+) -> Answer {
+    let drill = drills::list(&console.cluster)?
+        .drills
+        .into_iter()
+        .find(|it| it.id == id);
+    let missing = "There is no such drill. The cluster keeps only the last ones.";
+    let drill = drill.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, missing))?;
+    let report = drill.report.as_ref();
+    let figures = report.map(figures).unwrap_or_default().into_iter();
+    render(&Report {
+        frame: Frame::of(&who, "/drills"),
+        drill: summary(&drill),
+        plan: plan(&drill, &lasting(drill.duration_ms)),
+        why: report
+            .map(|it| capital(&plain(&it.why)))
+            .unwrap_or_default(),
+        figures: figures
+            .map(|(name, value)| (capital(name), value))
+            .collect(),
+        chart: report.and_then(chart),
+        events: drill
+            .events
+            .iter()
+            .map(|it| (seconds(it.at_ms), plain(&it.what)))
+            .collect(),
+    })
+}
+
+/// Says what would fail. The form on the page names just that, so that the cluster does not choose again.
+pub(super) async fn ask(
+    State(console): State<Arc<Console>>,
+    who: SignedIn,
+    Query(mut asked): Query<Asked>,
+) -> Answer {
+    let drill = run(&console, &who, &asked, true).await?;
+    asked.target = match (kind(&drill.kind), drill.nodes.first()) {
+        (Some(kind), Some(node)) if takes_node(kind) => format!("node:{node}"),
+        _ if !drill.region.is_empty() => format!("region:{}", drill.region),
+        _ => String::new(),
+    };
+    let is_cut_off = kind(&drill.kind).is_some_and(cuts_off);
+    render(&Question {
+        frame: Frame::of(&who, "/drills"),
+        asked,
+        title: title(&drill),
+        plan: plan(&drill, &lasting(drill.duration_ms)),
+        fails_here: is_cut_off && drill.nodes.contains(&who.node),
+    })
+}
+
+pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
+    let field = |name| posted.fields.get(name).to_owned();
+    let asked = Asked {
+        kind: field("kind"),
+        target: field("target"),
+        duration: field("duration"),
+    };
+    let drill = run(&console, &posted.who, &asked, false).await?;
+    Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
+}
+
+pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
+    posted.who.may_act()?;
+    let drill = drills::stop(&console.cluster, &posted.who.person()).await?;
+    Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
+}
+
+/// Returns when the drill has begun.
+async fn run(
+    console: &Console,
+    who: &SignedIn,
+    asked: &Asked,
+    dry_run: bool,
+) -> Result<Drill, Refusal> {
+    who.may_act()?;
+    let wrong =
+        |why: notation::NoSpan| Problem::Wrong(why.or("the duration is not a time such as 5m"));
+    let duration = notation::span(&asked.duration).map_err(wrong)?;
+    let target = |prefix: &str| {
+        asked
+            .target
+            .strip_prefix(prefix)
+            .unwrap_or_default()
+            .to_owned()
+    };
+    let request = DrillRunRequest {
+        kind: asked.kind.clone(),
+        region: target("region:"),
+        node: target("node:"),
+        duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+        rate: RATE,
+        dry_run,
+    };
+    let mut changes = drills::run(console.cluster.clone(), &who.person(), request).await?;
+    let first = changes.recv().await;
+    let unknown = || {
+        Error::unavailable("it is not known whether the drill has begun: see the list of drills")
+    };
+    Ok(first.ok_or_else(unknown)??)
+}
+
+/// `Region loss: eu`
+fn title(drill: &Drill) -> String {
+    match (drill.region.as_str(), drill.nodes.join(", ")) {
+        ("", nodes) if nodes.is_empty() => label(&drill.kind),
+        ("", nodes) => format!("{}: {nodes}", label(&drill.kind)),
+        (region, _) => format!("{}: {region}", label(&drill.kind)),
+    }
+}
+
+fn summary(drill: &Drill) -> Summary {
+    let (report, result) = (drill.report.as_ref(), state_word(drill));
+    let unknown = || "–".to_owned();
+    Summary {
+        id: drill.id.clone(),
+        title: title(drill),
+        began: moment(drill.began_at_ms),
+        colour: match result {
+            "passed" => "green",
+            "failed" => "red",
+            _ if drill.under_way => "yellow",
+            _ => "grey",
+        },
+        result: capital(result),
+        gap: report
+            .and_then(|it| it.accept_gap_ms)
+            .map_or_else(unknown, seconds),
+        lost: report.map_or_else(unknown, |it| it.lost.to_string()),
+        is_running: drill.under_way,
+    }
+}
+
+fn schedule(schedule: DrillSchedule) -> Schedule {
+    Schedule {
+        kind: label(&schedule.kind),
+        every: lasting(schedule.every_ms),
+        next: moment(schedule.next_at_ms),
+        not_run: plain(&schedule.not_run),
+        name: schedule.name,
+    }
+}
+
+fn chart(report: &DrillReport) -> Option<Chart> {
+    let all = report
+        .accepted_per_s
+        .len()
+        .max(report.delivered_per_s.len());
+    let step = all.div_ceil(BARS_MAX).max(1);
+    let sum = |counts: &[u32], slot: usize| {
+        let counts = counts.iter().skip(slot * step).take(step);
+        counts.map(|count| u64::from(*count)).sum()
+    };
+    let flow = |slot| Flow {
+        accepted: sum(&report.accepted_per_s, slot),
+        delivered: sum(&report.delivered_per_s, slot),
+    };
+    // The labels divide the time into four parts.
+    let flows: Vec<Flow> = (0..all.div_ceil(step).next_multiple_of(4))
+        .map(flow)
+        .collect();
+    let failure = report.injected_ms..report.healed_ms;
+    let middle_ms = |slot: usize| (slot * step * 1000 + step * 500) as u64;
+    let chart = Chart::of(&flows, |slot| format!("{} s", slot * step));
+    (all > 0).then(|| chart.shaded("The failure", |slot| failure.contains(&middle_ms(slot))))
+}

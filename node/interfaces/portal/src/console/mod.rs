@@ -1,0 +1,160 @@
+//! The operators' console: the cluster, its problems and its domains in a browser, on an address of its own.
+//!
+//! The pages show the reports of `holdfast_admin`, and the states of the domains. They work without
+//! scripts. No page reads a message, so operators see no subject, header or body.
+//!
+//! A page needs a `page::Frame`, and only a signed-in operator has one (`session.rs`).
+
+mod chart;
+mod domain;
+mod domains;
+mod drills;
+mod findings;
+mod markdown;
+mod nodes;
+mod overview;
+mod page;
+mod runbooks;
+mod session;
+mod trace;
+mod traffic;
+
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use axum::Router;
+use axum::extract::{Request, State};
+use axum::middleware::{Next, from_fn_with_state, map_response};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use holdfast_context::Cluster;
+use holdfast_net::listen::Listener;
+use holdfast_net::tls::WebServer;
+use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::watch::Surveys;
+use holdfast_system::compute::Pool;
+use tokio_util::sync::CancellationToken;
+
+use crate::costs::{self, PUBLIC, PUBLIC_FORM};
+use crate::web::cost::{Cost, Meter, Remedies};
+use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, with_headers};
+use findings::Finder;
+use page::{Answer, Refusal};
+use traffic::Traffic;
+
+/// Answers all requests. A search reads the names of all domains, so it does not run on the threads that carry mail.
+static REQUESTS: Pool = Pool::new(2, CONNECTIONS_MAX);
+
+/// What all pages use.
+struct Console {
+    cluster: Cluster,
+    surveys: Arc<Surveys>,
+    authenticator: Arc<Authenticator>,
+    finder: Finder,
+    traffic: Traffic,
+    sandbox_key: Option<String>,
+}
+
+/// What a node needs to serve the console.
+pub struct Options {
+    pub listener: Listener,
+    /// Changes when the certificate is renewed.
+    pub tls: Arc<ArcSwap<WebServer>>,
+    pub authenticator: Arc<Authenticator>,
+    pub surveys: Arc<Surveys>,
+    pub sandbox_key: Option<String>,
+}
+
+/// Serves until `stop` is cancelled. A drained node goes on serving: operators watch its maintenance here.
+pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
+    let console = Arc::new(Console {
+        surveys: options.surveys,
+        cluster,
+        authenticator: options.authenticator,
+        finder: Finder::default(),
+        traffic: Traffic::default(),
+        sandbox_key: options.sandbox_key,
+    });
+    let site = Site {
+        router: router(console.clone()),
+        requests: &REQUESTS,
+        refusal: |problem| Refusal::from(problem).into_response(),
+    };
+    tokio::select! {
+        () = web::serve(options.listener, options.tls, site, stop) => {}
+        () = console.finder.serve(&console) => {}
+        () = console.traffic.keep(&console.cluster) => {}
+    }
+}
+
+/// Operators are few, and their pages read all domains.
+const PAGE: Cost = costs::LIST;
+
+/// No form is longer than that of the sign-in.
+const FORM: Cost = Cost {
+    input: PUBLIC_FORM.input,
+    ..costs::FORM
+};
+
+fn router(console: Arc<Console>) -> Router {
+    let pages = Routes::new()
+        .route("/", get(overview::show), PAGE)
+        .route("/problems", get(findings::show), PAGE)
+        .route("/domains", get(domains::list), PAGE)
+        .route("/domains/{name}", get(domain::show), PAGE)
+        .route("/trace", get(trace::show), PAGE)
+        .route("/drills", get(drills::list), PAGE)
+        .route("/drills/start", get(drills::ask), PAGE)
+        .route("/drills/start", post(drills::start), FORM)
+        .route(
+            "/drills/stop",
+            post(drills::stop),
+            Cost {
+                remedies: Remedies::All,
+                ..FORM
+            },
+        )
+        .route("/drills/{id}", get(drills::report), PAGE)
+        .route("/runbooks", get(runbooks::list), PAGE)
+        .route("/runbooks/{name}", get(runbooks::show), PAGE)
+        .route("/sandbox/{key}/{account}", get(session::of_sandbox), PUBLIC)
+        .route("/sign-in", get(session::form), PUBLIC)
+        .route("/sign-in", post(session::sign_in), PUBLIC_FORM)
+        .route(
+            "/sign-out",
+            post(session::sign_out),
+            Cost {
+                remedies: Remedies::All,
+                ..FORM
+            },
+        );
+    let files = Routes::new()
+        .route("/console.css", get(page::style), PUBLIC)
+        .route("/console.js", get(page::script), PUBLIC);
+    let known = console.clone();
+    (pages.into_router())
+        .fallback(page::not_found)
+        .layer(from_fn_with_state(console.clone(), refuse_while_behind))
+        .merge(files.into_router())
+        .layer(Meter::layer(move |_, parts| session::party(&known, parts)))
+        .layer(map_response(show_problem))
+        .layer(map_response(with_headers))
+        .with_state(console)
+}
+
+/// Puts a refusal that came before the handler into the console's frame.
+async fn show_problem(mut response: Response) -> Response {
+    match response.extensions_mut().remove::<Problem>() {
+        Some(problem) => Refusal::from(problem).into_response(),
+        None => response,
+    }
+}
+
+async fn refuse_while_behind(
+    State(console): State<Arc<Console>>,
+    request: Request,
+    next: Next,
+) -> Answer {
+    console.cluster.may_answer_people().map_err(Problem::from)?;
+    Ok(next.run(request).await)
+}

@@ -1,0 +1,365 @@
+//! Sends what a person has written in `form.rs`. Whatever goes wrong, the person gets the text back.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::State;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_cluster::acceptor::NotAccepted;
+use holdfast_decoder::Done;
+use holdfast_decoder::messages::{Compose, File, Forward, Forwarded};
+use holdfast_inbound::written::{self, NotSent, Refused, Written};
+use holdfast_ledger::inbox::NEW_KEYS_MAX;
+use holdfast_ledger::{Refusal, query};
+use holdfast_mail::Address;
+use holdfast_message::{BadRecipients, Mailbox, RECIPIENTS_MAX};
+use tokio::task::JoinHandle;
+
+use super::form::{self, Form, LINE_CHARACTERS_MAX};
+use super::{Visitor, code};
+use crate::Portal;
+use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
+use crate::reading::Reader;
+use crate::request::Fields;
+use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
+use crate::web::{CutFields, Room};
+
+/// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
+const FILES_OCTETS_MAX: usize = 18_000_000;
+
+/// The longest text that is shown fits as a quotation.
+const TEXT_OCTETS_MAX: usize = 4 << 20;
+
+pub(super) const COST: Cost = Cost {
+    payer: Payer::Link,
+    rate: Rate {
+        name: "written mail",
+        person: 60,
+        customer: 3_000,
+    },
+    remedies: Remedies::None,
+    input: Input::Form(
+        Size {
+            octets: FILES_OCTETS_MAX + TEXT_OCTETS_MAX,
+            // A phone needs minutes.
+            time: Duration::from_secs(300),
+            // The fields, and the encoded message.
+            copies: 3,
+            too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
+        },
+        FieldSizes {
+            each: FIELD_OCTETS_MAX,
+            except: &[
+                ("name", 4 * LINE_CHARACTERS_MAX),
+                ("subject", 4 * LINE_CHARACTERS_MAX),
+                ("to", LIST_OCTETS_MAX),
+                ("cc", LIST_OCTETS_MAX),
+                ("bcc", LIST_OCTETS_MAX),
+                ("text", TEXT_OCTETS_MAX),
+                ("references", REFERENCES_OCTETS_MAX),
+                ("origin", 12 * LINE_CHARACTERS_MAX + 100),
+            ],
+        },
+    ),
+    memory: 1 << 20,
+    answer: 32 << 20,
+};
+
+/// Of each of To, Cc and Bcc.
+const LIST_OCTETS_MAX: usize = 64 << 10;
+
+/// A reply has 20 ids of 900 octets at most.
+const REFERENCES_OCTETS_MAX: usize = 20 << 10;
+
+/// Of an address, a hash or the name of a file.
+const FIELD_OCTETS_MAX: usize = 1 << 10;
+
+/// The next page shows the mark, unless that takes longer.
+const MARK_TIME_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Template)]
+#[template(path = "write_ended.html")]
+struct Ended {
+    frame: Frame,
+    form: Form,
+}
+
+pub(super) async fn send(
+    State(portal): State<Arc<Portal>>,
+    visitor: Result<Visitor, Response>,
+    room: Room,
+    fields: Result<CutFields, Problem>,
+) -> Result<Response, Problem> {
+    let (visitor, CutFields { fields, cut }) = match (visitor, fields) {
+        (Ok(visitor), fields) => (visitor, fields?),
+        (Err(away), Ok(CutFields { fields, .. })) if away.status().is_redirection() => {
+            let frame = Frame {
+                is_inbox: true,
+                ..Frame::anonymous()
+            };
+            return Ok((
+                StatusCode::UNAUTHORIZED,
+                render(&Ended {
+                    frame,
+                    form: Form::of(&fields),
+                })?,
+            )
+                .into_response());
+        }
+        (Err(away), _) => return Ok(away),
+    };
+    let mut form = Form::of(&fields);
+    let submitted = async {
+        visitor.check_form(&fields)?;
+        if let Some(why) = cut.iter().find_map(|name| too_long(name)) {
+            return Err(Problem::Wrong(why));
+        }
+        submit(&portal, &visitor, &mut form, &fields, &room).await
+    };
+    let Err(problem) = submitted.await else {
+        let list = visitor
+            .frame()
+            .link(with_parameter("/inbox", "sent", &form.nonce));
+        return Ok(Redirect::to(&list).into_response());
+    };
+    let text = match &problem {
+        Problem::Wrong(why) if !form.first_try.is_empty() => format!("Sent shows whether the first attempt went out. This one did not: {why}."),
+        Problem::Wrong(why) | Problem::BadQuery(why) => format!("The message was not sent: {why}."),
+        Problem::Unable(why) => format!("Please press Send again in a moment: {why}. The message will not go out twice."),
+        Problem::ForeignForm => "The message was not sent: the form is from an earlier link. Look it over, and press Send again.".to_owned(),
+        Problem::NotSignedIn | Problem::NotFound | Problem::TooOften => problem.text(),
+    };
+    let files = if fields.files("file").next().is_some() {
+        " Choose your files again."
+    } else {
+        ""
+    };
+    Ok((
+        problem.status(),
+        form::page(&portal, &visitor, form, for_customers(&text) + files).await?,
+    )
+        .into_response())
+}
+
+/// Why a field that was cut refuses the form. The name and the subject do not.
+fn too_long(field: &str) -> Option<String> {
+    let what = match field {
+        "name" | "subject" | "forwarded_files" => return None,
+        "to" => "the list in To",
+        "cc" => "the list in Cc",
+        "bcc" => "the list in Bcc",
+        "text" => "its text",
+        _ => "a hidden field of the form",
+    };
+    Some(format!("{what} is too long, and its end is now cut off"))
+}
+
+async fn submit(
+    portal: &Portal,
+    visitor: &Visitor,
+    form: &mut Form,
+    fields: &Fields,
+    room: &Room,
+) -> Result<(), Problem> {
+    code::read_nonce(&form.nonce)?;
+    let senders = visitor.senders();
+    let chosen = senders
+        .iter()
+        .find(|(it, _)| form.from.is_empty() || it.to_unicode() == form.from);
+    let (from, alias) =
+        chosen.ok_or_else(|| Problem::Wrong(format!("you may not write as {:.100}", form.from)))?;
+    let Done {
+        answer: mut along,
+        output,
+    } = forwarded(portal, visitor, form, room).await?;
+    let mut rest = &output[..];
+    let mut contents = Vec::from_iter(
+        along
+            .files
+            .iter()
+            .filter_map(|it| rest.split_off(..it.octets)),
+    );
+    for file in fields.files("file") {
+        let (name, media_type) = (file.name.clone(), file.media_type.clone());
+        along.files.push(File {
+            name,
+            media_type,
+            octets: file.content.len(),
+            ..File::default()
+        });
+        contents.push(&file.content);
+    }
+    if along.files.iter().map(|it| it.octets).sum::<usize>() > FILES_OCTETS_MAX {
+        return Err(Problem::Wrong(too_large()));
+    }
+    if form.subject.is_empty()
+        && form.text.trim().is_empty()
+        && along.files.is_empty()
+        && along.html.is_none()
+    {
+        return Err(Problem::Wrong(
+            "it has no subject, no text and no file".to_owned(),
+        ));
+    }
+    let form_hash =
+        blake3::Hash::from_hex(&form.first_try).map_or_else(|_| form.hash(&contents), Into::into);
+    let draft = Compose {
+        from: Mailbox {
+            name: form.name.clone(),
+            address: from.to_string(),
+        },
+        to: form.to.clone(),
+        cc: form.cc.clone(),
+        bcc: form.bcc.clone(),
+        subject: form.subject.clone(),
+        text: form.text.clone(),
+        message_id: format!(
+            "{:.32}@{}",
+            blake3::Hash::from(form_hash).to_hex(),
+            visitor.domain
+        ),
+        date: holdfast_cluster::now(),
+        references: form.references.clone(),
+        along,
+    };
+    let composed = holdfast_decoder::run(room.customer(), draft, &contents).await?;
+    let written = Written {
+        account: visitor.maker.clone(),
+        from: from.clone(),
+        to: recipients(&composed.answer.map_err(Problem::Wrong)?)?,
+        content: composed.output.into(),
+        form_hash,
+        client: visitor.client.0,
+    };
+    let sent = written::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
+    if matches!(sent, Err(NotSent::Unknown(_))) {
+        form.first_try = blake3::Hash::from(form_hash).to_string();
+    }
+    sent.map_err(not_sent)?;
+    // The next page shows the copy.
+    portal.cluster.read_barrier().await;
+    // The message is sent, whatever becomes of the mark.
+    if let Ok(Some(marking)) = mark_answered(portal, visitor, &form.answered, alias) {
+        let _is_late = tokio::time::timeout(MARK_TIME_MAX, marking).await;
+    }
+    Ok(())
+}
+
+/// All who share the address that has answered see that, so that nobody answers again.
+fn mark_answered(
+    portal: &Portal,
+    visitor: &Visitor,
+    id: &str,
+    alias: &str,
+) -> Result<Option<JoinHandle<()>>, Problem> {
+    let Ok(id) = id.parse() else { return Ok(None) };
+    let view = portal.cluster.view();
+    let position = Reader::of_visitor(visitor)
+        .rows(&view, id)?
+        .swap_remove(0)
+        .seq();
+    let mut names = vec![visitor.inbox.name.clone()];
+    if alias != visitor.inbox.name {
+        let sharing = query::inboxes(&view, &visitor.domain)?.into_iter();
+        let sharing =
+            sharing.filter(|it| it.name == alias || it.aliases.iter().any(|it| it == alias));
+        names.extend(sharing.map(|it| it.name).take(NEW_KEYS_MAX - 1));
+    }
+    Ok(Some(visitor.mark(portal, names, position, true)))
+}
+
+fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
+    let address = |it: &String| {
+        // `vera@example` is a slip that would bounce only later.
+        let has_dot = |it: &Address| {
+            it.domain()
+                .is_some_and(|domain| domain.as_str().contains('.'))
+        };
+        let address = Address::parse(it, true).ok().filter(has_dot);
+        address.ok_or_else(|| Problem::Wrong(format!("{it} is not a whole address")))
+    };
+    let all = all.iter().map(address).collect::<Result<Vec<_>, _>>()?;
+    match all.len() {
+        0 => Err(Problem::Wrong("it has no recipient".to_owned())),
+        1..=RECIPIENTS_MAX => Ok(all),
+        _ => Err(Problem::Wrong(BadRecipients::TooMany.to_string())),
+    }
+}
+
+async fn forwarded(
+    portal: &Portal,
+    visitor: &Visitor,
+    form: &Form,
+    room: &Room,
+) -> Result<Done<Forwarded>, Problem> {
+    if form.forwarded.is_empty() {
+        return Ok(Done {
+            answer: Forwarded::default(),
+            output: Vec::new(),
+        });
+    }
+    let gone = || {
+        Problem::Wrong(
+            "the message to forward is not here any more. It may be on your server by now"
+                .to_owned(),
+        )
+    };
+    let opened = Reader::of_visitor(visitor).open(
+        portal,
+        form.forwarded.parse().map_err(|_| gone())?,
+        "the message, to forward it",
+    );
+    let opened = opened.map_err(|problem| {
+        if matches!(problem, Problem::NotFound) {
+            gone()
+        } else {
+            problem
+        }
+    })?;
+    Ok(opened
+        .decode(portal, room, Forward(form.ticked()))
+        .await??)
+}
+
+fn too_large() -> String {
+    format!(
+        "its attachments are larger than {}. Leave some out",
+        bytes(FILES_OCTETS_MAX as u64)
+    )
+}
+
+fn not_sent(why: NotSent) -> Problem {
+    match why {
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchSent)) => {
+            Problem::Wrong("your company has sent as much as it may in one hour; try again later. Mail to colleagues does not count".to_owned())
+        }
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::FullForNow | Refusal::FullForGood)) => {
+            Problem::Wrong("there is no room for it in your own queue, or in a recipient's; tell your administrator".to_owned())
+        }
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchWaits)) => Problem::Wrong(Refused::TooMuchWaits.to_string()),
+        NotSent::Refused(Refused::Unreadable | Refused::Upgrading) => Problem::Unable(why.to_string()),
+        NotSent::Recipient { .. } | NotSent::Refused(_) => Problem::Wrong(why.to_string()),
+        NotSent::Unreadable(error) => error.into(),
+        NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_message::{Draft, mailboxes};
+
+    use super::*;
+
+    #[test]
+    fn the_longest_fields_make_a_header_that_a_node_accepts() {
+        let each = format!("{} <{}@b.example>,", "n".repeat(590), "a".repeat(50));
+        let draft = Draft {
+            to: mailboxes(&each.repeat(RECIPIENTS_MAX)).unwrap(),
+            references: vec!["a".to_owned(); REFERENCES_OCTETS_MAX / 2],
+            ..Draft::default()
+        };
+        assert!(draft.write().len() < 256 << 10);
+    }
+}

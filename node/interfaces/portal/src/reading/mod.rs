@@ -1,0 +1,356 @@
+//! Reading one message, for an account, a person in an inbox, or a program. Reading changes nothing in the queue.
+//!
+//! [`Reader::open`] decides who gets a message, and every way to its content begins there. `page.rs` shows it, and
+//! `files.rs` sends its parts. A worker decodes it.
+
+pub(crate) mod files;
+mod page;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{FromRequestParts, Path};
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use axum::routing::get;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::history;
+use holdfast_decoder::messages::{Read, Searched, Take, TooComplex};
+use holdfast_decoder::{Done, Failed};
+use holdfast_ledger::account::Account;
+use holdfast_ledger::{KvRead, Refusal, query};
+use holdfast_mail::{Domain, Envelope, MessageId};
+use holdfast_operations::Person;
+
+use crate::Portal;
+use crate::costs::READING;
+use crate::find::{self, Row};
+use crate::inbox::Visitor;
+use crate::page::{Frame, Problem, with_parameter};
+use crate::request::SignedIn;
+use crate::web::cost::Payer;
+use crate::web::{Room, Routes};
+
+/// A larger message can only be downloaded.
+const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
+
+/// Of messages that are attached to each other.
+const DEPTH_MAX: usize = 8;
+
+/// How long a body may take to come from another node.
+const FETCH_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// The routes below the address of a message.
+pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
+    let cost = READING.by(payer);
+    Routes::new()
+        .route("/", get(page::show), cost)
+        .route("/html", get(files::html), cost)
+        .route("/attachments/{number}", get(files::attachment), cost)
+        .route("/message.eml", get(files::source), cost)
+}
+
+/// Who asks for a message.
+pub(crate) struct Reader {
+    domain: Domain,
+    /// `None`: an account, which reads all mail of the domain.
+    visitor: Option<Visitor>,
+    /// Why an account sees only what the list has.
+    pub(crate) refusal: Option<Refusal>,
+    person: Person,
+}
+
+/// A message that the reader may read.
+pub(crate) struct Opened {
+    pub(crate) envelope: Envelope,
+    /// The reader must not learn of blind copies.
+    is_personal: bool,
+    /// Leads to an attached message: an attachment's index for each step. Empty: the message itself is meant.
+    inside: Vec<usize>,
+}
+
+/// A search through the content of a reader's messages. The history has one entry for it.
+pub(crate) struct ContentSearch<'a> {
+    reader: &'a Reader,
+    portal: &'a Portal,
+}
+
+/// Why a message is not shown. The original can still be downloaded.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Unreadable {
+    #[error("it is larger than {} MB", MESSAGE_OCTETS_MAX >> 20)]
+    Large,
+    #[error("{0}")]
+    Complex(TooComplex),
+    #[error("it takes too much memory or time to show")]
+    Costly,
+}
+
+impl Reader {
+    pub(crate) fn of_account(
+        view: &dyn KvRead,
+        domain: Domain,
+        account: &Account,
+        person: Person,
+    ) -> Result<Self, Problem> {
+        Ok(Self {
+            refusal: query::reading_refusal(view, &domain, account)?,
+            domain,
+            visitor: None,
+            person,
+        })
+    }
+
+    pub(crate) fn of_visitor(visitor: &Visitor) -> Self {
+        Self {
+            domain: visitor.domain.clone(),
+            visitor: Some(visitor.clone()),
+            refusal: None,
+            person: visitor.person(),
+        }
+    }
+
+    /// The reader's rows of the message. Another one's message is not found.
+    pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
+        let mut found = Vec::new();
+        match &self.visitor {
+            None => found = find::rows(view, &self.domain, &[id])?,
+            Some(visitor) => {
+                for (domain, inbox) in visitor.places() {
+                    let mut rows = find::rows(view, domain, &[id])?;
+                    rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
+                    found.extend(find::in_inbox(view, domain, inbox, rows)?);
+                }
+            }
+        }
+        if found.is_empty() {
+            Err(Problem::NotFound)
+        } else {
+            Ok(found)
+        }
+    }
+
+    /// Gives access to the content, and enters that in the history. `what` is the part that is read.
+    pub(crate) fn open(
+        &self,
+        portal: &Portal,
+        id: MessageId,
+        what: &str,
+    ) -> Result<Opened, Problem> {
+        let opened = self.open_unnoted(portal, id)?;
+        self.note(portal, what, history::about(history::READ, id));
+        Ok(opened)
+    }
+
+    pub(crate) fn search<'a>(&'a self, portal: &'a Portal) -> Result<ContentSearch<'a>, Problem> {
+        portal.may_enter(&format!("search of {}", self.person.who))?;
+        self.note(
+            portal,
+            "the texts of the inbox, in a search",
+            history::trace_event(history::READ),
+        );
+        Ok(ContentSearch {
+            reader: self,
+            portal,
+        })
+    }
+
+    fn open_unnoted(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
+        let view = portal.cluster.view();
+        if self.refusal.is_some() || !self.rows(&view, id)?.iter().any(Row::has_content) {
+            return Err(Problem::NotFound);
+        }
+        Ok(Opened {
+            envelope: query::envelope(&view, id)?.ok_or(Problem::NotFound)?,
+            is_personal: self.visitor.is_some(),
+            inside: Vec::new(),
+        })
+    }
+
+    fn note(&self, portal: &Portal, what: &str, event: TraceEvent) {
+        portal.cluster.note(TraceEvent {
+            domain: self.domain.to_string(),
+            by: self.person.who.clone(),
+            client: self.person.from.clone(),
+            text: what.to_owned(),
+            ..event
+        });
+    }
+}
+
+impl ContentSearch<'_> {
+    /// The text of a message and the names of its files. Empty: it has no content, or can only be downloaded.
+    pub(crate) async fn text(&self, room: &Room, id: MessageId) -> Result<String, Problem> {
+        let opened = match self.reader.open_unnoted(self.portal, id) {
+            Err(Problem::NotFound) => return Ok(String::new()),
+            opened => opened?,
+        };
+        let text = opened.decode(self.portal, &room.beside(), Searched).await?;
+        Ok(text.map(|it| it.answer).unwrap_or_default())
+    }
+}
+
+impl Opened {
+    /// Has a worker take something from the message. The room grows by what is taken, and by a copy of it.
+    pub(crate) async fn decode<T: Take>(
+        &self,
+        portal: &Portal,
+        room: &Room,
+        what: T,
+    ) -> Result<Result<Done<T::Taken>, Unreadable>, Problem> {
+        let len = self.envelope.body.len;
+        if len > MESSAGE_OCTETS_MAX {
+            return Ok(Err(Unreadable::Large));
+        }
+        // All at once, so that the worker hardly ever waits for the room of its result.
+        room.grow(2 * len).await?;
+        let mut body = self.body(portal).await?;
+        let mut content = Vec::with_capacity(len as usize);
+        while let Some(piece) = body.next().await.map_err(not_read)? {
+            content.extend_from_slice(&piece);
+        }
+        let job = Read {
+            inside: self.inside.clone(),
+            what,
+        };
+        let ready = match holdfast_decoder::begin(room.customer(), job, &[&content]).await {
+            Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
+            ready => ready?,
+        };
+        drop(content);
+        room.give_back((2 * len).saturating_sub(2 * ready.octets()));
+        room.grow((2 * ready.octets()).saturating_sub(2 * len))
+            .await?;
+        let Done { answer, output } = ready.take().await?;
+        Ok(answer
+            .map(|answer| Done { answer, output })
+            .map_err(Unreadable::Complex))
+    }
+
+    async fn body(&self, portal: &Portal) -> Result<holdfast_cluster::BodyReader, Problem> {
+        let opened = tokio::time::timeout(
+            FETCH_TIME_MAX,
+            portal.cluster.bodies().read(&self.envelope.body),
+        );
+        opened.await.map_err(not_read)?.map_err(not_read)
+    }
+}
+
+fn not_read(error: impl std::fmt::Display) -> Problem {
+    tracing::warn!("a message cannot be shown: {error}");
+    Problem::Unable("this node cannot get the message".to_owned())
+}
+
+impl From<Unreadable> for Problem {
+    fn from(why: Unreadable) -> Self {
+        Self::BadQuery(format!("The message can only be downloaded: {why}"))
+    }
+}
+
+/// A browser's request below the address of a message, in a domain's list or in an inbox.
+pub(crate) struct Asked {
+    reader: Reader,
+    id: MessageId,
+    /// Of an attachment, from 1.
+    number: Option<usize>,
+    /// The numbers of the attachments that lead to an attached message.
+    inside: Vec<usize>,
+    frame: Frame,
+    /// The address of the list.
+    list: String,
+    room: Room,
+}
+
+impl FromRequestParts<Arc<Portal>> for Asked {
+    type Rejection = Response;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
+        let not_found = || Problem::NotFound.into_response();
+        let path = Path::<HashMap<String, String>>::from_request_parts(parts, portal).await;
+        let Path(path) = path.map_err(|_| not_found())?;
+        let (reader, frame, list) = if let Some(name) = path.get("domain") {
+            let who = SignedIn::from_request_parts(parts, portal).await;
+            who.and_then(|who| of_account(portal, &who, name))
+                .map_err(IntoResponse::into_response)?
+        } else {
+            let visitor = Visitor::from_request_parts(parts, portal).await?;
+            (
+                Reader::of_visitor(&visitor),
+                visitor.frame(),
+                "/inbox".to_owned(),
+            )
+        };
+        Ok(Self {
+            id: path
+                .get("id")
+                .and_then(|id| id.parse().ok())
+                .ok_or_else(not_found)?,
+            number: path.get("number").and_then(|number| number.parse().ok()),
+            inside: inside(parts).ok_or_else(not_found)?,
+            reader,
+            frame,
+            list,
+            room: Room::from_request_parts(parts, portal)
+                .await
+                .map_err(IntoResponse::into_response)?,
+        })
+    }
+}
+
+impl Asked {
+    fn open(&self, portal: &Portal, what: &str) -> Result<Opened, Problem> {
+        let inside = self.inside.iter().map(|number| number - 1).collect();
+        Ok(Opened {
+            inside,
+            ..self.reader.open(portal, self.id, what)?
+        })
+    }
+
+    /// The address of a part of the message, or of one that is attached as `inside` says.
+    fn link(&self, part: &str, inside: &[usize]) -> String {
+        let mail = if self.reader.visitor.is_some() {
+            "/mail"
+        } else {
+            ""
+        };
+        let steps = Vec::from_iter(inside.iter().map(usize::to_string)).join(".");
+        self.frame.link(with_parameter(
+            &format!("{}{mail}/{}{part}", self.list, self.id),
+            "in",
+            &steps,
+        ))
+    }
+}
+
+/// The parameter `in`, such as `2.1`. `None`: it is not valid.
+fn inside(parts: &Parts) -> Option<Vec<usize>> {
+    let mut parameters =
+        url::form_urlencoded::parse(parts.uri.query().unwrap_or_default().as_bytes());
+    let Some((_, steps)) = parameters.find(|(name, _)| name == "in") else {
+        return Some(Vec::new());
+    };
+    let numbers = steps
+        .split('.')
+        .map(|it| it.parse().ok().filter(|number| *number > 0));
+    numbers
+        .collect::<Option<Vec<_>>>()
+        .filter(|it| it.len() <= DEPTH_MAX)
+}
+
+fn of_account(
+    portal: &Portal,
+    who: &SignedIn,
+    name: &str,
+) -> Result<(Reader, Frame, String), Problem> {
+    let domain = who.domain(portal, name)?.name;
+    let frame = Frame::of(who, domain.as_str(), "mail");
+    let list = format!("/d/{domain}/mail");
+    let reader = Reader::of_account(
+        &portal.cluster.view(),
+        domain,
+        &who.session.account,
+        who.person(),
+    )?;
+    Ok((reader, frame, list))
+}

@@ -1,0 +1,88 @@
+//! Whether other servers will take what a domain's people write. The first steps, the page of the inboxes and the form
+//! all show this one verdict. It comes from the DNS, so it is remembered for a moment.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::KvError;
+use holdfast_mail::Domain;
+use holdfast_operations::signing::{self, Check};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+/// An older verdict is shown while the next one is found.
+const FRESH: Duration = Duration::from_secs(60);
+const KEPT: Duration = Duration::from_secs(3600);
+
+/// A page is shown without a verdict after this time.
+const WAIT_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(crate) struct Replies(Mutex<HashMap<Domain, Known>>);
+
+struct Known {
+    asked_at: Instant,
+    /// A verdict from before the first key, or after the last one, says nothing.
+    is_signing: bool,
+    check: watch::Sender<Option<Check>>,
+}
+
+impl Replies {
+    /// `None`: it is not known yet.
+    pub(crate) fn known(
+        &self,
+        cluster: &Cluster,
+        domain: &Domain,
+    ) -> Result<Option<Check>, KvError> {
+        Ok(self.ask(cluster, domain)?.borrow().clone())
+    }
+
+    pub(crate) async fn awaited(
+        &self,
+        cluster: &Cluster,
+        domain: &Domain,
+    ) -> Result<Option<Check>, KvError> {
+        let mut check = self.ask(cluster, domain)?;
+        let _is_late = timeout(WAIT_MAX, check.wait_for(Option::is_some))
+            .await
+            .is_err();
+        Ok(check.borrow().clone())
+    }
+
+    /// A person has just checked the domain.
+    pub(crate) fn forget(&self, domain: &Domain) {
+        self.0.lock().remove(domain);
+    }
+
+    fn ask(
+        &self,
+        cluster: &Cluster,
+        domain: &Domain,
+    ) -> Result<watch::Receiver<Option<Check>>, KvError> {
+        let is_signing = signing::is_signing(&cluster.view(), domain)?;
+        let mut all = self.0.lock();
+        let last = all
+            .get(domain)
+            .filter(|it| it.is_signing == is_signing && it.asked_at.elapsed() < KEPT);
+        if let Some(known) = last.filter(|it| it.asked_at.elapsed() < FRESH) {
+            return Ok(known.check.subscribe());
+        }
+        let (check, answer) = watch::channel(last.and_then(|it| it.check.borrow().clone()));
+        all.retain(|_, it| it.asked_at.elapsed() < KEPT);
+        all.insert(
+            domain.clone(),
+            Known {
+                asked_at: Instant::now(),
+                is_signing,
+                check: check.clone(),
+            },
+        );
+        let (cluster, domain) = (cluster.clone(), domain.clone());
+        tokio::spawn(
+            async move { check.send_replace(signing::judge(&cluster, &domain).await.ok()) },
+        );
+        Ok(answer)
+    }
+}

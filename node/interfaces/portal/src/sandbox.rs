@@ -1,0 +1,89 @@
+//! The links of `holdfast dev --tour`, which sign in without a password.
+//!
+//! Only a node with `sandbox_key` has them, and only for clients on loopback.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_context::Cluster;
+use holdfast_ledger::account::Account;
+use holdfast_ledger::{Command, query};
+use holdfast_mail::Address;
+use holdfast_operations::Person;
+
+use crate::inbox::code;
+use crate::inbox::entrance::{self, Present};
+use crate::inboxes::links::{self, Lasting};
+use crate::web::{Client, Problem};
+use crate::{Portal, sign_in};
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Link {
+    key: String,
+    account: String,
+}
+
+impl Link {
+    /// The account that the link signs in, at a node with this key.
+    pub(crate) fn account(
+        &self,
+        key: Option<&str>,
+        cluster: &Cluster,
+        client: Client,
+    ) -> Result<Account, Problem> {
+        // Hashes compare in constant time.
+        let fits = |key: &str| blake3::hash(key.as_bytes()) == blake3::hash(self.key.as_bytes());
+        // A socket unit can open an address that the node's file does not name.
+        if !key.is_some_and(fits) || !client.0.is_loopback() {
+            return Err(Problem::NotFound);
+        }
+        query::account(&cluster.view(), &self.account)?.ok_or(Problem::NotFound)
+    }
+}
+
+pub(super) async fn portal(
+    State(portal): State<Arc<Portal>>,
+    client: Client,
+    Path(link): Path<Link>,
+) -> Result<Response, Problem> {
+    let account = link.account(portal.sandbox_key.as_deref(), &portal.cluster, client)?;
+    sign_in::begin_session(&portal, &account, "/")
+}
+
+/// Does what the account would do for the mailbox of its own name: turns reading on, makes a link, and uses it.
+pub(super) async fn inbox(
+    State(portal): State<Arc<Portal>>,
+    client: Client,
+    present: Present,
+    Path(link): Path<Link>,
+) -> Result<Response, Problem> {
+    let account = link.account(portal.sandbox_key.as_deref(), &portal.cluster, client)?;
+    if let Some(inbox) = present.path_of(&account.name) {
+        return Ok(Redirect::to(&inbox).into_response());
+    }
+    let address = Address::parse(&account.name, true).map_err(|_| Problem::NotFound)?;
+    let domain = address.domain().ok_or(Problem::NotFound)?;
+    let person = Person {
+        who: account.name,
+        from: format!("{} (link)", client.0),
+    };
+    let reading = Command::SetReading {
+        domain: domain.clone(),
+        on: true,
+    };
+    portal.change(&person, reading).await?;
+    let (names, lasting) = ([address.local().to_owned()], Lasting::of(&portal, 0).await?);
+    let made = links::make(&portal, &person, domain, &names, lasting).await?;
+    let link = made.first().ok_or(Problem::NotFound)?;
+    let entered = entrance::use_code(
+        &portal,
+        client,
+        &present,
+        &link.address,
+        &link.code,
+        &code::nonce()?,
+    )
+    .await?;
+    entered.ok_or(Problem::NotFound)
+}

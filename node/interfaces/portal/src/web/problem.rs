@@ -1,0 +1,203 @@
+//! Why a request has no normal answer. Each site shows it in its own frame.
+
+use askama::Template;
+use axum::Extension;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{Html, IntoResponse, Response};
+use holdfast_cluster::membership::Behind;
+use holdfast_decoder::Failed;
+use holdfast_ledger::{KvError, Refusal};
+use holdfast_operations::accounts::NotSignedIn;
+use holdfast_operations::{Error, Fix, Kind};
+use holdfast_system::compute::Busy;
+
+/// Why a request has no normal answer.
+#[derive(Clone, Debug)]
+pub(crate) enum Problem {
+    NotSignedIn,
+    NotFound,
+    /// The form is from another site, or from a session that has ended.
+    ForeignForm,
+    /// The account makes too many changes.
+    TooOften,
+    /// The request's address has an invalid value.
+    BadQuery(String),
+    /// The change is not possible.
+    Wrong(String),
+    /// The request is correct, but cannot be served now.
+    Unable(String),
+}
+
+impl From<KvError> for Problem {
+    fn from(error: KvError) -> Self {
+        tracing::error!("{error}");
+        Self::Unable("this node cannot read its state".to_owned())
+    }
+}
+
+impl From<Behind> for Problem {
+    fn from(behind: Behind) -> Self {
+        Self::Unable(behind.to_string())
+    }
+}
+
+impl From<Busy> for Problem {
+    fn from(busy: Busy) -> Self {
+        Self::Unable(busy.to_string())
+    }
+}
+
+impl From<Failed> for Problem {
+    fn from(failed: Failed) -> Self {
+        match failed {
+            Failed::TooCostly => Self::Wrong("it takes too much memory or time to read".to_owned()),
+            Failed::Busy => Self::Unable(failed.to_string()),
+            Failed::Broken(error) => {
+                tracing::error!("a worker process has failed: {error}");
+                Self::Unable("this server cannot decode it".to_owned())
+            }
+        }
+    }
+}
+
+impl From<NotSignedIn> for Problem {
+    fn from(error: NotSignedIn) -> Self {
+        match error {
+            NotSignedIn::Unable(why) => Self::Unable(why),
+            NotSignedIn::TooOften => Self::TooOften,
+            // The session is valid. The form also asks for the current password and code.
+            NotSignedIn::Wrong => Self::Wrong(
+                "the current password or code is wrong, or there were too many attempts. After too many attempts, wait \
+                 15 minutes"
+                    .to_owned(),
+            ),
+        }
+    }
+}
+
+/// For the portal's pages and the customers' API.
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        match (error.kind, error.reason) {
+            (_, Some(Refusal::UnknownTarget | Refusal::UnknownAccount)) => Self::NotFound,
+            (Kind::Wrong | Kind::NotFound | Kind::Exists | Kind::Conflict | Kind::TooOften, _) => {
+                Self::Wrong(text_for_customers(error))
+            }
+            (Kind::Unavailable | Kind::InDoubt | Kind::Unfinished | Kind::Broken, _) => {
+                Self::Unable(error.why)
+            }
+            (Kind::Unreadable, _) => KvError(error.why).into(),
+        }
+    }
+}
+
+fn text_for_customers(error: Error) -> String {
+    let fix = match (&error.fix, error.reason) {
+        (Some(Fix::KeepFinishedMail), _) => {
+            return "finished mail is kept when your operator has finished the upgrade of this service".to_owned();
+        }
+        (Some(Fix::Anywhere(fix)), _) => fix,
+        (Some(Fix::AllowPrivate), _) => "only your provider can allow that",
+        (_, Some(Refusal::NotFinalized)) => "your provider has to finish an upgrade first",
+        (_, Some(Refusal::AccountLocked)) => "wait, or ask your provider to unlock it",
+        (_, Some(Refusal::TooManyRecipients)) => {
+            "accept mail for all recipients instead, or have your server asked"
+        }
+        _ => return error.why,
+    };
+    format!("{}; {fix}", error.why)
+}
+
+/// Plain text. A site finds the problem in the response's extensions, and shows it in its own frame instead.
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let (status, text) = (self.status(), self.text());
+        with_retry((status, Extension(self), text).into_response())
+    }
+}
+
+impl Problem {
+    pub(crate) fn status(&self) -> StatusCode {
+        match self {
+            Self::NotSignedIn => StatusCode::UNAUTHORIZED,
+            Self::NotFound => StatusCode::NOT_FOUND,
+            Self::ForeignForm => StatusCode::FORBIDDEN,
+            Self::TooOften => StatusCode::TOO_MANY_REQUESTS,
+            Self::BadQuery(_) | Self::Wrong(_) => StatusCode::UNPROCESSABLE_ENTITY,
+            Self::Unable(_) => StatusCode::SERVICE_UNAVAILABLE,
+        }
+    }
+
+    pub(crate) fn text(&self) -> String {
+        match self {
+            Self::NotSignedIn => "You are not signed in.".to_owned(),
+            Self::NotFound => {
+                "This address does not exist, or your account may not see it.".to_owned()
+            }
+            Self::ForeignForm => "Nothing was changed: the form has expired, or is from another site. Go back, reload \
+                                  the page and try again."
+                .to_owned(),
+            Self::TooOften => {
+                "Nothing was changed: there were too many requests. Wait a minute and try again."
+                    .to_owned()
+            }
+            Self::BadQuery(why) => format!("{why}."),
+            // Refusals of the ledger also say that nothing was changed.
+            Self::Wrong(why) => {
+                let why = why.replacen("; nothing was changed", "", 1);
+                format!("Nothing was changed: {why}.")
+            }
+            Self::Unable(why) => {
+                format!("This is not possible now: {why}. All mail is safe. Try again in a moment.")
+            }
+        }
+    }
+}
+
+/// Adds when to try again.
+pub(crate) fn with_retry(mut response: Response) -> Response {
+    let seconds = match response.status() {
+        StatusCode::TOO_MANY_REQUESTS => "60",
+        StatusCode::SERVICE_UNAVAILABLE => "5",
+        _ => return response,
+    };
+    let headers = response.headers_mut();
+    let retry_after = headers.entry(header::RETRY_AFTER);
+    retry_after.or_insert(HeaderValue::from_static(seconds));
+    response
+}
+
+pub(crate) fn render(template: &impl Template) -> Result<Response, Problem> {
+    let text = template
+        .render()
+        .map_err(|error| Problem::Unable(error.to_string()))?;
+    Ok(Html(text).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_error_says_once_that_nothing_was_changed() {
+        for (problem, text) in [
+            (
+                Problem::from(NotSignedIn::Wrong),
+                "Nothing was changed: the current password or code is wrong, or there were too many attempts. After too \
+                 many attempts, wait 15 minutes.",
+            ),
+            (
+                Problem::from(NotSignedIn::TooOften),
+                "Nothing was changed: there were too many requests. Wait a minute and try again.",
+            ),
+            (
+                Problem::Wrong(
+                    "there is no such plan; nothing was changed; see `plan list`".into(),
+                ),
+                "Nothing was changed: there is no such plan; see `plan list`.",
+            ),
+        ] {
+            assert_eq!(problem.text(), text);
+        }
+    }
+}

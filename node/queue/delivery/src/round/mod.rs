@@ -1,0 +1,377 @@
+//! This node's part in the rounds of a domain.
+//!
+//! The ledger says which nodes a message waits for (`ledger/src/round/`). Here the node tells it how attempts have
+//! failed, decides when the lease moves (`hand_over.rs`), and which messages of a round it tries (`samples.rs`).
+
+mod hand_over;
+mod samples;
+
+use std::sync::Arc;
+
+use holdfast_context::primary::other_nodes;
+use holdfast_ledger::query::QueueEntry;
+use holdfast_ledger::round::{self, Failure, ServerRecord};
+use holdfast_ledger::{Outcome, Seq, Verdict, level};
+use holdfast_mail::answer::{Demand, Subject, likeness};
+use holdfast_mail::{Domain, NodeId, mutant, retry};
+use holdfast_smtp::client::Fate;
+use tokio::sync::OwnedMutexGuard;
+use tokio::time::Instant;
+
+pub(super) use hand_over::HandOver;
+use hand_over::{Awaited, Deferral, Tried};
+pub(super) use samples::Samples;
+use samples::{Sample, VainSamples};
+
+use crate::attempt::Attempt;
+use crate::order::HANG_TIME;
+use crate::queue::{After, Job};
+use crate::state::DeliveryState;
+
+/// In place of a domain, in reports of a node that is shut out. No domain has this name.
+pub(super) const RELAY: &str = "the relay";
+
+/// What a worker does with a message that it has taken.
+pub(super) enum Step {
+    Try(Option<Sampling>),
+    /// The server is not asked. These outcomes are recorded.
+    Spare(Vec<Outcome>),
+}
+
+/// A sample that is under way.
+pub(super) struct Sampling {
+    sample: Sample,
+    earlier: OwnedMutexGuard<VainSamples>,
+}
+
+impl Sampling {
+    pub(super) fn end(mut self, attempt: &Attempt) {
+        let is_alike = attempt
+            .results
+            .iter()
+            .any(|result| likeness(&result.reply) == self.sample.likeness);
+        if !attempt.results.is_empty() {
+            self.earlier
+                .add(self.sample, is_alike && !attempt.has_delivered());
+        }
+    }
+}
+
+impl DeliveryState {
+    /// Whether the cluster has rounds of this feature level.
+    pub(super) fn has_rounds(&self, level: u32) -> bool {
+        self.level() >= level
+            && self.cluster().members().len() > 1
+            && !mutant("blocked-node-keeps-the-work")
+    }
+
+    /// Below [`level::ROUNDS`], the ledger ends the mail at the first refusal by an external server. So the node holds
+    /// back one that is known to be about itself.
+    pub(super) fn holds_back_refusal(&self, row: &QueueEntry) -> bool {
+        let mut others = self.cluster().on_duty();
+        others.retain(|node| *node != self.me());
+        let may_end = row.round.is_open() && row.round.next(&others, self.cluster().time()).may_end;
+        self.level() < level::ROUNDS && self.has_rounds(level::BLOCKS) && !may_end
+    }
+
+    /// Before a message expires, each node tries it: real mail may have had the same answer as the samples.
+    pub(super) async fn step(&self, job: &Job) -> Step {
+        let round = &job.entry.round;
+        let spare = |reply: &str| {
+            let outcomes = job.turns.iter().map(|turn| Outcome {
+                message: job.entry.message,
+                recipient: turn.recipient,
+                verdict: Verdict::Spared,
+                reply: reply.to_owned(),
+            });
+            Step::Spare(outcomes.collect())
+        };
+        if !round.is_open() || round.is_last() || !self.has_rounds(level::ROUNDS) {
+            return Step::Try(None);
+        }
+        let now = self.cluster().time();
+        let on_duty = self.cluster().on_duty();
+        if round.failed.contains(&self.me()) && round.failure() == Failure::Refused {
+            if self.hand_over.lock().is_confirmed(job.entry.seq) {
+                return spare("");
+            }
+            // Another try is not needed to pass over the nodes that are away.
+            if round.failed.len() > 1 && round.next(&on_duty, now).may_end {
+                return spare(&job.entry.last_reply);
+            }
+        }
+        // A message whose time of retry has come is tried in any case. What customers send is no spam.
+        let is_extra_try = round.waits_for(self.me()) && job.entry.retry_at > Some(now);
+        let is_incoming = matches!(self.destination.is_external(), Ok(false));
+        if !is_extra_try
+            || !is_incoming
+            || self.hand_over.lock().has_delivered()
+            || mutant("round-tries-the-queue")
+        {
+            return Step::Try(None);
+        }
+        let server = self.shared_server.lock().clone();
+        let Some(earlier) = self
+            .samples
+            .at(server.unwrap_or_else(|| self.domain().to_string()))
+            .await
+        else {
+            return Step::Try(None);
+        };
+        let sample = Sample {
+            likeness: round.likeness(),
+            domain: self.domain().clone(),
+            epoch: self.lease.epoch,
+            at: now,
+        };
+        let needs_own_answer = self.server_record(self.domain()).is_welcome(self.me(), now);
+        let is_common = |domain: &Domain| {
+            !needs_own_answer && self.server_record(domain).is_common(sample.likeness, now)
+        };
+        let nodes = on_duty.len();
+        if is_common(self.domain()) || earlier.show(&sample, nodes, is_common) {
+            spare(&job.entry.last_reply)
+        } else if earlier.are_enough(&sample, nodes) {
+            spare("")
+        } else {
+            Step::Try(Some(Sampling { sample, earlier }))
+        }
+    }
+
+    /// Notes the end of an attempt. Returns the verdict for its deferred recipients.
+    pub(super) fn attempted(&self, job: &Job, attempt: &mut Attempt, begun: Instant) -> Verdict {
+        let verdict = self.verdict_of_deferral(job, attempt);
+        let is_about_all = match attempt.about_us().filter(|_| verdict == Verdict::Blocked) {
+            Some((about, reply)) => {
+                if self.blames_node(about) {
+                    self.report_block(self.me(), reply);
+                }
+                about.concerns_all_mail()
+            }
+            None => {
+                verdict != Verdict::Deferred
+                    && (attempt.is_throttled() || attempt.is_cut() && !attempt.is_begun)
+            }
+        };
+        let results = || attempt.results.iter();
+        let deferral =
+            results().find(|result| result.about.is_some() && result.reply.starts_with('4'));
+        let tried = if attempt.has_delivered() {
+            self.report_failed_nodes(&job.entry);
+            Tried::Delivered { begun }
+        } else if is_about_all {
+            Tried::ShutOut
+        } else if let Some(deferral) = deferral.filter(|_| verdict == Verdict::Deferred) {
+            Tried::Deferred(Deferral {
+                likeness: likeness(&deferral.reply),
+                is_own_turn: job.entry.round.waits_for(self.me()) && !job.entry.round.is_last(),
+                greylisted_until: job
+                    .entry
+                    .round
+                    .greylisted_until(self.me(), self.cluster().time()),
+            })
+        } else if !attempt.results.is_empty()
+            && results().all(|result| result.fate == Fate::Refused)
+        {
+            Tried::Refused
+        } else {
+            Tried::Otherwise
+        };
+        let confirmed = self
+            .hand_over
+            .lock()
+            .tried(job.entry.seq, tried, Instant::now());
+        self.retry_now(&confirmed);
+        verdict
+    }
+
+    /// A plain deferral may be greylisting, so the ledger gives it time. These failures are none, and count at once.
+    /// One broken connection is no failure yet.
+    fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
+        let has_failed = attempt.has_deferred() || attempt.is_cut_off || attempt.is_throttled();
+        if !has_failed || attempt.in_doubt || !self.has_rounds(level::BLOCKS) {
+            return Verdict::Deferred;
+        }
+        let is_cut_again = attempt.is_cut() && job.attempts > 0;
+        let is_finalized = self.has_rounds(level::ROUNDS);
+        if attempt.about_us().is_some() || !is_finalized && is_cut_again && !attempt.is_begun {
+            return Verdict::Blocked;
+        }
+        if !is_finalized {
+            return Verdict::Deferred;
+        }
+        let mut hand_over = self.hand_over.lock();
+        if hand_over.is_hanging(job.entry.seq) {
+            attempt.defer_rest(
+                job,
+                &format!("no answer within {} seconds", HANG_TIME.as_secs()),
+            );
+        } else if attempt.is_throttled() && hand_over.throttled(Instant::now()) {
+            if let Some(reply) = attempt.on_rate_limit.clone() {
+                attempt.defer_rest(job, &reply);
+            }
+        } else if !is_cut_again && !attempt.has_permanent_fault() {
+            return Verdict::Deferred;
+        }
+        Verdict::Stalled
+    }
+
+    /// This node has delivered the message, so the fault was that of the nodes before it. A node has reported itself
+    /// if the answer was known to be about it. A connection of a welcome node may have broken by chance.
+    fn report_failed_nodes(&self, row: &QueueEntry) {
+        let is_reported = || {
+            Subject::of_recorded(&row.last_reply, false)
+                .is_some_and(|about| self.blames_node(about))
+        };
+        if !row.round.waits_for(self.me()) || is_reported() || self.level() < level::ROUNDS {
+            return;
+        }
+        let server = self.server_record(self.domain());
+        for node in &row.round.failed {
+            if row.round.failure() != Failure::Temporary
+                || !server.is_welcome(*node, self.cluster().time())
+            {
+                self.report_block(*node, &row.last_reply);
+            }
+        }
+    }
+
+    fn report_block(&self, node: NodeId, reply: &str) {
+        let blocked = self.cluster().activity().blocked();
+        blocked.note(node, self.server_for_operators(), reply, true);
+    }
+
+    /// Whether the answer alone is a reason to report this node. What an external server thinks of one sender is none.
+    fn blames_node(&self, about: Subject) -> bool {
+        match about {
+            Subject::Us(Demand::OwnSender | Demand::Unclear) => false,
+            Subject::Us(_) => about.concerns_all_mail() || !self.is_external,
+            _ => false,
+        }
+    }
+
+    pub(super) fn server_for_operators(&self) -> &str {
+        let is_relayed =
+            self.destination.relay.is_some() && matches!(self.destination.is_external(), Ok(true));
+        if is_relayed {
+            RELAY
+        } else {
+            self.domain().as_str()
+        }
+    }
+
+    /// The server does not answer the commands of an attempt. A server that is slow for all nodes gets its time from
+    /// the last one.
+    pub(super) fn on_silence(&self, row: &QueueEntry, begun: Instant) {
+        if !self.has_rounds(level::ROUNDS) {
+            return;
+        }
+        let now = self.cluster().time();
+        let (server, on_duty) = (self.server_record(self.domain()), self.cluster().on_duty());
+        let mut failed = row.round.failed.clone();
+        failed.extend(
+            on_duty
+                .iter()
+                .filter(|node| **node == self.me() || server.has_stalled(**node, now)),
+        );
+        let untried = round::next(&on_duty, &failed, begun.elapsed()).untried;
+        self.hand_over.lock().hangs(row.seq, untried, begun, now);
+    }
+
+    /// The ledger has an attempt that has not delivered the message to `recipients`. Returns what comes after it: a
+    /// refused message may have stayed in the queue.
+    pub(super) fn after_record(&self, seq: Seq, recipients: &[u32], after: After) -> After {
+        // A row that cannot be read is reported when the queue reads it again.
+        let Ok(row) = self.row(seq) else {
+            return if after == After::Done {
+                After::GoOn
+            } else {
+                after
+            };
+        };
+        match row
+            .as_ref()
+            .filter(|row| row.round.failed.contains(&self.me()))
+        {
+            Some(row) => {
+                self.hand_over.lock().failed(row.round.likeness());
+                self.wait_for_others(row);
+            }
+            None => self.hand_over.lock().forget(seq),
+        }
+        let is_queued = |row: &QueueEntry| recipients.iter().any(|to| row.pending.contains(to));
+        match row.filter(is_queued) {
+            Some(row) if matches!(after, After::Done | After::GoOn) => After::Retry(
+                row.retry_at
+                    .unwrap_or_default()
+                    .since(self.cluster().time())
+                    .max(retry::RETRY_DELAY_MIN),
+            ),
+            _ => after,
+        }
+    }
+
+    /// This node has failed with the message.
+    pub(super) fn wait_for_others(&self, row: &QueueEntry) {
+        if !self.has_rounds(level::BLOCKS) {
+            return;
+        }
+        let now = self.cluster().time();
+        let awaited = Awaited {
+            nodes: row.round.next(&self.cluster().on_duty(), now).untried,
+            until: row
+                .retry_at
+                .filter(|_| row.round.failure() == Failure::Refused),
+        };
+        self.hand_over
+            .lock()
+            .wait_for(row.seq, awaited, Instant::now(), now);
+    }
+
+    /// When the other nodes are asked to take the lease. The scheduler has this asked again every few seconds.
+    pub(super) fn hand_over_due(&self) -> Option<Instant> {
+        let is_idle = self.is_idle();
+        self.hand_over
+            .lock()
+            .due(is_idle, Instant::now(), self.cluster().time())
+    }
+
+    /// Looks for the node that the delivery moves to, first among those that are welcome. No other look is due until
+    /// this one has ended.
+    pub(super) fn choose_node(self: &Arc<Self>) -> impl Future<Output = Option<NodeId>> + use<> {
+        let state = Arc::clone(self);
+        let nodes = self.hand_over.lock().ask();
+        async move {
+            let cluster = state.cluster();
+            let server = state.server_record(state.domain());
+            let is_welcome = |node: &NodeId| {
+                server.is_welcome(*node, cluster.time()) && cluster.talks_with(*node)
+            };
+            let (welcome, others): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_welcome);
+            // The others are not kept waiting by a welcome node that hangs.
+            let first = other_nodes::first_that_reaches(cluster, state.domain(), &welcome);
+            let others = match tokio::time::timeout(crate::mailboxes::SLOW, first).await {
+                Ok(Some(node)) => return Some(node),
+                Ok(None) => others,
+                Err(_) => [others, welcome.clone()].concat(),
+            };
+            let found = other_nodes::first_that_reaches(cluster, state.domain(), &others).await;
+            if found.is_none() {
+                let passed_over = state
+                    .hand_over
+                    .lock()
+                    .found_none(Instant::now(), cluster.time());
+                state.retry_now(&passed_over);
+            }
+            found
+        }
+    }
+
+    /// Without the record, no node is welcome and no answer is common. That costs tries, and no mail.
+    fn server_record(&self, domain: &Domain) -> ServerRecord {
+        ServerRecord::read(&self.cluster().view(), domain).unwrap_or_else(|error| {
+            tracing::error!(%domain, %error, "the results of earlier rounds cannot be read");
+            ServerRecord::default()
+        })
+    }
+}

@@ -1,0 +1,363 @@
+//! The filters in one SMTP session: what they are asked, and what becomes of doubtful mail.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use futures::future::join_all;
+use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::history;
+use holdfast_context::primary::health;
+use holdfast_ledger::query::Reach;
+use holdfast_ledger::{Filter, Policy, WhileUp, names, query};
+use holdfast_mail::blocklist::Blocklist;
+use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::spam_status::{self, SpamStatus};
+use holdfast_mail::{
+    Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
+};
+use holdfast_smtp::reply::Reply;
+
+use super::Filters;
+use super::content_copy::ContentCopy;
+use super::rspamd::{Answer, Suspicion};
+use crate::{Shared, metrics};
+
+/// A message whose content is complete.
+pub struct Message<'a> {
+    pub id: MessageId,
+    pub client: IpAddr,
+    pub(crate) helo: &'a str,
+    pub reverse_path: &'a ReversePath,
+    pub recipients: &'a [Recipient],
+    pub header: &'a [u8],
+}
+
+/// What becomes of doubtful mail for a domain, the mildest first. A message for several domains gets the mildest.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Treatment {
+    /// No filter is asked.
+    Unfiltered,
+    /// It is accepted, and the primary gets the result.
+    Marked,
+    /// The sender is asked to deliver to the primary, which is up.
+    Deferred,
+    Refused,
+}
+
+impl Treatment {
+    fn of(policy: &Policy, reach: Option<&Reach>, now: Timestamp) -> Self {
+        // Senders can go to the primary under the same conditions as with `--while-up defer`.
+        let deferring = Policy {
+            while_up: WhileUp::Defer,
+            ..*policy
+        };
+        let is_up = reach.is_some_and(|reach| health::puts_off(&deferring, reach, now));
+        let is_down = reach.is_some_and(|reach| reach.down.is_some());
+        match policy.filter {
+            Filter::Off => Self::Unfiltered,
+            // The primary judges the message in the sender's own session.
+            _ if is_up && policy.while_up == WhileUp::Pass => Self::Unfiltered,
+            _ if is_up => Self::Deferred,
+            Filter::Refuse if is_down || policy.signed_in_only => Self::Refused,
+            // The primary has just come back, or was not checked for long. It gets the message soon, and judges.
+            Filter::Refuse | Filter::Mark => Self::Marked,
+        }
+    }
+}
+
+/// The filters, and what they know of the client.
+pub(crate) struct SessionFilters<'a> {
+    shared: &'a Shared,
+    filters: &'a Filters,
+    client: IpAddr,
+    /// The blocklists that have the client. `None`: they were not asked yet.
+    listed_on: Option<Vec<&'a Blocklist>>,
+}
+
+impl<'a> SessionFilters<'a> {
+    pub(crate) fn new(shared: &'a Shared, filters: &'a Filters, client: IpAddr) -> Self {
+        Self {
+            shared,
+            filters,
+            client: client.to_canonical(),
+            listed_on: None,
+        }
+    }
+
+    /// The refusal of a recipient, if a blocklist has the client and the domain does not take such mail now.
+    pub(crate) async fn refuse_recipient(
+        &mut self,
+        from: &ReversePath,
+        to: &Address,
+        domain: &Domain,
+    ) -> Option<Reply> {
+        let treatment = self.treatment(domain);
+        if treatment == Treatment::Unfiltered {
+            return None;
+        }
+        let list = self.listed_on().await.first().copied()?;
+        let why = format!("the blocklist {} has {}", list.provider(), self.client);
+        self.refusal(treatment, domain, (from, to), &why)
+    }
+
+    /// Where the content of the next message is copied to, if a domain of its recipients wants filters.
+    pub(crate) fn begin_content(&self, recipients: &[Recipient]) -> Option<ContentCopy> {
+        if self.filters.is_empty() {
+            return None;
+        }
+        let domains = self.domains(recipients);
+        let mut treatments = domains.iter().map(|domain| self.treatment(domain));
+        let is_filtered = treatments.any(|treatment| treatment != Treatment::Unfiltered);
+        is_filtered.then(|| ContentCopy::new(self.filters.rspamd.is_some()))
+    }
+
+    /// Adds the results of the filters to what is known of the message.
+    ///
+    /// # Errors
+    /// The refusal, if the recipients' domains do not take such a message now.
+    pub(crate) async fn check(
+        &mut self,
+        message: &Message<'_>,
+        copy: ContentCopy,
+        authentication: Option<Authentication>,
+    ) -> Result<Option<Authentication>, Reply> {
+        let listed_on = self.listed_on().await.iter();
+        let mut tests: Vec<String> = listed_on.map(|list| list.name().to_owned()).collect();
+        let is_cut = copy.is_cut();
+        let answer = self.ask_rspamd(message, copy).await;
+        if tests.is_empty() && answer.is_none() {
+            return Ok(authentication);
+        }
+        let suspicion = answer.as_ref().map_or(Suspicion::None, |it| it.suspicion);
+        let is_spam = !tests.is_empty() || suspicion >= Suspicion::Marked;
+        let score = answer.as_ref().map(|it| it.score);
+        tests.extend(answer.into_iter().flat_map(|it| it.tests));
+        let status = SpamStatus {
+            is_spam,
+            score,
+            tests,
+        };
+        let status = status.to_string();
+        self.shared.cluster.note(TraceEvent {
+            text: format!("X-Spam-Status: {status}"),
+            ..history::about("checked", message.id)
+        });
+        // A message without its end has broken signatures and parts. So its score is no reason to refuse it for good.
+        let suspicion = match suspicion {
+            Suspicion::Spam if is_cut => Suspicion::Marked,
+            other => other,
+        };
+        // Whether the domains take mail of a listed client was decided with each recipient.
+        if let Some(refusal) = self.refuse_message(message, suspicion) {
+            return Err(refusal);
+        }
+        if !is_spam && spam_status::breaks_signature(message.header) {
+            return Ok(authentication);
+        }
+        let unchecked = Authentication {
+            proof: holdfast_mail::Proof::Proven,
+            results: String::new(),
+            spam_status: None,
+        };
+        Ok(Some(Authentication {
+            spam_status: Some(status),
+            ..authentication.unwrap_or(unchecked)
+        }))
+    }
+
+    fn refuse_message(&self, message: &Message<'_>, suspicion: Suspicion) -> Option<Reply> {
+        if suspicion == Suspicion::None {
+            return None;
+        }
+        let domains = self.domains(message.recipients);
+        let treatments = domains
+            .iter()
+            .map(|domain| (self.treatment(domain), domain));
+        let (treatment, domain) = treatments.min()?;
+        if treatment == Treatment::Refused && suspicion < Suspicion::Spam {
+            return None;
+        }
+        let why = "the message looks like spam";
+        let to = &message.recipients.first()?.address;
+        self.refusal(treatment, domain, (message.reverse_path, to), why)
+    }
+
+    fn refusal(
+        &self,
+        treatment: Treatment,
+        domain: &Domain,
+        envelope: (&ReversePath, &Address),
+        why: &str,
+    ) -> Option<Reply> {
+        match treatment {
+            Treatment::Unfiltered | Treatment::Marked => None,
+            Treatment::Deferred => {
+                let text = format!(
+                    "{why}; the first mail exchanger of {domain} is up and decides, please deliver there"
+                );
+                let reply = Reply::new(451, 7, 1, text);
+                (!self.is_believed(envelope, domain)).then_some(reply)
+            }
+            Treatment::Refused => {
+                let text = format!("{why}, and {domain} refuses such mail");
+                Some(Reply::new(554, 7, 1, text))
+            }
+        }
+    }
+
+    /// Whether the sender cannot reach the primary: it comes back again and again. A notification is tried less
+    /// often, so it is not deferred at all.
+    fn is_believed(&self, (from, to): (&ReversePath, &Address), domain: &Domain) -> bool {
+        if *from == ReversePath::Null {
+            return true;
+        }
+        let mut senders = self.shared.deferred_senders.lock();
+        senders.believes(self.client, (from, to), domain, now())
+    }
+
+    /// What becomes of doubtful mail for a domain now. A state that cannot be read refuses no mail.
+    fn treatment(&self, domain: &Domain) -> Treatment {
+        if self.filters.is_empty() {
+            return Treatment::Unfiltered;
+        }
+        let view = self.shared.cluster.view();
+        let Ok(policy) = query::policy(&view, domain) else {
+            return Treatment::Unfiltered;
+        };
+        // Hosts below a domain have no record, and senders are never deferred for them.
+        let reach = match query::domain(&view, domain) {
+            Ok(Some(_)) => query::reach(&view, domain).ok().flatten(),
+            _ => None,
+        };
+        Treatment::of(&policy, reach.as_ref(), (self.shared.clock)())
+    }
+
+    /// The recipients' domains, under the names by which the cluster knows them.
+    fn domains(&self, recipients: &[Recipient]) -> BTreeSet<Domain> {
+        let view = self.shared.cluster.view();
+        let stored =
+            |domain: &Domain| names::stored(&view, domain).unwrap_or_else(|_| domain.clone());
+        let domains = recipients.iter().filter_map(|to| to.address.domain());
+        domains.map(stored).collect()
+    }
+
+    /// The blocklists that have the client. They are asked once in a session.
+    async fn listed_on(&mut self) -> &[&'a Blocklist] {
+        if self.listed_on.is_none() {
+            self.listed_on = Some(self.ask_blocklists().await);
+        }
+        self.listed_on.as_deref().unwrap_or_default()
+    }
+
+    async fn ask_blocklists(&self) -> Vec<&'a Blocklist> {
+        // Private addresses are on no list. 127.0.0.2 is on every list, to try it (RFC 5782 section 5).
+        if !is_public(self.client) && !self.client.is_loopback() {
+            return Vec::new();
+        }
+        let (blocklists, resolver) = (&self.filters.blocklists, &self.shared.resolver);
+        let asked = blocklists
+            .iter()
+            .map(|list| list.has(resolver, self.client));
+        let answers = join_all(asked).await;
+        let mut listed_on = Vec::new();
+        for (list, answer) in blocklists.iter().map(|it| &it.list).zip(answers) {
+            let result = match answer {
+                Some(true) => "listed",
+                Some(false) => "not_listed",
+                None => "failed",
+            };
+            self.count(list.name(), result);
+            if answer == Some(true) {
+                listed_on.push(list);
+            }
+        }
+        listed_on
+    }
+
+    async fn ask_rspamd(&self, message: &Message<'_>, copy: ContentCopy) -> Option<Answer> {
+        let (rspamd, content) = (self.filters.rspamd.as_ref()?, copy.content()?);
+        let answer = rspamd.judge(&self.shared.resolver, message, content).await;
+        let result = answer.as_ref().map_or("failed", |it| it.action);
+        self.count("rspamd", result);
+        answer
+    }
+
+    fn count(&self, filter: &str, result: &'static str) {
+        let label = metrics::FilterCheck {
+            filter: filter.to_owned(),
+            result,
+        };
+        let checks = &self.shared.counters.filter_checks;
+        checks.get_or_create(&label).inc();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use holdfast_mail::NodeId;
+
+    use super::*;
+
+    #[test]
+    fn doubtful_mail_is_left_to_a_primary_that_is_up() {
+        let minute = |minutes: u64| Timestamp(minutes * 60_000);
+        let policy = |filter, while_up| Policy {
+            filter,
+            while_up,
+            probe: Duration::from_secs(300),
+            ..Policy::default()
+        };
+        let up = Reach {
+            down: None,
+            since: minute(100),
+            at: minute(110),
+            node: NodeId(1),
+        };
+        let back = Reach {
+            since: minute(112),
+            at: minute(112),
+            ..up.clone()
+        };
+        let down = Reach {
+            down: Some("refused".to_owned()),
+            ..up.clone()
+        };
+        let (relay, pass) = (WhileUp::Relay, WhileUp::Pass);
+        for (filter, while_up, reach, expected) in [
+            (Filter::Off, relay, Some(&up), Treatment::Unfiltered),
+            (Filter::Off, relay, Some(&down), Treatment::Unfiltered),
+            (Filter::Mark, relay, Some(&up), Treatment::Deferred),
+            (Filter::Refuse, relay, Some(&up), Treatment::Deferred),
+            (
+                Filter::Refuse,
+                WhileUp::Defer,
+                Some(&up),
+                Treatment::Deferred,
+            ),
+            (Filter::Refuse, pass, Some(&up), Treatment::Unfiltered),
+            (Filter::Mark, relay, Some(&down), Treatment::Marked),
+            (Filter::Refuse, relay, Some(&down), Treatment::Refused),
+            (Filter::Refuse, pass, Some(&down), Treatment::Refused),
+            // It is not certain that the primary is down.
+            (Filter::Refuse, relay, Some(&back), Treatment::Marked),
+            (Filter::Refuse, relay, None, Treatment::Marked),
+        ] {
+            let policy = policy(filter, while_up);
+            let treatment = Treatment::of(&policy, reach, minute(112));
+            assert_eq!(treatment, expected, "{filter:?} {while_up:?} {reach:?}");
+        }
+        let signed_in_only = Policy {
+            signed_in_only: true,
+            ..policy(Filter::Refuse, relay)
+        };
+        let treatment = Treatment::of(&signed_in_only, Some(&up), minute(112));
+        assert_eq!(
+            treatment,
+            Treatment::Refused,
+            "there is no primary to go to"
+        );
+    }
+}

@@ -1,0 +1,378 @@
+//! Port 25 accepts mail for configured domains. Submission accepts mail from customers who log in. Both answer
+//! `250` only when a quorum has the message on disk, or the primary has accepted it.
+//!
+//! 1. `transaction/` answers the questions of an SMTP session (`holdfast_smtp::server`): who may send what.
+//! 2. The `Received` line and the content go to the acceptor (`holdfast_cluster::acceptor`) while the client is still
+//!    sending.
+//! 3. At the end of the content the sender is checked (`holdfast_context::sender_check`), and filters judge the message (`filters/`).
+//! 4. The acceptor commits the message. If the outcome stays unknown, the node closes the connection without an answer.
+//! 5. The acceptor learns whether the client got its `250`. A client that did not sends the message again.
+//!
+//! A message may also be passed through to a primary that is up (`pass_through.rs`). Then nothing is proposed.
+//!
+//! | question | file |
+//! |---|---|
+//! | Why is a recipient refused? | `transaction/recipient.rs` |
+//! | Why is a message refused? | `transaction/mod.rs` (at MAIL), `acceptance.rs` and `mail_loop.rs` there (at the end) |
+//! | When does a sender get the primary's own answer? | `pass_through.rs`, `member/src/primary/health.rs` |
+//! | What becomes of spam? | `filters/session.rs` |
+
+pub(crate) mod deferred;
+pub(crate) mod deferred_gossip;
+pub(crate) mod door;
+mod etrn;
+pub mod filters;
+pub mod metrics;
+mod pass_limits;
+mod pass_refusals;
+mod pass_through;
+mod passed_habits;
+pub(crate) mod postmaster;
+pub(crate) mod primary_returned;
+pub(crate) mod recipient_verification;
+#[cfg(test)]
+pub(crate) mod tests;
+pub(crate) mod transaction;
+pub mod written;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures::future::join_all;
+use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::Cluster;
+use holdfast_context::history::trace_event;
+use holdfast_context::observe::Metrics;
+use holdfast_context::smtp_io::server::{Stream, serve};
+use holdfast_ledger::query;
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_net::accept;
+use holdfast_net::accept::ConnectionHandler;
+use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
+use holdfast_net::dns::Resolver;
+use holdfast_net::listen::Listener;
+use holdfast_net::tls::SmtpServer;
+use holdfast_operations::accounts::Authenticator;
+use holdfast_operations::pickup::request::PickupRequests;
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::server::{self, Service, Session};
+use holdfast_system::rounds::Rounds;
+use parking_lot::Mutex;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use deferred::DeferredSenders;
+use filters::Filters;
+use metrics::Counters;
+use pass_limits::PassLimits;
+use passed_habits::PassedHabits;
+use primary_returned::Primaries;
+use recipient_verification::RecipientVerification;
+use transaction::Transaction;
+
+/// How long open transactions may take to finish when the node stops.
+const FINISH_TIME_MAX: Duration = Duration::from_secs(15);
+
+/// On a node with both services, submission gets one of so many connections, and port 25 gets the others. So clients
+/// that use up the connections of one service do not block the other.
+const SUBMISSION_SHARE: usize = 5;
+
+/// The operator's settings. A session keeps the settings with which it began.
+#[derive(Clone)]
+pub struct Options {
+    /// The name in the greeting and in `Received` lines.
+    pub name: String,
+    /// The mailbox for mail to `<postmaster>` without a domain, if the operator has set one.
+    pub postmaster: Option<Address>,
+    /// The largest message, bytes.
+    pub message_bytes_max: u64,
+    /// Open sessions, for both services together. Each costs a task, a read buffer and a piece of content.
+    pub connections_max: usize,
+    /// Open sessions from one address, so that one sender cannot block the others.
+    pub connections_per_client_max: usize,
+    pub filters: Arc<Filters>,
+    pub tls: SmtpServer,
+}
+
+/// The service of a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListenerKind {
+    /// Any client may send mail to the cluster's domains.
+    Exchange,
+    /// Customers who log in may send mail to any address.
+    Submission {
+        /// TLS from the first byte.
+        tls: bool,
+    },
+}
+
+/// The open connections of each service.
+struct OpenConnections {
+    exchange: ConnectionCounter,
+    submission: ConnectionCounter,
+    has_both_services: bool,
+}
+
+impl OpenConnections {
+    fn new(listeners: &[(ListenerKind, Listener)]) -> Self {
+        let exchange = listeners
+            .iter()
+            .filter(|(kind, _)| *kind == ListenerKind::Exchange)
+            .count();
+        Self {
+            exchange: ConnectionCounter::default(),
+            submission: ConnectionCounter::default(),
+            has_both_services: (1..listeners.len()).contains(&exchange),
+        }
+    }
+
+    /// Counts a new connection, or returns the limit that it exceeds. `all` is the limit for both services together.
+    fn enter(
+        &self,
+        kind: ListenerKind,
+        client: IpAddr,
+        (all, each_max): (usize, usize),
+    ) -> Result<ConnectionSlot, &'static str> {
+        // Each service has at least one connection.
+        let share = (all / SUBMISSION_SHARE).max(1);
+        let (counter, all_max) = match (kind, self.has_both_services) {
+            (ListenerKind::Exchange, true) => (&self.exchange, all.saturating_sub(share).max(1)),
+            (ListenerKind::Exchange, false) => (&self.exchange, all),
+            (ListenerKind::Submission { .. }, true) => (&self.submission, share),
+            (ListenerKind::Submission { .. }, false) => (&self.submission, all),
+        };
+        counter.enter(client, ConnectionLimits { all_max, each_max })
+    }
+}
+
+/// What this folder needs of the node.
+pub struct Dependencies {
+    pub cluster: Cluster,
+    pub release: Arc<PickupRequests>,
+    pub resolver: Resolver,
+    pub authenticator: Arc<Authenticator>,
+    pub metrics: Metrics,
+}
+
+/// What every session needs.
+struct Shared {
+    cluster: Cluster,
+    authenticator: Arc<Authenticator>,
+    counters: Counters,
+    pickup_requests: Arc<PickupRequests>,
+    verification: Arc<RecipientVerification>,
+    deferred_senders: Arc<Mutex<DeferredSenders>>,
+    pass_limits: PassLimits,
+    passed_habits: PassedHabits,
+    welcomes: pass_refusals::Welcomes,
+    resolver: Resolver,
+    /// The clock that says how long a primary has been up. Tests set it ahead.
+    clock: fn() -> Timestamp,
+}
+
+impl Shared {
+    fn new(dependencies: Dependencies) -> Self {
+        let Dependencies {
+            cluster,
+            release,
+            resolver,
+            authenticator,
+            metrics,
+        } = dependencies;
+        let counters = Counters::default();
+        metrics.register(|registry| counters.register(registry));
+        Self {
+            verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
+            deferred_senders: Arc::default(),
+            pass_limits: PassLimits::default(),
+            passed_habits: PassedHabits::default(),
+            welcomes: pass_refusals::Welcomes::default(),
+            pickup_requests: release,
+            authenticator,
+            cluster,
+            counters,
+            resolver,
+            clock: now,
+        }
+    }
+}
+
+/// Serves `listeners` until `stop` is cancelled. Then it lets open transactions finish.
+pub async fn run(
+    options: Arc<ArcSwap<Options>>,
+    dependencies: Dependencies,
+    listeners: Vec<(ListenerKind, Listener)>,
+    stop: CancellationToken,
+) {
+    let shared = Arc::new(Shared::new(dependencies));
+    let open_connections = Arc::new(OpenConnections::new(&listeners));
+    let primaries = Primaries::default();
+    // These tasks end with this function.
+    let mut background = JoinSet::new();
+    start_chores(&mut background, &shared, &primaries);
+    let closing = shared.cluster.closing(&stop);
+    let accepting = listeners.into_iter().map(|(kind, listener)| {
+        let port = Port {
+            kind,
+            shared: shared.clone(),
+            options: options.clone(),
+            open_connections: open_connections.clone(),
+            primaries: primaries.clone(),
+            closing: closing.clone(),
+        };
+        accept::serve(listener, Arc::new(port), stop.cancelled())
+    });
+    let open = join_all(accepting).await;
+    let finishing = open
+        .into_iter()
+        .map(|sessions| accept::finish(sessions, FINISH_TIME_MAX));
+    let cut_off: usize = join_all(finishing).await.into_iter().sum();
+    if cut_off > 0 {
+        tracing::info!(
+            sessions = cut_off,
+            "sessions are cut off; nothing they sent was acknowledged"
+        );
+    }
+}
+
+fn start_chores(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &Primaries) {
+    let cluster = || shared.cluster.clone();
+    background.spawn(deferred::share(shared.deferred_senders.clone(), cluster()));
+    background.spawn(shared.cluster.acceptor().report_unanswered());
+    let resolver = shared.resolver.clone();
+    background.spawn(primaries.clone().keep(cluster(), resolver));
+}
+
+/// One listener, and what its sessions need.
+struct Port {
+    kind: ListenerKind,
+    shared: Arc<Shared>,
+    options: Arc<ArcSwap<Options>>,
+    open_connections: Arc<OpenConnections>,
+    primaries: Primaries,
+    closing: watch::Receiver<bool>,
+}
+
+impl ConnectionHandler for Port {
+    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
+        let Shared {
+            cluster, counters, ..
+        } = &*self.shared;
+        // In a drill, this node looks like a host that is down.
+        if cluster.fault_injector().is_dead() {
+            return Err(Vec::new());
+        }
+        counters.connections.inc();
+        // If the state cannot be read, the session says so.
+        if query::is_rehearsal(&cluster.view()).unwrap_or(false) {
+            let text =
+                "this server is a rehearsal of a restore; the other mail exchangers take your mail";
+            return Err(refusal(3, 2, text));
+        }
+        if cluster.is_drained() {
+            tracing::debug!(%client, "sent to another node: this node is drained");
+            let text = "this server is being maintained; the other mail exchangers take your mail";
+            return Err(refusal(3, 2, text));
+        }
+        let options = self.options.load();
+        let limits = (options.connections_max, options.connections_per_client_max);
+        let entered = self.open_connections.enter(self.kind, client, limits);
+        entered.map_err(|why| {
+            counters.turned_away.inc();
+            tracing::info!(%client, "a connection was refused: {why}");
+            cluster.note(TraceEvent {
+                client: client.to_string(),
+                text: why.into(),
+                ..trace_event("turned_away")
+            });
+            let text = format!("{why}; try again later or at another of our mail exchangers");
+            refusal(7, 0, &text)
+        })
+    }
+
+    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+        let (shared, client) = (&self.shared, client.ip());
+        let domains = self.primaries.at(client);
+        if !domains.is_empty() {
+            let under_way = Rounds::of("a primary has connected");
+            tokio::spawn(start_delivery(shared.clone(), domains, under_way));
+        }
+        let options = self.options.load_full();
+        let _served = shared.cluster.track_session();
+        tokio::select! {
+            () = session(shared, &options, self.kind, stream, client, self.closing.clone()) => {}
+            () = shared.cluster.fault_injector().dies() => {}
+        }
+    }
+}
+
+/// The reply to a client that is not served now.
+fn refusal(subject: u16, detail: u16, text: &str) -> Vec<u8> {
+    Reply::new(421, subject, detail, text).to_bytes()
+}
+
+/// The greeting of a node that belongs to no cluster. Without a greeting, a client would wait for five minutes (RFC
+/// 5321 section 4.5.3.2.1) before it tries the next mail exchanger.
+pub fn not_in_service() -> Vec<u8> {
+    let text = "this server is not in service yet; the other mail exchangers take your mail";
+    refusal(3, 2, text)
+}
+
+/// Starts the delivery of queued mail, because the primary of these domains has connected to this node.
+async fn start_delivery(shared: Arc<Shared>, domains: Vec<Domain>, _under_way: Rounds) {
+    for domain in domains {
+        let requests = &shared.pickup_requests;
+        let started = requests.start(&shared.cluster, domain, "inbound");
+        if let Err(why) = started.await {
+            tracing::debug!("a primary connected, but its mail waits for the next try: {why}");
+        }
+    }
+}
+
+async fn session(
+    shared: &Shared,
+    options: &Options,
+    kind: ListenerKind,
+    stream: TcpStream,
+    client: IpAddr,
+    stopped: watch::Receiver<bool>,
+) {
+    let is_tls = kind == ListenerKind::Submission { tls: true };
+    let session = Session::new(server::Options {
+        service: match kind {
+            ListenerKind::Exchange => Service::Exchange,
+            ListenerKind::Submission { .. } => Service::Submission,
+        },
+        secure: is_tls,
+        ..server::Options::new(&options.name, options.message_bytes_max, !is_tls)
+    });
+    let stream = if is_tls {
+        match Stream::secured(stream, &options.tls).await {
+            Ok(stream) => stream,
+            Err(error) => {
+                tracing::debug!(%client, "no session under TLS: {error}");
+                return;
+            }
+        }
+    } else {
+        stream.into()
+    };
+    shared.cluster.note(TraceEvent {
+        client: client.to_string(),
+        ..trace_event("connected")
+    });
+    let mut transaction = Transaction::new(shared, options, client, stopped.clone());
+    let tls = Some(options.tls.clone());
+    match serve(stream, session, tls, &mut transaction, stopped).await {
+        Ok(_) => transaction.ended("the client left"),
+        Err(error) => {
+            tracing::debug!(%client, "a session broke off: {error}");
+            transaction.ended(&error.to_string());
+        }
+    }
+}

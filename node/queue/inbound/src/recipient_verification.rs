@@ -1,0 +1,410 @@
+//! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
+//!
+//! The question is a session without content. Its sender is the postmaster of this node: some mailboxes refuse the null
+//! sender, and an answer about the client's sender would not hold for others. It takes ten seconds at most. By default, a yes
+//! counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays valid for 366 days,
+//! and the sender of mail for an unknown recipient gets 451.
+//!
+//! Senders choose the names, and each question costs the primary a connection. So there is one question about a name at
+//! a time, and a few about a domain. A primary that does not answer gets no question for a moment. The cluster
+//! remembers ten thousand names of a domain, and prefers those with a yes.
+//!
+//! Senders also choose how a name is written. An answer in the cluster's state counts for all spellings of a name, and
+//! U+212A KELVIN SIGN is a spelling of `k`. But the no to `\u{212A}arl` is not about `karl`. So the node records a no
+//! only if the name has the spelling that the state has, and only equal spellings share an answer.
+
+use std::collections::HashMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::{now, random_id};
+use holdfast_context::Cluster;
+use holdfast_context::primary::reversed::ReversedConnections;
+use holdfast_context::primary::target::Destination;
+use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
+use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::answer::{MailboxState, Subject};
+use holdfast_mail::network::circles;
+use holdfast_mail::{
+    Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath, mutant,
+};
+use holdfast_net::dns::{Exchangers, Resolver};
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_smtp::client::{Fate, RecipientResult};
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+/// How long the primary may take from the connection to its answer. The client waits five minutes for the reply to RCPT
+/// (RFC 5321 section 4.5.3.2.3), and may have a hundred recipients.
+const ASK_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long one step of the session's opening may take, so that a second address can be tried.
+const OPENING_WAIT_MAX: Duration = Duration::from_secs(5);
+
+/// How long the cluster may take to record an answer. Without a quorum the message is not accepted either.
+const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How long the DNS may take for the name of a host. After this time, mail for the host is accepted.
+const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// After a question without an answer, the primary gets no question for this time.
+const SILENCE_KEPT: Duration = Duration::from_secs(10);
+
+/// Open questions about one domain on this node. Each uses a connection that the primary could have for mail.
+const QUESTIONS_MAX: usize = 4;
+
+/// The part of them for one client. A client that invents names must not delay the mail of others.
+const QUESTIONS_PER_CLIENT_MAX: usize = 2;
+
+/// Questions for one client within [`CLIENT_PERIOD`], about all domains. An honest sender has fewer new recipients.
+const CLIENT_QUESTIONS_MAX: u32 = 120;
+const CLIENT_PERIOD: Duration = Duration::from_secs(60);
+
+/// Domains in memory: those with an open question, and those whose primary did not answer. If there are more, no
+/// question is asked about another domain.
+const DOMAINS_MAX: usize = 1_000;
+
+/// The result of a question.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Answer {
+    Taken,
+    Unknown,
+    /// The mailbox is full. `for_now`: the primary asks to try again.
+    Full {
+        for_now: bool,
+    },
+    /// No reliable answer, and the reason.
+    Silent(String),
+}
+
+/// This node's questions to primaries.
+pub(super) struct RecipientVerification {
+    cluster: Cluster,
+    resolver: Arc<Resolver>,
+    domains: Mutex<HashMap<Domain, Questions>>,
+    clients: Mutex<RateLimit<Network>>,
+}
+
+#[derive(Default)]
+struct Questions {
+    /// By the local part as the client wrote it.
+    open: HashMap<String, Question>,
+    /// When the primary last failed to answer.
+    silent: Option<Instant>,
+}
+
+struct Question {
+    answer: watch::Receiver<Option<Answer>>,
+    /// The client whose recipient it is about.
+    client: IpAddr,
+}
+
+impl RecipientVerification {
+    pub(super) fn new(cluster: Cluster, resolver: Resolver) -> Arc<Self> {
+        Arc::new(Self {
+            cluster,
+            resolver: Arc::new(resolver),
+            domains: Mutex::default(),
+            clients: Mutex::default(),
+        })
+    }
+
+    /// Asks the primary, or waits for the answer to an equal question. The question continues if the client leaves,
+    /// because the next client may need the answer.
+    pub(super) async fn ask(
+        self: &Arc<Self>,
+        address: &Address,
+        domain: &Domain,
+        client: IpAddr,
+    ) -> Answer {
+        let mut answer = match self.begin(address, domain, client) {
+            Ok(answer) => answer,
+            Err(why) => return Answer::Silent(why.to_owned()),
+        };
+        match answer.wait_for(Option::is_some).await {
+            Ok(answer) => answer.clone(),
+            Err(_) => None,
+        }
+        .unwrap_or_else(|| Answer::Silent("the question was abandoned".to_owned()))
+    }
+
+    fn begin(
+        self: &Arc<Self>,
+        address: &Address,
+        domain: &Domain,
+        client: IpAddr,
+    ) -> Result<watch::Receiver<Option<Answer>>, &'static str> {
+        // It might ask a former primary, and all nodes would believe the answer.
+        if self.cluster.behind_for().is_some() {
+            return Err("this server is still catching up");
+        }
+        let name = address.local().to_owned();
+        let mut domains = self.domains();
+        if domains.len() >= DOMAINS_MAX {
+            domains.retain(|_, questions| !questions.is_over());
+        }
+        if domains.len() >= DOMAINS_MAX && !domains.contains_key(domain) {
+            return Err("too many domains are being verified");
+        }
+        let questions = domains.entry(domain.clone()).or_default();
+        if let Some(question) = questions.open.get(&name) {
+            return Ok(question.answer.clone());
+        }
+        if let Some(why) = questions.are_too_many(client) {
+            return Err(why);
+        }
+        if !RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_QUESTIONS_MAX) {
+            return Err("too many recipients to verify from your address");
+        }
+        let (answered, answer) = watch::channel(None);
+        let question = Question {
+            answer: answer.clone(),
+            client,
+        };
+        questions.open.insert(name.clone(), question);
+        drop(domains);
+        let (verification, address, domain) = (self.clone(), address.clone(), domain.clone());
+        tokio::spawn(async move {
+            let answers = timeout(ASK_TIME_MAX, verification.question(&address, &domain)).await;
+            let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
+            let answer = match &answers {
+                Ok(answers) => verification.note(&address, &domain, answers).await,
+                Err(why) => Answer::Silent(why.clone()),
+            };
+            if let Answer::Silent(why) = &answer {
+                tracing::info!(%domain, "the primary did not say whether it has a recipient: {why}");
+            }
+            let mut domains = verification.domains();
+            if let Some(questions) = domains.get_mut(&domain) {
+                questions.open.remove(&name);
+                questions.silent = answers.is_err().then(Instant::now);
+                if questions.is_over() {
+                    domains.remove(&domain);
+                }
+            }
+            drop(domains);
+            answered.send_replace(Some(answer));
+        });
+        Ok(answer)
+    }
+
+    /// Whether the DNS says that the host does not exist. If the DNS does not answer, the host may exist.
+    pub(super) async fn is_no_host(&self, host: &Domain) -> bool {
+        let asked = self.resolver.exchangers(host.as_str());
+        let asked = timeout(LOOK_UP_TIME_MAX, asked).await;
+        matches!(asked, Ok(Ok(Exchangers::NoDomain)))
+    }
+
+    /// The primary's answer about the address. If the last check is too old, the primary is also asked about an
+    /// invented address, to find out whether it accepts every address.
+    async fn question(&self, address: &Address, domain: &Domain) -> Result<Answers, String> {
+        let destination = Destination {
+            cluster: self.cluster.clone(),
+            resolver: self.resolver.clone(),
+            domain: domain.clone(),
+            reversed: ReversedConnections::default(),
+            relay: None,
+        };
+        let mut asked = vec![address.clone()];
+        if self.must_try_invented(domain).map_err(|e| e.to_string())? {
+            let invented = format!("no-such-mailbox-{:032x}@{domain}", random_id());
+            asked.push(Address::parse(&invented, false).map_err(|e| e.to_string())?);
+        }
+        let opened = destination.open(OPENING_WAIT_MAX).await;
+        let mut connection = opened.map_err(|why| why.to_string())?;
+        let recipients = asked.into_iter().map(Recipient::new);
+        let sender = format!("postmaster@{}", self.cluster.me().smtp_name);
+        let sender = Address::parse(&sender, false).map_err(|e| e.to_string())?;
+        let question = question(ReversePath::Mailbox(sender), recipients.collect());
+        let outcome = connection.ask(question).await;
+        tokio::spawn(connection.quit());
+        let outcome = outcome.ok_or_else(|| "it ended the session".to_owned())?;
+        let mut answers = outcome.results.into_iter();
+        let mut next = || answers.next();
+        match (next(), next()) {
+            _ if outcome.connection_failed => Err("the connection was lost".to_owned()),
+            (Some(name), invented) => Ok(Answers { name, invented }),
+            (None, _) => Err("the primary was not asked".to_owned()),
+        }
+    }
+
+    fn must_try_invented(&self, domain: &Domain) -> Result<bool, KvError> {
+        let view = self.cluster.view();
+        let policy = query::policy(&view, domain)?;
+        Ok(query::cached_answer(&view, domain, "")?
+            .is_none_or(|known| known.at.plus(policy.yes) <= now()))
+    }
+
+    /// Tells the cluster, and returns the result for the recipient.
+    async fn note(&self, address: &Address, domain: &Domain, answers: &Answers) -> Answer {
+        let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
+        if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
+            let takes = invented.fate == Fate::Known;
+            self.learn(domain, "", takes, &invented.reply).await;
+            // The primary accepts every address, so its answer about one means nothing.
+            if takes {
+                return Answer::Taken;
+            }
+        }
+        let RecipientResult {
+            fate, about, reply, ..
+        } = &answers.name;
+        let is_full =
+            *about == Some(Subject::Mailbox) && MailboxState::of(reply) == Some(MailboxState::Full);
+        match fate {
+            Fate::Known => {
+                self.learn(domain, address.local(), true, reply).await;
+                Answer::Taken
+            }
+            Fate::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
+                "the primary has just come back, and may not have all its recipients yet: {reply}"
+            )),
+            Fate::Refused => {
+                if is_as_kept(address.local()) {
+                    self.learn(domain, address.local(), false, reply).await;
+                }
+                Answer::Unknown
+            }
+            // It may have room again in a moment, so this is not recorded.
+            Fate::Deferred if is_full => Answer::Full {
+                for_now: reply.starts_with('4'),
+            },
+            Fate::Delivered | Fate::Deferred => Answer::Silent(reply.clone()),
+        }
+    }
+
+    /// A primary that is not completely restored may refuse recipients that it will have in a moment.
+    fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
+        let (view, now) = (self.cluster.view(), self.cluster.time());
+        let doubtful = || -> Result<bool, KvError> {
+            let listing = query::recipient_status(&view, domain, address.local(), now)?;
+            let reach = query::reach(&view, domain)?;
+            let question = holdfast_ledger::Question::Verification {
+                is_known: matches!(
+                    listing,
+                    RecipientStatus::Taken | RecipientStatus::TakenUnlessRefused
+                ),
+                reach: reach.as_ref(),
+                level: query::level(&view)?,
+            };
+            let probation = query::policy(&view, domain)?.probation;
+            Ok(doubt(probation, &query::health(&view, domain)?, question, now).is_some())
+        };
+        doubtful().unwrap_or(true)
+    }
+
+    async fn learn(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
+        // The ledger does not store longer names.
+        if name.len() > LOCAL_PART_OCTETS_MAX || takes && mutant("yes-is-not-kept") {
+            return;
+        }
+        let command = Command::CacheAnswer {
+            domain: domain.clone(),
+            name: name.to_owned(),
+            node: self.cluster.me().id,
+            takes,
+            reply: reply.to_owned(),
+        };
+        let noted = self
+            .cluster
+            .propose(command, Instant::now() + NOTE_TIME_MAX);
+        match noted.await {
+            Ok(holdfast_ledger::Reply::Refused(why)) => tracing::warn!(%domain, "{why}"),
+            Ok(_) => {}
+            Err(error) => {
+                tracing::info!(%domain, "an answer of the primary was not recorded: {error}")
+            }
+        }
+    }
+
+    fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Questions>> {
+        self.domains.lock()
+    }
+}
+
+/// Whether the cluster's state has the name in this spelling.
+fn is_as_kept(name: &str) -> bool {
+    name.to_lowercase() == name
+}
+
+impl Questions {
+    /// The reason why there may be no further question for this client now.
+    fn are_too_many(&self, client: IpAddr) -> Option<&'static str> {
+        if self.is_silent() {
+            return Some("the primary did not answer a moment ago");
+        }
+        if self.open.len() >= QUESTIONS_MAX {
+            return Some("the primary is being asked about others");
+        }
+        // All addresses of a site count as one client.
+        let site = |client| circles(client).next();
+        let open = self.open.values();
+        let mine = open.filter(|question| site(question.client) == site(client));
+        (mine.count() >= QUESTIONS_PER_CLIENT_MAX)
+            .then_some("the primary is being asked about others from your address")
+    }
+
+    fn is_silent(&self) -> bool {
+        self.silent.is_some_and(|at| at.elapsed() < SILENCE_KEPT)
+    }
+
+    fn is_over(&self) -> bool {
+        self.open.is_empty() && !self.is_silent()
+    }
+}
+
+/// The primary's answers about the recipient, and about an invented address.
+struct Answers {
+    name: RecipientResult,
+    invented: Option<RecipientResult>,
+}
+
+/// The envelope of a message that is never sent.
+pub(super) fn question(reverse_path: ReversePath, recipients: Vec<Recipient>) -> Envelope {
+    let body = BodyRef {
+        id: MessageId::new(now(), random_id()),
+        len: 0,
+        digest: [0; 32],
+    };
+    Envelope {
+        reverse_path,
+        ..Envelope::new(body, recipients)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_no_is_learnt_of_the_spelling_that_it_was_said_of() {
+        for name in ["karl", "j\u{fc}rgen", "\"a b\"", "joe+x"] {
+            assert!(is_as_kept(name), "{name}");
+        }
+        // The last are KELVIN SIGN and a letter that grows.
+        for name in ["Karl", "J\u{dc}RGEN", "\u{212a}arl", "\u{130}"] {
+            assert!(!is_as_kept(name), "{name}");
+        }
+    }
+
+    #[test]
+    fn who_makes_names_up_leaves_room_for_the_questions_of_others() {
+        let mut questions = Questions::default();
+        let mut ask = |name: &str, client: &str| {
+            let client = client.parse().unwrap();
+            let refused = questions.are_too_many(client);
+            if refused.is_none() {
+                let (_, answer) = watch::channel(None);
+                let question = Question { answer, client };
+                questions.open.insert(name.to_owned(), question);
+            }
+            refused.is_none()
+        };
+        assert!(ask("1", "2001:db8::1") && ask("2", "2001:db8:0:1::1"));
+        assert!(!ask("3", "2001:db8:0:2::1"), "the same site");
+        assert!(ask("3", "192.0.2.1") && ask("4", "192.0.2.2"));
+        assert!(!ask("5", "192.0.2.3"), "the primary's connections");
+    }
+}

@@ -1,0 +1,285 @@
+//! The end of the content: the node answers `250` once a quorum has the message on disk.
+//!
+//! If the outcome stays unknown, the connection is closed without an answer.
+
+use std::io;
+use std::ops::ControlFlow;
+
+use holdfast_cluster::acceptor::{Message, NotAccepted, Outcome, Receipt, Sender};
+use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::history;
+use holdfast_ledger::Refusal;
+use holdfast_mail::trace::hops;
+use holdfast_mail::{Authentication, BodyType, Envelope, MessageId, ReversePath};
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::server::Session;
+use holdfast_smtp::smtputf8;
+use tokio::time::Instant;
+
+use super::content::{Content, message_id};
+use super::{Transaction, disk_low, mail_loop, quota_exceeded};
+use crate::door::Refused;
+use crate::metrics::Reason;
+
+impl Transaction<'_> {
+    /// The content is complete: accepts the message, or refuses it.
+    pub(super) async fn message(&mut self, session: &Session) -> Option<Reply> {
+        let begin = Instant::now();
+        self.write_header();
+        let authenticated = match self.unusable() {
+            Some(refusal) => Err(refusal),
+            None => self.authenticate(session).await,
+        };
+        let filtered = match authenticated {
+            Ok(authentication) => self.filter_message(session, authentication).await,
+            Err(refusal) => Err(refusal),
+        };
+        let completed = match filtered {
+            Ok(authentication) => self.complete(session, authentication).await,
+            Err(refusal) => Err(refusal),
+        };
+        let message = match completed {
+            Ok(message) => message,
+            Err(refusal) => return Some(refusal),
+        };
+        let is_primary_up = self.primary.is_some();
+        let message = match self.pass(message).await {
+            ControlFlow::Break(answer) => return Some(answer),
+            ControlFlow::Continue(message) => message,
+        };
+        let envelope = message.envelope();
+        let (id, bytes, recipients) = (envelope.id, envelope.body.len, envelope.recipients.len());
+        match message.commit().await {
+            Outcome::Accepted(receipt) => {
+                let reply = self.held(receipt.message());
+                // A repeated message was counted when it came first.
+                if !receipt.is_repeat() {
+                    self.count_accepted(id, (bytes, recipients), &reply, begin);
+                }
+                self.owe(receipt);
+                Some(reply)
+            }
+            Outcome::Refused(why) => Some(self.not_accepted(id, why, is_primary_up)),
+            Outcome::Unknown(why) => {
+                self.leave_unanswered(id, &why);
+                None
+            }
+        }
+    }
+
+    /// The refusal if the content cannot be accepted.
+    fn unusable(&mut self) -> Option<Reply> {
+        let content = self.content.as_mut()?;
+        if let Some(error) = content.failed.take() {
+            if error.kind() == io::ErrorKind::StorageFull {
+                return Some(self.refuse("disk_low", disk_low()));
+            }
+            return Some(self.not_stored(&error));
+        }
+        if let Some(refusal) = content.header_refusal() {
+            return Some(self.refuse("too_large", refusal));
+        }
+        if let Some(why) = content.refused.take() {
+            return Some(self.refuse_at_door(&why));
+        }
+        let refusal = mail_loop::refusal(hops(&content.header, &content.our_names))?;
+        Some(self.refuse("loop", refusal))
+    }
+
+    /// Flushes the body, and makes the envelope.
+    async fn complete(
+        &mut self,
+        session: &Session,
+        authentication: Option<Authentication>,
+    ) -> Result<Message, Reply> {
+        let (Some(mail), Some(content), Some(id)) =
+            (self.mail.take(), self.content.take(), self.message)
+        else {
+            return Err(self.refuse("sequence", Reply::new(503, 5, 1, "no transaction")));
+        };
+        let Content {
+            draft,
+            header,
+            hash,
+            summarizer,
+            has_message_id,
+            is_eight_bit,
+            signer,
+            ..
+        } = content;
+        let signature = self.signature(signer).await?;
+        let recipients = std::mem::take(&mut self.recipients);
+        let from = match &mail.reverse_path {
+            ReversePath::Null => None,
+            ReversePath::Mailbox(address) => Some(address),
+        };
+        let mut addresses = from
+            .into_iter()
+            .chain(recipients.iter().map(|to| &to.address));
+        let needs_smtputf8 = smtputf8::has_ascii_header(&header) == Some(false)
+            || addresses.any(|address| smtputf8::ascii(address).is_none());
+        let envelope = |body| Envelope {
+            id,
+            reverse_path: mail.reverse_path,
+            recipients,
+            body,
+            received_at: now(),
+            // Many clients announce extensions that the message does not need. A primary without the extension can
+            // get such a message (RFC 6152 section 3, RFC 6531 section 3.1).
+            body_type: if is_eight_bit {
+                mail.body_type
+            } else {
+                BodyType::SevenBit
+            },
+            smtputf8: mail.smtputf8 && needs_smtputf8,
+            ret: mail.ret,
+            envid: mail.envid,
+            helo: session.helo().to_owned(),
+            client: self.client.to_string(),
+            account: self.account.as_ref().map(|account| account.name.clone()),
+            authentication,
+            summary: Some(Box::new(summarizer.finish())),
+            signature,
+        };
+        let sender = Sender {
+            content_hash: has_message_id.then(|| hash.finalize().into()),
+            may_be_gone: self.is_silent.clone(),
+        };
+        let finished = draft.finish(sender, envelope).await;
+        let message = finished.map_err(|error| self.not_stored(&error))?;
+        let envelope = message.envelope();
+        self.received = Some(TraceEvent {
+            from: Some(envelope.reverse_path.as_str().to_owned()),
+            to: envelope
+                .recipients
+                .iter()
+                .map(|to| to.address.to_string())
+                .collect(),
+            client: envelope.client.clone(),
+            bytes: envelope.body.len,
+            header_id: message_id(&header),
+            sent_by: self.sent_by(),
+            ..history::about("accepted", id)
+        });
+        Ok(message)
+    }
+
+    /// The answer that this message is in the queue.
+    fn held(&self, message: MessageId) -> Reply {
+        let copies = self.shared.cluster.durable_copies(message);
+        let text = format!(
+            "Ok: {message} queued on {} of {} nodes",
+            copies.holders, copies.voters
+        );
+        Reply::new(250, 0, 0, text)
+    }
+
+    fn count_accepted(
+        &mut self,
+        id: MessageId,
+        (bytes, recipients): (u64, usize),
+        reply: &Reply,
+        begin: Instant,
+    ) {
+        let seconds = begin.elapsed().as_secs_f64();
+        self.shared.counters.accepted.inc();
+        self.shared.cluster.activity().accepted();
+        self.shared.counters.accepted_bytes.inc_by(bytes);
+        self.shared.counters.accept_seconds.observe(seconds);
+        tracing::info!(msg = %id, client = %self.client, bytes, recipients, seconds, "accepted");
+        if let Some(received) = self.received.take() {
+            let accepted = TraceEvent {
+                text: reply.to_string(),
+                ..received
+            };
+            self.shared.cluster.note_lasting(accepted, begin.elapsed());
+        }
+    }
+
+    /// The client gets `250` next, and the transaction is over.
+    pub(super) fn owe(&mut self, receipt: Receipt) {
+        if receipt.is_repeat() {
+            tracing::info!(msg = %receipt.message(), client = %self.client, "the sender repeated the message, and gets the answer now");
+        }
+        (self.message, self.received) = (None, None);
+        self.answer = Some(receipt);
+    }
+
+    /// The `250` was written, or could not be. `heard`: as far as that can be known, the client reads it.
+    pub(super) async fn answer_written(&mut self, heard: bool) {
+        let Some(receipt) = self.answer.take() else {
+            return;
+        };
+        if heard {
+            receipt.heard().await;
+        } else {
+            tracing::info!(msg = %receipt.message(), client = %self.client, "the client left before it was answered");
+        }
+    }
+
+    /// `is_primary_up`: the next attempt may be passed through, and then needs no space in the quota.
+    fn not_accepted(&mut self, id: MessageId, why: NotAccepted, is_primary_up: bool) -> Reply {
+        match why {
+            NotAccepted::NotStored(error) => self.not_stored(&error),
+            NotAccepted::ByLedger(Refusal::FullForGood) if is_primary_up => {
+                self.refused_by_ledger(Refusal::FullForNow)
+            }
+            NotAccepted::ByLedger(why) => self.refused_by_ledger(why),
+            NotAccepted::NotProposed(why) => {
+                let text = format!("not accepted: {why}; please try again");
+                self.refuse("no_quorum", Reply::new(451, 3, 2, text))
+            }
+            NotAccepted::Cancelled => {
+                self.shared.cluster.note(history::about("cancelled", id));
+                let text = "not accepted in time; please try again";
+                self.refuse("no_quorum", Reply::new(451, 3, 2, text))
+            }
+        }
+    }
+
+    /// Nothing was proposed, so 4xx is safe.
+    fn not_stored(&mut self, error: &io::Error) -> Reply {
+        tracing::warn!(
+            msg = self.message.map(tracing::field::display),
+            "the body was not stored: {error}"
+        );
+        let text = "the message could not be stored; please try again";
+        self.refuse("body", Reply::new(451, 3, 0, text))
+    }
+
+    fn refused_by_ledger(&mut self, why: Refusal) -> Reply {
+        match why {
+            Refusal::FullForNow => self.refuse("quota", quota_exceeded(false)),
+            Refusal::FullForGood => self.refuse("quota", quota_exceeded(true)),
+            Refusal::NotYourDomain => self.refuse_at_door(&Refused::NotOwnDomain),
+            Refusal::TooMuchWaits => self.refuse_at_door(&Refused::TooMuchWaits),
+            Refusal::TooMuchSent => self.refuse("too_much", Reply::new(451, 7, 1, why.to_string())),
+            why => {
+                let text = format!("the message was not accepted: {why}");
+                self.refuse("ledger", Reply::new(451, 3, 0, text))
+            }
+        }
+    }
+
+    /// The client gets no answer, because the outcome is unknown.
+    fn leave_unanswered(&mut self, id: MessageId, why: &str) {
+        tracing::warn!(
+            msg = %id,
+            client = %self.client,
+            "closing without an answer, the sender will try again: {why}"
+        );
+        if let Some(received) = self.received.take() {
+            self.shared.cluster.note(TraceEvent {
+                kind: "unanswered".into(),
+                ..received
+            });
+        }
+        let reason = "no_answer";
+        self.shared
+            .counters
+            .refused
+            .get_or_create(&Reason { reason })
+            .inc();
+    }
+}

@@ -1,0 +1,283 @@
+//! One client's mail transactions: answers the questions of its SMTP session.
+//!
+//! | file | commands |
+//! |---|---|
+//! | `mod.rs` | MAIL; the others are handed on |
+//! | `recipient.rs` | RCPT: who gets mail here |
+//! | `content.rs` | DATA and BDAT: the content is stored while it arrives |
+//! | `sender.rs` | the end of the content: is the sender forged? |
+//! | `filters.rs` | RCPT and the end of the content: is it spam? |
+//! | `acceptance.rs` | the end of the content: the promise behind `250` |
+//! | `submission.rs` | AUTH: what customers may send |
+//! | `pass_through.rs` | RCPT and the end of the content: the primary answers itself |
+//! | `overtaking.rs` | the end of the content: must it wait behind queued mail? |
+//! | `refusal.rs` | all: refusals are counted, and written to the log and the history |
+
+mod acceptance;
+mod content;
+mod filters;
+mod mail_loop;
+mod overtaking;
+mod pass_through;
+pub(super) mod recipient;
+mod refusal;
+mod sender;
+mod submission;
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::time::Duration;
+
+use holdfast_cluster::acceptor::Receipt;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::smtp_io::server::SessionHandler;
+use holdfast_ledger::WhileUp;
+use holdfast_ledger::account::Account;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_mail::{MessageId, Recipient};
+use holdfast_operations::accounts::Credentials;
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::request::Mail;
+use holdfast_smtp::server::{Named, Question, Session};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{Options, Shared, etrn};
+use crate::door::Pass;
+use crate::filters::session::SessionFilters;
+use crate::pass_through::PrimarySession;
+use content::Content;
+use refusal::RejectedMail;
+
+/// How long MAIL and DATA wait for a lost quorum. The wait at MAIL is short, so that the client can go to another node.
+/// At DATA the client has sent most of its transaction, and waits two minutes for the reply (RFC 5321 section
+/// 4.5.3.2.4).
+const QUORUM_WAIT_AT_MAIL: Duration = Duration::from_secs(5);
+const QUORUM_WAIT_AT_DATA: Duration = Duration::from_secs(30);
+
+/// How often the node looks for the quorum in this time.
+const QUORUM_POLL: Duration = Duration::from_millis(50);
+
+/// How many domains are checked at MAIL, to find out whether any of them could accept a message of the announced size.
+/// In a larger cluster, the first answer about the size comes at RCPT.
+const CHECKED_DOMAINS_MAX: usize = 64;
+
+/// The handler of one session.
+pub(super) struct Transaction<'a> {
+    shared: &'a Shared,
+    options: &'a Options,
+    client: IpAddr,
+    /// True while the node stops, or is drained.
+    closing: watch::Receiver<bool>,
+    /// The account that has logged in. It may send mail to any address.
+    account: Option<Account>,
+    /// What the account has logged in with.
+    credentials: Option<Credentials>,
+    filters: SessionFilters<'a>,
+    mail: Option<Mail>,
+    /// For the message of an account.
+    pass: Option<Pass>,
+    recipients: Vec<Recipient>,
+    /// The length of these recipients with their ORCPT parameters.
+    recipient_octets: usize,
+    /// The session with the primary, if this transaction is passed through. All recipients are in its domain.
+    primary: Option<PrimarySession>,
+    /// How long this transaction has waited for the primary's answers about recipients.
+    waited_for_primary: Duration,
+    /// The last message whose content has begun, for the log lines of this transaction.
+    message: Option<MessageId>,
+    content: Option<Content>,
+    /// Why this handler refused the last command. The session's own refusals have no reason here.
+    reason: Option<&'static str>,
+    /// The number of refusals in this session.
+    refusals: u64,
+    /// The last MAIL, if it was rejected. Its recipients may be on their way already (RFC 2920).
+    rejected_mail: Option<RejectedMail>,
+    /// The complete message, for the history, until it is accepted or refused.
+    received: Option<TraceEvent>,
+    /// Set while the client sends nothing more and waits for the result of its message. It may have disconnected.
+    is_silent: Arc<AtomicBool>,
+    /// The answer that a message is accepted, until it is written.
+    answer: Option<Receipt>,
+}
+
+impl<'a> Transaction<'a> {
+    pub(super) fn new(
+        shared: &'a Shared,
+        options: &'a Options,
+        client: IpAddr,
+        closing: watch::Receiver<bool>,
+    ) -> Self {
+        Self {
+            shared,
+            options,
+            client,
+            closing,
+            account: None,
+            credentials: None,
+            filters: SessionFilters::new(shared, &options.filters, client),
+            mail: None,
+            pass: None,
+            recipients: Vec::new(),
+            recipient_octets: 0,
+            primary: None,
+            waited_for_primary: Duration::ZERO,
+            message: None,
+            content: None,
+            reason: None,
+            refusals: 0,
+            rejected_mail: None,
+            received: None,
+            is_silent: Arc::default(),
+            answer: None,
+        }
+    }
+
+    /// Records the reason of a refusal, for the log and the counters.
+    fn refuse(&mut self, reason: &'static str, reply: Reply) -> Reply {
+        self.reason = Some(reason);
+        reply
+    }
+
+    /// The refusal if this node still cannot get mail committed after this time. A dead leader is replaced within
+    /// seconds, and the client need not notice that.
+    async fn no_quorum(&mut self, wait_max: Duration) -> Option<Reply> {
+        let deadline = Instant::now() + wait_max;
+        while !self.shared.cluster.commits() {
+            if Instant::now() >= deadline {
+                let text = "no quorum of our nodes can be reached; please try again or another of our mail exchangers";
+                return Some(self.refuse("no_quorum", Reply::new(451, 3, 2, text)));
+            }
+            tokio::time::sleep(QUORUM_POLL).await;
+        }
+        None
+    }
+
+    async fn mail(&mut self, mail: Mail) -> Reply {
+        self.forget();
+        if let Some(refusal) = self.no_quorum(QUORUM_WAIT_AT_MAIL).await {
+            return refusal;
+        }
+        if !self.shared.cluster.has_room() {
+            return self.refuse("disk_low", disk_low());
+        }
+        if let Some(refusal) = self.login_ended() {
+            return refusal;
+        }
+        if let Some(account) = &self.account {
+            match Pass::new(&self.shared.cluster, account, &mail.reverse_path, mail.size) {
+                Ok(pass) => self.pass = Some(pass),
+                Err(why) => return self.refuse_at_door(&why),
+            }
+        } else if mail.size.is_some_and(|size| self.is_too_large(size)) {
+            let text = "message exceeds the size limit of every domain on this server";
+            return self.refuse("too_large", Reply::new(552, 3, 4, text));
+        }
+        self.mail = Some(mail);
+        Reply::new(250, 1, 0, "Ok")
+    }
+
+    /// Whether no domain can accept a message of this size. If the state cannot be read, the answer is no.
+    fn is_too_large(&self, size: u64) -> bool {
+        let view = self.shared.cluster.view();
+        let domains = query::domains(&view, None, CHECKED_DOMAINS_MAX + 1).unwrap_or_default();
+        // Mail that is passed through needs no space in the quota.
+        let is_beyond_quota = |record: &DomainRecord| {
+            query::policy(&view, &record.name)
+                .is_ok_and(|policy| policy.while_up != WhileUp::Pass && policy.is_too_large(size))
+        };
+        (1..=CHECKED_DOMAINS_MAX).contains(&domains.len()) && domains.iter().all(is_beyond_quota)
+    }
+
+    fn forget(&mut self) {
+        self.rejected_mail = None;
+        self.received = None;
+        self.mail = None;
+        self.pass = None;
+        self.recipients.clear();
+        self.recipient_octets = 0;
+        self.leave_primary();
+        self.waited_for_primary = Duration::ZERO;
+        self.message = None;
+        self.content = None;
+        self.reason = None;
+        self.answer = None;
+    }
+}
+
+impl SessionHandler for Transaction<'_> {
+    fn replica(&self) -> Option<holdfast_cluster::Replica> {
+        Some((*self.shared.cluster).clone())
+    }
+
+    fn on_old_state(&mut self) {
+        self.reason = Some("state");
+    }
+
+    async fn ask(&mut self, question: Question, session: &Session) -> Option<Reply> {
+        self.reason = None;
+        match question {
+            Question::Mail(mail) => Some(self.mail(mail).await),
+            Question::Rcpt(recipient) => Some(self.rcpt(recipient, session).await),
+            Question::Content => Some(self.begin_content(session).await),
+            Question::Message => self.message(session).await,
+            Question::Etrn(etrn) => {
+                let reply = etrn::answer(self.shared, self.client, etrn).await;
+                if !reply.is_positive() {
+                    self.reason = Some("etrn");
+                }
+                Some(reply)
+            }
+            Question::Login(login) => Some(self.log_in(login).await),
+            // The session does not offer these here.
+            Question::Proof(_) | Question::Atrn(_) => Some(Reply::new(502, 5, 1, "not here")),
+        }
+    }
+
+    async fn body(&mut self, bytes: Vec<u8>) {
+        self.store(bytes);
+    }
+
+    fn silence(&self) -> Arc<AtomicBool> {
+        self.is_silent.clone()
+    }
+
+    async fn answered(&mut self, heard: bool) {
+        self.answer_written(heard).await;
+    }
+
+    fn refused(&mut self, reply: &Reply, named: Option<Named>) {
+        self.record_refusal(reply, named);
+    }
+
+    fn reset(&mut self) {
+        self.forget();
+    }
+}
+
+/// RFC 3463 section 3.4: "X.3.1 Mail system full".
+fn disk_low() -> Reply {
+    let text = "not enough disk space; please try again later or another of our mail exchangers";
+    Reply::new(452, 3, 1, text)
+}
+
+/// The other mail exchangers of the cluster say the same.
+fn large_user() -> Reply {
+    Reply::new(
+        452,
+        3,
+        1,
+        "not enough disk space for more mail of this domain; please try again later",
+    )
+}
+
+/// RFC 3463 section 3.3: "X.2.2 Mailbox full".
+fn quota_exceeded(for_good: bool) -> Reply {
+    let text = "the quota for queued mail of this domain is used up";
+    if for_good {
+        Reply::new(552, 2, 2, text)
+    } else {
+        Reply::new(452, 2, 2, format!("{text}; please try again later"))
+    }
+}

@@ -1,0 +1,368 @@
+//! Passes the transaction through to the primary, if its domain and the state of the primary allow that
+//! (`../pass_through.rs`).
+
+use std::ops::ControlFlow;
+
+use holdfast_cluster::acceptor::{Earlier, Message};
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::history;
+use holdfast_context::primary::health;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{Question, Refused, WhileUp, doubt, names};
+use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
+use holdfast_smtp::client::OriginalClient;
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::server::Session;
+use tokio::time::{Instant, timeout};
+
+use super::{Transaction, overtaking};
+use crate::metrics;
+use crate::pass_refusals::PassedRefusals;
+use crate::pass_through::{Passed, PrimarySession, Undelivered};
+
+/// One of so many sessions of this node may wait for a primary.
+const PASSED_SHARE: usize = 2;
+
+impl Transaction<'_> {
+    /// The primary's refusal of the recipient, if the transaction is passed through. If the primary gives no usable
+    /// answer, the message is queued, and the recipient is accepted.
+    pub(super) async fn primary_refusal(
+        &mut self,
+        recipient: &Recipient,
+        record: &DomainRecord,
+        domain: &Domain,
+        session: &Session,
+    ) -> Option<Reply> {
+        // A client that sends its recipients in a group gets the replies only after the last one (RFC 2920).
+        let time_max = self.shared.pass_limits.ask_time_max;
+        let time_max = time_max.saturating_sub(self.waited_for_primary);
+        let begin = Instant::now();
+        let asking = self.ask_primary(recipient, record, domain, session);
+        let asked = timeout(time_max, asking).await;
+        self.waited_for_primary += begin.elapsed();
+        let why = match asked {
+            Ok(Ok(refusal)) => {
+                if let (Some(refusal), Some(mail)) = (&refusal, &self.mail) {
+                    self.learn_refusal(domain, (&mail.reverse_path, recipient), refusal, false);
+                }
+                return refusal;
+            }
+            Ok(Err(why)) => {
+                self.leave_primary();
+                why
+            }
+            Err(_) => {
+                // The session waits for an answer, so it cannot end in good order.
+                self.primary = None;
+                self.shared.pass_limits.failed(domain);
+                "the primary did not answer in time".to_owned()
+            }
+        };
+        tracing::info!(client = %self.client, %domain, "the message is queued, and not passed through: {why}");
+        None
+    }
+
+    async fn ask_primary(
+        &mut self,
+        recipient: &Recipient,
+        record: &DomainRecord,
+        domain: &Domain,
+        session: &Session,
+    ) -> Result<Option<Reply>, String> {
+        let needs_session = match &self.primary {
+            Some(primary) if primary.domain() == domain => primary.is_used_up(),
+            // A message for several domains is queued.
+            _ => self.recipients.is_empty(),
+        };
+        if needs_session {
+            self.leave_primary();
+            self.open_primary(record, domain, session).await?;
+        }
+        match (&mut self.primary, &self.mail) {
+            (Some(primary), Some(mail)) if primary.domain() == domain => {
+                primary.ask(mail, recipient).await
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Whether the message for this domain will be passed through.
+    pub(super) fn is_passed_to(&self, domain: &Domain) -> bool {
+        let primary = self.primary.as_ref();
+        primary.is_some_and(|primary| primary.domain() == domain)
+    }
+
+    /// Opens a session with the domain's primary, if the transaction may be passed through.
+    async fn open_primary(
+        &mut self,
+        record: &DomainRecord,
+        domain: &Domain,
+        session: &Session,
+    ) -> Result<(), String> {
+        let from = self.mail.as_ref().map(|mail| &mail.reverse_path);
+        // A notification is tried less often than other mail, and its sender is not told of a failure.
+        if self.account.is_some() || from.is_none_or(|from| *from == ReversePath::Null) {
+            return Ok(());
+        }
+        let Some(refusals) = self.passes_through(record, domain) else {
+            return Ok(());
+        };
+        let all_max = (self.options.connections_max / PASSED_SHARE).max(1);
+        if let Some(slot) = self.shared.pass_limits.enter(domain, all_max) {
+            let client = OriginalClient {
+                address: self.client.to_canonical(),
+                helo: session.helo().to_owned(),
+            };
+            let opened = PrimarySession::open(self.shared, slot, &client, refusals).await;
+            self.primary = Some(opened?);
+        }
+        Ok(())
+    }
+
+    /// Whether the domain's mail is passed through now, and which of the primary's refusals reach the sender.
+    pub(super) fn passes_through(
+        &self,
+        record: &DomainRecord,
+        domain: &Domain,
+    ) -> Option<PassedRefusals> {
+        let view = self.shared.cluster.view();
+        let policy = query::policy(&view, domain).ok()?;
+        if policy.while_up != WhileUp::Pass || self.shared.cluster.behind_for().is_some() {
+            return None;
+        }
+        let reach = query::reach(&view, &record.name).ok()??;
+        let now = (self.shared.clock)();
+        if !health::passes_through(&policy, &reach, now) {
+            return None;
+        }
+        let health = query::health(&view, domain).ok()?;
+        let question = Question::PassThrough {
+            up_since: reach.since,
+            refuses_all: self.shared.passed_habits.refuses_all(
+                domain,
+                &query::habits(&view, domain).ok()?,
+                health.last,
+            ),
+        };
+        if doubt(policy.probation, &health, question, now).is_some() {
+            return Some(PassedRefusals::None);
+        }
+        self.shared
+            .welcomes
+            .refusals(&self.shared.cluster, domain, &policy)
+            .ok()
+    }
+
+    /// The sender gets this answer of the primary. A refusal of the content is taken for one as spam.
+    fn learn_refusal(
+        &self,
+        domain: &Domain,
+        (from, to): (&ReversePath, &Recipient),
+        reply: &Reply,
+        is_spam: bool,
+    ) {
+        if reply.code >= 500 {
+            let (to, reply) = (&to.address, &reply.to_string());
+            let (refusal, now) = (Refused { to, reply, is_spam }, self.shared.cluster.time());
+            self.shared
+                .passed_habits
+                .refused(domain, from, refusal, now);
+        }
+    }
+
+    /// Ends the session with the primary, if there is one. The message is queued.
+    pub(super) fn leave_primary(&mut self) {
+        if let Some(primary) = self.primary.take() {
+            primary.close();
+        }
+    }
+
+    /// Sends the complete message to the primary, if the transaction is passed through. Ends with the answer for the
+    /// sender, or continues with the message to queue, for the recipients that are left in it.
+    pub(super) async fn pass(&mut self, mut message: Message) -> ControlFlow<Reply, Message> {
+        if let Some(answer) = self.answer_for_earlier_pass(&message).await {
+            self.leave_primary();
+            return ControlFlow::Break(answer);
+        }
+        if !self.may_pass(&mut message).await {
+            self.leave_primary();
+        }
+        let Some(mut primary) = self.primary.take() else {
+            return ControlFlow::Continue(message);
+        };
+        let begin = Instant::now();
+        let attempt = TraceEvent {
+            domain: primary.domain().to_string(),
+            primary: primary.address(),
+            ..history::about("passed", message.envelope().id)
+        };
+        let (bodies, domain) = (self.shared.cluster.bodies(), primary.domain().clone());
+        match primary.deliver(bodies, message.envelope()).await {
+            Passed::Answered(reply) => {
+                let envelope = message.envelope();
+                if reply.is_positive() {
+                    self.shared.welcomes.accepted(&self.shared.cluster, &domain);
+                    self.shared.passed_habits.accepted(
+                        &domain,
+                        envelope,
+                        self.shared.cluster.time(),
+                    );
+                } else if let Some(to) = envelope.recipients.first() {
+                    self.learn_refusal(&domain, (&envelope.reverse_path, to), &reply, true);
+                }
+                ControlFlow::Break(self.answered_by_primary(reply, message, attempt, begin))
+            }
+            Passed::Queued(undelivered) => {
+                self.queue_rest(undelivered, &mut message, &attempt, begin);
+                ControlFlow::Continue(message)
+            }
+        }
+    }
+
+    /// The answer if the message may repeat one that a node has passed through. This one may be on its way to the
+    /// queue, because the primary has failed since.
+    async fn answer_for_earlier_pass(&mut self, message: &Message) -> Option<Reply> {
+        if !self.is_for_a_passing_domain(message.envelope()) {
+            return None;
+        }
+        match message.earlier_pass().await {
+            Earlier::None => None,
+            Earlier::Delivered(receipt) => {
+                let text = format!("Ok: {} was delivered already", receipt.message());
+                self.owe(receipt);
+                Some(Reply::new(250, 0, 0, text))
+            }
+            Earlier::Undecided => {
+                let text = "an equal message is being delivered; please try again";
+                Some(self.refuse("primary", Reply::new(451, 3, 0, text)))
+            }
+        }
+    }
+
+    fn is_for_a_passing_domain(&self, envelope: &Envelope) -> bool {
+        let first = envelope.recipients.first();
+        let Some(domain) = first.and_then(|to| to.address.domain()) else {
+            return false;
+        };
+        let view = self.shared.cluster.view();
+        let policy = names::stored(&view, domain).and_then(|name| query::policy(&view, &name));
+        policy.is_ok_and(|policy| policy.while_up == WhileUp::Pass)
+    }
+
+    /// Whether the complete message goes to the primary that was asked about its recipients.
+    async fn may_pass(&self, message: &mut Message) -> bool {
+        let Some(primary) = &self.primary else {
+            return false;
+        };
+        if !primary.is_still_wanted().await {
+            return false;
+        }
+        let domain = primary.domain();
+        // A node that stops may be gone before the primary answers, and then the sender gets no answer.
+        if *self.closing.borrow() || !message.begin_pass(domain).await {
+            return false;
+        }
+        let (domain, envelope) = (domain.clone(), message.envelope().clone());
+        let cluster = &self.shared.cluster;
+        let overtakes =
+            cluster.read_long(move |kv| overtaking::may_overtake(kv, &domain, &envelope));
+        matches!(overtakes.await, Ok(false))
+    }
+
+    fn answered_by_primary(
+        &mut self,
+        reply: Reply,
+        message: Message,
+        attempt: TraceEvent,
+        begin: Instant,
+    ) -> Reply {
+        let received = self.received.take().unwrap_or_default();
+        let passed = TraceEvent {
+            kind: attempt.kind,
+            domain: attempt.domain,
+            primary: attempt.primary,
+            text: reply.to_string(),
+            ..received
+        };
+        if !reply.is_positive() {
+            self.count_passed("refused");
+            self.received = Some(passed);
+            return self.refuse("primary", reply);
+        }
+        self.count_passed("accepted");
+        let bytes = message.envelope().body.len;
+        self.shared.counters.accepted.inc();
+        self.shared.counters.accepted_bytes.inc_by(bytes);
+        // The message came in and went out.
+        self.shared.cluster.activity().accepted();
+        self.shared.cluster.activity().delivered();
+        tracing::info!(
+            msg = %message.envelope().id,
+            client = %self.client,
+            domain = passed.domain,
+            primary = passed.primary,
+            bytes,
+            seconds = begin.elapsed().as_secs_f64(),
+            "passed through: {reply}"
+        );
+        self.shared.cluster.note_lasting(passed, begin.elapsed());
+        self.owe(message.passed());
+        reply
+    }
+
+    /// Leaves in the message the recipients that the primary has not accepted it for.
+    fn queue_rest(
+        &mut self,
+        undelivered: Undelivered,
+        message: &mut Message,
+        attempt: &TraceEvent,
+        begin: Instant,
+    ) {
+        let Undelivered {
+            recipients,
+            primary_may_have_it,
+            why,
+        } = undelivered;
+        let all = &message.envelope().recipients;
+        let is_left = |(index, _): &(u32, &Recipient)| recipients.contains(index);
+        let (left, delivered): (Vec<_>, Vec<_>) = (0..).zip(all).partition(is_left);
+        let kind = if primary_may_have_it {
+            "in_doubt"
+        } else {
+            "deferred"
+        };
+        for (kind, to, text) in [(kind, &left, why.as_str()), ("delivered", &delivered, "")] {
+            if !to.is_empty() {
+                let of_these = TraceEvent {
+                    kind: kind.to_owned(),
+                    to: to.iter().map(|(_, to)| to.address.to_string()).collect(),
+                    text: text.to_owned(),
+                    ..attempt.clone()
+                };
+                self.shared.cluster.note_lasting(of_these, begin.elapsed());
+            }
+        }
+        tracing::info!(
+            msg = %message.envelope().id,
+            client = %self.client,
+            domain = attempt.domain,
+            primary = attempt.primary,
+            primary_may_have_it,
+            "the message is queued, and not passed through: {why}"
+        );
+        self.count_passed(if primary_may_have_it {
+            "in_doubt"
+        } else {
+            "queued"
+        });
+        if let Some(received) = &mut self.received {
+            received.to = left.iter().map(|(_, to)| to.address.to_string()).collect();
+        }
+        message.passed_except(&recipients, primary_may_have_it);
+    }
+
+    fn count_passed(&self, outcome: &'static str) {
+        let passed = &self.shared.counters.passed;
+        passed.get_or_create(&metrics::Passed { outcome }).inc();
+    }
+}

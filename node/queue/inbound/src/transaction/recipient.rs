@@ -1,0 +1,296 @@
+//! RCPT: who gets mail here, and why a recipient is refused.
+
+use holdfast_cluster::now;
+use holdfast_context::primary::health;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{KvError, RecipientStatus, WhileUp, names};
+use holdfast_mail::{Address, Domain, Recipient, ReversePath};
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::server::Session;
+
+use super::{Transaction, large_user, quota_exceeded};
+use crate::door::{self, NoRoom};
+use crate::postmaster;
+use crate::recipient_verification::Answer;
+
+/// The recipients of one message with their ORCPT parameters, octets. Each recipient may have eight hundred, and a
+/// message a thousand recipients: all connections together could use too much memory. A hundred recipients of any
+/// length always fit, as RFC 5321 section 4.5.3.1.8 wants.
+const RECIPIENT_OCTETS_MAX: usize = 256 << 10;
+
+impl Transaction<'_> {
+    pub(super) async fn rcpt(&mut self, mut recipient: Recipient, session: &Session) -> Reply {
+        if postmaster::is_here(&recipient.address, &self.options.name) {
+            match postmaster::mailbox(&self.shared.cluster.view(), self.options) {
+                Ok(Some(mailbox)) => recipient.address = mailbox,
+                Ok(None) => {
+                    let text = "the postmaster's mailbox is not set up yet; please try again later";
+                    return self.refuse("no_domain", Reply::new(450, 2, 1, text));
+                }
+                Err(error) => return self.unreadable_domains(&error),
+            }
+        }
+        let Some(domain) = recipient.address.domain() else {
+            let text = "the address has no domain";
+            return self.refuse("no_domain", Reply::new(550, 1, 1, text));
+        };
+        let (domain, accepting) = {
+            let view = self.shared.cluster.view();
+            // If the state cannot be read, the next query reports that.
+            let domain = names::stored(&view, domain).unwrap_or_else(|_| domain.clone());
+            let accepting = query::accepting_domain(&view, &domain);
+            (domain, accepting)
+        };
+        match accepting {
+            Ok(Some(record)) => self.rcpt_here(recipient, &domain, &record, session).await,
+            Ok(None) => self.rcpt_elsewhere(recipient, &domain),
+            Err(error) => self.unreadable_domains(&error),
+        }
+    }
+
+    /// A recipient in a domain of the cluster, or in a host below it. `record` is the domain's.
+    async fn rcpt_here(
+        &mut self,
+        recipient: Recipient,
+        domain: &Domain,
+        record: &DomainRecord,
+        session: &Session,
+    ) -> Reply {
+        let address = &recipient.address;
+        // The ledger would defer the whole message of a domain that is being erased, also for other customers.
+        let is_erasing = query::is_erasing(&self.shared.cluster.view(), &record.name);
+        if self.is_suspended(&record.name) || is_erasing.unwrap_or(false) {
+            let text = format!(
+                "this server takes no mail for {domain} at present; please try again later"
+            );
+            return self.refuse("suspended", Reply::new(451, 7, 1, text));
+        }
+        if !self.is_listed(address, domain) {
+            return self.refuse_unlisted(address, domain);
+        }
+        if names_another_host(address) {
+            let text = format!(
+                "{address} names another host; only the mail server of {domain} can route it"
+            );
+            return self.refuse("relay", Reply::new(451, 7, 1, text));
+        }
+        // Any sender can invent host names, and the number of hosts with queued mail is limited.
+        if record.name != *domain && self.shared.verification.is_no_host(domain).await {
+            let text = format!("there is no host {domain}");
+            return self.refuse("no_host", Reply::new(550, 1, 2, text));
+        }
+        if let Some((reason, refusal)) = self.verify(address, domain).await {
+            return self.refuse(reason, refusal);
+        }
+        if let Some(refusal) = self.defer_to_primary(record, domain, address) {
+            return self.refuse("primary_is_up", refusal);
+        }
+        if let Some(refusal) = self.filter_client(address, domain).await {
+            return self.refuse("filter", refusal);
+        }
+        let refusal = self.primary_refusal(&recipient, record, domain, session);
+        if let Some(refusal) = refusal.await {
+            return self.refuse("primary", refusal);
+        }
+        // Mail that is passed through is not queued, so it needs no space in the quota.
+        if !self.is_passed_to(domain) {
+            if let Some((reason, refusal)) = self.room_refusal(record, domain).await {
+                return self.refuse(reason, refusal);
+            }
+            // A message for several domains is queued.
+            self.leave_primary();
+        }
+        self.add(recipient)
+    }
+
+    /// A recipient in another domain. Only a customer who has logged in may send mail there (RFC 6409 section 6.1).
+    fn rcpt_elsewhere(&mut self, recipient: Recipient, domain: &Domain) -> Reply {
+        if self.account.is_some() {
+            // RFC 6761 section 6.4: these names never exist. Drills use one of them.
+            if is_invalid(domain) {
+                let text = format!("there is no domain {domain}");
+                return self.refuse("no_domain", Reply::new(550, 1, 2, text));
+            }
+            return self.add(recipient);
+        }
+        // Its MX records may have been published before the proof was seen.
+        if !matches!(query::order(&self.shared.cluster.view(), domain), Ok(None)) {
+            let text =
+                format!("this server takes no mail for {domain} yet; please try again later");
+            return self.refuse("unproven", Reply::new(451, 7, 1, text));
+        }
+        // A new cluster may have been created by mistake, because the disk of a member was not mounted.
+        if self.has_no_domains() {
+            let text = "this server has no domains yet; please try again later";
+            return self.refuse("state", Reply::new(451, 3, 0, text));
+        }
+        let text =
+            format!("relaying denied: {domain} is not a domain that this server is a backup for");
+        self.refuse("relay", Reply::new(550, 7, 1, text))
+    }
+
+    fn unreadable_domains(&mut self, error: &KvError) -> Reply {
+        tracing::error!("{error}");
+        let text = "the list of domains cannot be read; please try again";
+        self.refuse("state", Reply::new(451, 3, 0, text))
+    }
+
+    /// Adds the recipient, if the envelope has room for it.
+    fn add(&mut self, recipient: Recipient) -> Reply {
+        let orcpt = recipient.orcpt.as_ref().map_or(0, String::len);
+        let octets = self.recipient_octets + recipient.address.as_str().len() + orcpt;
+        if octets > RECIPIENT_OCTETS_MAX {
+            let text =
+                "too many recipients in one message; please send it to the others separately";
+            return self.refuse("too_many_recipients", Reply::new(452, 5, 3, text));
+        }
+        self.recipient_octets = octets;
+        self.recipients.push(recipient);
+        Reply::new(250, 1, 5, "Ok")
+    }
+
+    /// Whether the domain's list of recipients has the address. If the list cannot be read, the answer is yes, and the
+    /// primary decides.
+    fn is_listed(&self, address: &Address, domain: &Domain) -> bool {
+        let view = self.shared.cluster.view();
+        query::takes_mail_for(&view, domain, address.local()).unwrap_or(true)
+    }
+
+    fn refuse_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
+        let cluster = &self.shared.cluster;
+        if query::is_list_in_doubt(&cluster.view(), domain, cluster.time()).unwrap_or(true) {
+            let text =
+                format!("the list of recipients of {domain} is not up to date; please try again");
+            self.refuse("state", Reply::new(451, 3, 0, text))
+        } else {
+            let text = format!("{address} is not a recipient of {domain}");
+            self.refuse("unknown_recipient", Reply::new(550, 1, 1, text))
+        }
+    }
+
+    pub(super) fn is_suspended(&self, domain: &Domain) -> bool {
+        query::policy(&self.shared.cluster.view(), domain)
+            .is_ok_and(|policy| policy.suspended.is_some())
+    }
+
+    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is refused for good.
+    fn has_no_domains(&self) -> bool {
+        let first = query::domains(&self.shared.cluster.view(), None, 1);
+        first.map_or(true, |first| first.is_empty())
+    }
+
+    /// The refusal if the domain's primary is asked about recipients, and does not have this one or gives no answer.
+    async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
+        // A primary that is asked may verify the sender of the question, which is this node's postmaster.
+        if self.options.postmaster.as_ref() == Some(address) {
+            return None;
+        }
+        let listing = {
+            let view = self.shared.cluster.view();
+            query::recipient_status(&view, domain, address.local(), now())
+        };
+        // If the state cannot be read, the primary decides when it gets the message.
+        let listing = listing.unwrap_or(RecipientStatus::Taken);
+        let answer = match listing {
+            RecipientStatus::Taken => return None,
+            RecipientStatus::Refused => Answer::Unknown,
+            RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
+                self.shared
+                    .verification
+                    .ask(address, domain, self.client)
+                    .await
+            }
+        };
+        match (answer, listing) {
+            (Answer::Full { for_now }, _) => {
+                let code = if for_now { 452 } else { 552 };
+                let text = format!("the mailbox of {address} is full: its server says so");
+                Some(("primary", Reply::new(code, 2, 2, text)))
+            }
+            (Answer::Unknown, _) => {
+                let text = format!("{address} is not a recipient of {domain}: its server says so");
+                Some(("unknown_recipient", Reply::new(550, 1, 1, text)))
+            }
+            (Answer::Taken, _) | (Answer::Silent(_), RecipientStatus::TakenUnlessRefused) => None,
+            (Answer::Silent(_), _) => {
+                let text = format!(
+                    "the server of {domain} cannot be asked about {address} now; please try again"
+                );
+                Some(("unverified", Reply::new(451, 4, 1, text)))
+            }
+        }
+    }
+
+    /// The refusal if senders are asked to deliver to the primary, and it is up. Mail with the null reverse-path is
+    /// accepted: a notification is tried less often, and its sender is not told of a failure.
+    fn defer_to_primary(
+        &self,
+        record: &DomainRecord,
+        domain: &Domain,
+        to: &Address,
+    ) -> Option<Reply> {
+        let view = self.shared.cluster.view();
+        let policy = query::policy(&view, domain).ok()?;
+        let from = &self.mail.as_ref()?.reverse_path;
+        if policy.while_up != WhileUp::Defer || self.account.is_some() || *from == ReversePath::Null
+        {
+            return None;
+        }
+        let reach = query::reach(&view, &record.name).ok()??;
+        let deferred = &self.shared.deferred_senders;
+        let mut deferred = deferred.lock();
+        if !health::puts_off(&policy, &reach, (self.shared.clock)())
+            || deferred.believes(self.client, (from, to), &record.name, now())
+        {
+            return None;
+        }
+        let text = format!(
+            "the first mail exchanger of {} is up; please deliver there",
+            record.name
+        );
+        Some(Reply::new(451, 4, 3, text))
+    }
+
+    /// The refusal if the domain has no room for a message of the size in MAIL.
+    async fn room_refusal(
+        &self,
+        record: &DomainRecord,
+        domain: &Domain,
+    ) -> Option<(&'static str, Reply)> {
+        let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
+        let no_room = door::no_room(
+            &self.shared.cluster,
+            self.pass.as_ref(),
+            (&record.name, domain),
+            size,
+        );
+        Some(match no_room.await? {
+            NoRoom::LargeUser => ("disk_low", large_user()),
+            NoRoom::Quota { for_good } => {
+                // The next attempt may be passed through.
+                let is_up = self.passes_through(record, domain).is_some();
+                ("quota", quota_exceeded(for_good && !is_up))
+            }
+        })
+    }
+}
+
+/// Whether the domain is one of those that never exist (RFC 6761 section 6.4).
+pub(crate) fn is_invalid(domain: &Domain) -> bool {
+    domain.as_str() == "invalid" || domain.as_str().ends_with(".invalid")
+}
+
+/// Whether the local part has the name of a host, as in `joe%other.example`, `other.example!joe` and
+/// `"joe@other.example"`. Such an address asks the primary to relay the message. The primary may trust this server more
+/// than the sender, and so be an open relay. Postfix refuses these addresses too (`allow_untrusted_routing`). `100%`
+/// and `a!b` have no host name and are accepted.
+pub(crate) fn names_another_host(address: &Address) -> bool {
+    let local = address.local().trim_matches('"');
+    let (path, user) = local.rsplit_once('!').unwrap_or(("", local));
+    let before = path.split(['!', '%', '@']);
+    let after = user.split(['%', '@']).skip(1);
+    let is_host = |name: &str| {
+        Domain::parse(name).is_ok_and(|name| name.is_literal() || name.as_str().contains('.'))
+    };
+    before.chain(after).any(is_host)
+}

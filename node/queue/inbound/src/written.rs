@@ -1,0 +1,235 @@
+//! A message that a person has written in the portal. It goes through the same door as a submitted one (`door.rs`).
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
+use holdfast_cluster::now;
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::{Cluster, history};
+use holdfast_ledger::account::Account;
+use holdfast_ledger::{KvError, RecipientStatus, names, query};
+use holdfast_mail::trace::{Arrival, received};
+use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
+use holdfast_message::Summarizer;
+use holdfast_operations::signing;
+
+use super::Options;
+use super::transaction::recipient::{is_invalid, names_another_host};
+pub use crate::door::Refused;
+use crate::door::{self, HEADER_BYTES_MAX, Pass};
+
+/// The size of the pieces in which the content is stored, as a client would send it.
+const PIECE_OCTETS: usize = 64 << 10;
+
+pub struct Written {
+    /// The message counts for this account's limits.
+    pub account: Account,
+    /// It gets a copy.
+    pub from: Address,
+    pub to: Vec<Address>,
+    /// With only 7-bit lines, apart from international addresses and attached messages.
+    pub content: Bytes,
+    /// Equal only for a form that is sent again. That message is accepted once.
+    pub form_hash: [u8; 32],
+    pub client: IpAddr,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum NotSent {
+    #[error("{} cannot get mail: {why}", .to.to_unicode())]
+    Recipient { to: Address, why: &'static str },
+    #[error("{0}")]
+    Refused(#[from] Refused),
+    #[error("this node has no room for mail")]
+    NoRoom,
+    #[error("{0}")]
+    NotSigned(signing::NotSigned),
+    #[error("{0}")]
+    NotAccepted(NotAccepted),
+    /// It may be accepted or not.
+    #[error("{0}")]
+    Unknown(String),
+    #[error("{0}")]
+    Unreadable(#[from] KvError),
+}
+
+/// Returns when a quorum has the message on disk.
+///
+/// # Errors
+/// The message is not sent, unless the error is [`NotSent::Unknown`].
+pub async fn submit(
+    cluster: &Cluster,
+    options: &Options,
+    written: Written,
+) -> Result<MessageId, NotSent> {
+    let size = written.content.len() as u64;
+    if size > options.message_bytes_max {
+        return Err(Refused::TooLarge.into());
+    }
+    let sender = ReversePath::Mailbox(written.from.clone());
+    let pass = Pass::new(cluster, &written.account, &sender, Some(size))?;
+    let recipients = recipients(cluster, &pass, &written).await?;
+    let Written {
+        account,
+        from,
+        content,
+        form_hash,
+        client,
+        ..
+    } = written;
+    if !cluster.has_room() {
+        return Err(NotSent::NoRoom);
+    }
+    // A sender's server may wait for an election. A person would rather press the button again.
+    if !cluster.commits() {
+        return Err(NotSent::NotAccepted(NotAccepted::NotProposed(
+            "no quorum of the nodes answers".to_owned(),
+        )));
+    }
+    let mut draft = cluster
+        .acceptor()
+        .begin(recipients.iter().filter_map(|to| to.address.domain()));
+    let beginning = &content[..content.len().min(HEADER_BYTES_MAX)];
+    let end = memchr::memmem::find(beginning, b"\r\n\r\n").ok_or(Refused::HeaderTooLong)? + 4;
+    let node_names = door::node_names(&draft, &options.name);
+    // The author is always the inbox.
+    let (header, _) = pass.header(&cluster.view(), &node_names, &content[..end])?;
+    let content = if header == content[..end] {
+        content
+    } else {
+        [&header, &content[end..]].concat().into()
+    };
+    let signature = signing::sign(cluster, &account, content.clone()).await;
+    let signature = signature.map_err(NotSent::NotSigned)?;
+    let mut summarizer = Summarizer::default();
+    summarizer.read(&content);
+
+    let (id, client) = (draft.id(), client.to_string());
+    let line = received(&Arrival {
+        helo: &options.name,
+        client: &client,
+        by: &options.name,
+        with: "HTTPS",
+        id,
+        at: now(),
+        only_recipient: None,
+    });
+    let pieces = content
+        .chunks(PIECE_OCTETS)
+        .map(|piece| content.slice_ref(piece));
+    let stored = std::iter::once(Bytes::from(line))
+        .chain(pieces)
+        .try_for_each(|piece| draft.write(piece));
+    stored.map_err(|error| NotSent::NotAccepted(NotAccepted::NotStored(error)))?;
+    let accepted = TraceEvent {
+        from: Some(from.to_string()),
+        to: recipients.iter().map(|to| to.address.to_string()).collect(),
+        client: client.clone(),
+        bytes: content.len() as u64,
+        text: "written in the portal".to_owned(),
+        ..history::about("accepted", id)
+    };
+    let has_eight_bits = !content.is_ascii();
+    let is_international =
+        !header.is_ascii() || recipients.iter().any(|to| !to.address.as_str().is_ascii());
+    let helo = options.name.clone();
+    let envelope = move |body| Envelope {
+        reverse_path: ReversePath::Mailbox(from),
+        received_at: now(),
+        smtputf8: is_international,
+        body_type: if is_international || has_eight_bits {
+            holdfast_mail::BodyType::EightBitMime
+        } else {
+            holdfast_mail::BodyType::SevenBit
+        },
+        helo,
+        client,
+        account: Some(account.name),
+        authentication: Some(Authentication::by_login()),
+        summary: Some(Box::new(summarizer.finish())),
+        signature,
+        ..Envelope::new(body, recipients)
+    };
+    let sender = Sender {
+        content_hash: Some(form_hash),
+        ..Sender::default()
+    };
+    // The acceptor goes on if the person does not wait.
+    let cluster = cluster.clone();
+    let committed = tokio::spawn(async move {
+        match draft.commit(sender, envelope).await {
+            // The receipt is dropped: nothing says whether a browser has got its answer, so it may always send again.
+            Outcome::Accepted(receipt) => {
+                if !receipt.is_repeat() {
+                    cluster.activity().accepted();
+                    cluster.note(accepted);
+                }
+                Ok(receipt.message())
+            }
+            Outcome::Refused(why) => Err(NotSent::NotAccepted(why)),
+            Outcome::Unknown(why) => Err(NotSent::Unknown(why)),
+        }
+    });
+    committed
+        .await
+        .map_err(|error| NotSent::Unknown(error.to_string()))?
+}
+
+/// Each address once, and the writer's own for the copy.
+async fn recipients(
+    cluster: &Cluster,
+    pass: &Pass,
+    written: &Written,
+) -> Result<Vec<Recipient>, NotSent> {
+    let copy = Recipient {
+        notify: Some(Notify::default()),
+        ..Recipient::new(written.from.clone())
+    };
+    let mut all: Vec<Recipient> = Vec::new();
+    for to in written.to.iter().cloned().map(Recipient::new).chain([copy]) {
+        if let Some(why) = refusal(cluster, pass, &to.address, written.content.len() as u64).await?
+        {
+            return Err(NotSent::Recipient {
+                to: to.address,
+                why,
+            });
+        }
+        if !all.iter().any(|it| {
+            it.address
+                .as_str()
+                .eq_ignore_ascii_case(to.address.as_str())
+        }) {
+            all.push(to);
+        }
+    }
+    Ok(all)
+}
+
+/// What RCPT would say without asking a server. The writer gets a bounce if a server refuses the address later.
+async fn refusal(
+    cluster: &Cluster,
+    pass: &Pass,
+    to: &Address,
+    size: u64,
+) -> Result<Option<&'static str>, KvError> {
+    let Some(domain) = to.domain().filter(|it| !is_invalid(it)) else {
+        return Ok(Some("there is no such domain"));
+    };
+    let view = cluster.view();
+    let domain = names::stored(&view, domain)?;
+    let Some(record) = query::accepting_domain(&view, &domain)? else {
+        return Ok(None);
+    };
+    if query::policy(&view, &record.name)?.suspended.is_some() {
+        return Ok(Some("its domain takes no mail at present"));
+    }
+    let is_known = !names_another_host(to)
+        && query::takes_mail_for(&view, &domain, to.local())?
+        && query::recipient_status(&view, &domain, to.local(), now())? != RecipientStatus::Refused;
+    if !is_known {
+        return Ok(Some("there is no such mailbox"));
+    }
+    let no_room = door::no_room(cluster, Some(pass), (&record.name, &domain), size).await;
+    Ok(no_room.map(|_| "its domain has no room for it at present"))
+}

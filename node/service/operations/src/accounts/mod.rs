@@ -1,0 +1,321 @@
+//! Signing in: passwords, codes, sessions and tokens.
+//!
+//! Every node can sign in every account, and accepts the sessions of other nodes. The browser keeps the session as a
+//! text with a keyed hash, and all nodes derive the key from the cluster's own key. Failed sign-ins and used codes must
+//! count on all nodes at once, so they go through the log.
+
+pub mod change;
+mod codes;
+mod cram;
+mod credentials;
+pub mod operator_token;
+mod password;
+mod session;
+mod token;
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_cluster::membership::Behind;
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::account::{Account, AccountChange, Scopes, account_name, is_account_name};
+use holdfast_ledger::{Command, KvError, Reply, query};
+use holdfast_mail::Network;
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_smtp::login::{Login, Proof};
+use holdfast_smtp::reply;
+use holdfast_system::compute::Pool;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::Person;
+pub use codes::{Enrolment, code_fits};
+pub use credentials::Credentials;
+pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
+pub use session::{LINK_TIME, SESSION_TIME, Session, SessionKey};
+pub use token::{NewToken, TokenError, bearer};
+
+/// Hashes passwords. Each needs a core for about 50 ms, and 19 MiB. Mail is more important. A longer queue would take
+/// more than [`SIGN_IN_TIME_MAX`].
+static HASHES: Pool = Pool::new(2, 400);
+
+/// The time for a sign-in, with the wait for other sign-ins and for a quorum.
+const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// A failed sign-in is answered this long after its beginning. Otherwise the time would show whether the account exists,
+/// because only the failure of an existing account goes through the log.
+const WRONG_AFTER: Duration = Duration::from_secs(2);
+
+/// How often to check for a quorum.
+const QUORUM_POLL: Duration = Duration::from_millis(100);
+
+/// Sign-ins of one client within [`CLIENT_PERIOD`], for all accounts together. This also slows down a client that tries
+/// one password on many accounts.
+const CLIENT_TRIES_MAX: u32 = 20;
+const CLIENT_PERIOD: Duration = Duration::from_secs(60);
+
+/// Checks passwords, codes and tokens. A node has one.
+#[derive(Default)]
+pub struct Authenticator {
+    clients: Mutex<RateLimit<Network>>,
+}
+
+/// The fields of a sign-in.
+pub struct Attempt<'a> {
+    pub name: &'a str,
+    pub password: &'a str,
+    /// The code of the second factor. Empty: the client sent none.
+    pub code: &'a str,
+    pub from: IpAddr,
+    pub door: Door,
+}
+
+/// Each account has one door. At the other it does not exist: the answer and its time say nothing about the password,
+/// and attempts do not lock the account.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Door {
+    /// The portal, and the ports for programs.
+    Customers,
+    Console,
+}
+
+/// Why a sign-in failed. `Wrong` does not say which field was wrong.
+#[derive(Debug, thiserror::Error)]
+pub enum NotSignedIn {
+    #[error(
+        "Sign-in failed. The name, password or code is wrong, or there were too many attempts. After too many attempts, \
+         wait 15 minutes."
+    )]
+    Wrong,
+    #[error("There were too many attempts from your address. Wait a minute and try again.")]
+    TooOften,
+    #[error("Signing in is not possible now: {0}. All mail is safe. Try again in a moment.")]
+    Unable(String),
+}
+
+impl From<Behind> for NotSignedIn {
+    fn from(behind: Behind) -> Self {
+        Self::Unable(behind.to_string())
+    }
+}
+
+impl NotSignedIn {
+    /// The answer to AUTH (RFC 4954 section 6).
+    pub fn to_reply(&self) -> reply::Reply {
+        use reply::Reply;
+        match self {
+            Self::Wrong => Reply::new(535, 7, 8, "name or secret is wrong"),
+            Self::TooOften => Reply::new(454, 7, 0, "too many tries; wait a minute"),
+            Self::Unable(why) => Reply::new(454, 7, 0, format!("not now: {why}")),
+        }
+    }
+}
+
+impl Authenticator {
+    /// The account, if name, password and code are right.
+    pub async fn sign_in(
+        &self,
+        cluster: &Cluster,
+        attempt: &Attempt<'_>,
+    ) -> Result<Account, NotSignedIn> {
+        late(self.identify(cluster, attempt, None)).await
+    }
+
+    /// Like [`Self::sign_in`], for an account that gets `secret` as its second factor. The code is from the new
+    /// authenticator, and cannot be used again.
+    pub async fn enrol(
+        &self,
+        cluster: &Cluster,
+        attempt: &Attempt<'_>,
+        secret: &[u8],
+    ) -> Result<Account, NotSignedIn> {
+        late(self.identify(cluster, attempt, Some(secret))).await
+    }
+
+    async fn identify(
+        &self,
+        cluster: &Cluster,
+        attempt: &Attempt<'_>,
+        new: Option<&[u8]>,
+    ) -> Result<Account, NotSignedIn> {
+        self.may_try(cluster, attempt.from)?;
+        let until = Instant::now() + SIGN_IN_TIME_MAX;
+        let name = account_name(attempt.name);
+        let is_at_its_door = |it: &Account| it.role.is_some() == (attempt.door == Door::Console);
+        let account = self.known(cluster, &name)?.filter(is_at_its_door);
+        let good = self.is_right(until, account.as_ref(), attempt).await?;
+        let Some(account) = account else {
+            // The failure of an existing account waits for a quorum, too.
+            while !cluster.has_quorum() {
+                if Instant::now() >= until {
+                    let why = "no quorum of the nodes can be reached";
+                    return Err(NotSignedIn::Unable(why.to_owned()));
+                }
+                tokio::time::sleep(QUORUM_POLL).await;
+            }
+            return Err(NotSignedIn::Wrong);
+        };
+        let from = attempt.from.to_string();
+        // The log would give the same answer, and wrong guesses must not fill it.
+        if account.is_locked_for(&from, cluster.time()) {
+            return Err(NotSignedIn::Wrong);
+        }
+        let step = match (&account.second_factor, new) {
+            (Some(secret), None) => code_fits(secret, attempt.code),
+            (None, Some(secret)) => code_fits(secret, attempt.code),
+            (None, None) => Some(0),
+            // The present authenticator must be removed first.
+            (Some(_), Some(_)) => None,
+        };
+        let change = AccountChange::SignIn {
+            good: good && step.is_some(),
+            step: step.unwrap_or(0),
+            from: from.clone(),
+        };
+        let person = Person {
+            who: name.clone(),
+            from,
+        };
+        let signed_in = matches!(change, AccountChange::SignIn { good: true, .. });
+        let command = Command::OfAccount { name, change };
+        // The ledger refuses a locked account, and a code that was used before.
+        match crate::audit::commit(cluster, person.gives(command), until).await {
+            Ok(Reply::Done) if signed_in => Ok(account),
+            Err(error) if error.reason.is_none() => Err(NotSignedIn::Unable(error.why)),
+            _ => Err(NotSignedIn::Wrong),
+        }
+    }
+
+    /// Signs in a program with a name and a secret. The secret is a token with the `wanted` scopes, or the password of an
+    /// account without a second factor. The credentials are checked again during a long session.
+    pub async fn program(
+        &self,
+        cluster: &Cluster,
+        login: &Login,
+        from: IpAddr,
+        wanted: Scopes,
+    ) -> Result<(Account, Credentials), NotSignedIn> {
+        if token::is_token(&login.secret) {
+            self.may_try(cluster, from)?;
+            return match bearer(cluster, &login.secret, wanted, now()) {
+                Ok((account, token)) if account.name == account_name(&login.user) => {
+                    let shown = Credentials::token(&account, token.id, wanted);
+                    Ok((account, shown))
+                }
+                Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
+                Ok(_) | Err(_) => Err(NotSignedIn::Wrong),
+            };
+        }
+        // Without a code, this fails for an account with a second factor.
+        let attempt = Attempt {
+            name: &login.user,
+            password: &login.secret,
+            code: "",
+            from,
+            door: Door::Customers,
+        };
+        let account = self.sign_in(cluster, &attempt).await?;
+        let shown = Credentials::password(&account);
+        Ok((account, shown))
+    }
+
+    /// Like [`Self::program`], for a program that proves that it knows the secret without sending it.
+    pub async fn proof(
+        &self,
+        cluster: &Cluster,
+        proof: &Proof,
+        from: IpAddr,
+        wanted: Scopes,
+    ) -> Result<(Account, Credentials), NotSignedIn> {
+        self.may_try(cluster, from)?;
+        let account = self.known(cluster, &account_name(&proof.user))?;
+        let account = account.ok_or(NotSignedIn::Wrong)?;
+        let token = token::proved(&account, proof, wanted, now()).ok_or(NotSignedIn::Wrong)?;
+        let shown = Credentials::token(&account, token.id, wanted);
+        Ok((account, shown))
+    }
+
+    /// The hash of a new password.
+    pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
+        let until = Instant::now() + SIGN_IN_TIME_MAX;
+        let password = password.to_owned();
+        take_turn(until, move || password::hash(&password))
+            .await?
+            .map_err(NotSignedIn::Unable)
+    }
+
+    /// Comes before every look at an account.
+    fn may_try(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
+        cluster.may_answer_people()?;
+        let may = RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX);
+        may.then_some(()).ok_or(NotSignedIn::TooOften)
+    }
+
+    fn known(&self, cluster: &Cluster, name: &str) -> Result<Option<Account>, NotSignedIn> {
+        if !is_account_name(name) {
+            return Ok(None);
+        }
+        query::account(&cluster.view(), name).map_err(unreadable)
+    }
+
+    /// Needs the same time whether the account exists or not.
+    async fn is_right(
+        &self,
+        until: Instant,
+        account: Option<&Account>,
+        attempt: &Attempt<'_>,
+    ) -> Result<bool, NotSignedIn> {
+        let password = attempt.password.to_owned();
+        let hash = account.map(|account| account.password.clone());
+        take_turn(until, move || {
+            password::is_right(&password, hash.as_deref())
+        })
+        .await
+    }
+}
+
+async fn take_turn<T: Send + 'static>(
+    until: Instant,
+    hash: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, NotSignedIn> {
+    let hashed = tokio::time::timeout_at(until, HASHES.run(hash)).await;
+    let busy = || NotSignedIn::Unable("too many accounts are signing in".to_owned());
+    hashed.ok().and_then(Result::ok).ok_or_else(busy)
+}
+
+/// Delays the answer to a failed sign-in.
+async fn late<T>(tried: impl Future<Output = Result<T, NotSignedIn>>) -> Result<T, NotSignedIn> {
+    let answer_at = Instant::now() + WRONG_AFTER;
+    let tried = tried.await;
+    if matches!(tried, Err(NotSignedIn::Wrong)) {
+        tokio::time::sleep_until(answer_at).await;
+    }
+    tried
+}
+
+fn unreadable(error: KvError) -> NotSignedIn {
+    tracing::error!("the accounts cannot be read: {error}");
+    NotSignedIn::Unable("the accounts cannot be read".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn the_time_of_a_failed_sign_in_is_always_the_same() {
+        for took in [0, 50, 1_900].map(Duration::from_millis) {
+            let begun = Instant::now();
+            let wrong = late(async {
+                tokio::time::sleep(took).await;
+                Err::<(), _>(NotSignedIn::Wrong)
+            });
+            assert!(wrong.await.is_err());
+            assert_eq!(begun.elapsed(), WRONG_AFTER);
+        }
+        let begun = Instant::now();
+        assert!(late(async { Ok(()) }).await.is_ok());
+        assert_eq!(begun.elapsed(), Duration::ZERO);
+    }
+}

@@ -1,0 +1,215 @@
+//! Answers the challenges of an authority, over HTTP on port 80 (RFC 8555 section 8.3). Any node can answer, because
+//! the answers are in the ledger. Nothing else is served here.
+
+use std::convert::Infallible;
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::http::{Method, Request, Response, StatusCode, header};
+use holdfast_context::Cluster;
+use holdfast_ledger::acme::is_acme_token;
+use holdfast_ledger::{KvError, query};
+use holdfast_net::accept;
+use holdfast_net::accept::ConnectionHandler;
+use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
+use holdfast_net::listen::Listener;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Connections at a time. Each is one short request, so further clients wait only a moment.
+const CONNECTIONS_MAX: usize = 256;
+
+/// Connections at a time of one client. Without this limit, one silent host could keep the authority out until the
+/// certificate ends. An authority connects from several places, once for each name.
+const CONNECTIONS_PER_CLIENT_MAX: usize = 8;
+
+/// The time for a whole connection. A slower client keeps others out.
+const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Octets of a request's head. This is the smallest limit that hyper accepts.
+const HEAD_OCTETS_MAX: usize = 8 << 10;
+
+/// How long to wait for the log entry with the answer. The leader lets the authority ask as soon as a majority has the
+/// entry, and this node may not have it yet.
+const LEDGER_LAG_MAX: Duration = Duration::from_secs(3);
+const CHECK_EVERY: Duration = Duration::from_millis(100);
+
+const PATH: &str = "/.well-known/acme-challenge/";
+
+/// Serves `listener` until `stop` is cancelled.
+pub async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) {
+    let port = Port {
+        cluster,
+        connections: ConnectionCounter::default(),
+    };
+    let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
+    // Each ends in a moment.
+    open.detach_all();
+}
+
+/// The listener, and what its answers need.
+struct Port {
+    cluster: Cluster,
+    connections: ConnectionCounter,
+}
+
+impl ConnectionHandler for Port {
+    const SERVED_MAX: usize = CONNECTIONS_MAX;
+
+    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
+        let limits = ConnectionLimits {
+            all_max: CONNECTIONS_MAX,
+            each_max: CONNECTIONS_PER_CLIENT_MAX,
+        };
+        let entered = self.connections.enter(client, limits);
+        entered.map_err(|_| Vec::new())
+    }
+
+    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+        serve(stream, client, |token| look_up(self.cluster.clone(), token)).await;
+    }
+}
+
+/// Answers one request.
+async fn serve<F>(
+    stream: impl AsyncRead + AsyncWrite + Unpin,
+    peer: SocketAddr,
+    look_up: impl Fn(String) -> F,
+) where
+    F: Future<Output = Result<Option<String>, KvError>>,
+{
+    let service = service_fn(|request: Request<hyper::body::Incoming>| {
+        let found = token_of(&request).map(|token| look_up(token.to_owned()));
+        async move {
+            let found = match found {
+                Some(found) => found.await,
+                None => Ok(None),
+            };
+            Ok::<_, Infallible>(answer(found))
+        }
+    });
+    let connection = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(CONNECTION_TIME_MAX)
+        .max_buf_size(HEAD_OCTETS_MAX)
+        .keep_alive(false)
+        .serve_connection(TokioIo::new(stream), service);
+    match timeout(CONNECTION_TIME_MAX, connection).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::debug!(%peer, "connection of an authority failed: {error}"),
+        Err(_) => tracing::debug!(%peer, "connection of an authority took too long"),
+    }
+}
+
+fn token_of<B>(request: &Request<B>) -> Option<&str> {
+    let asks = [Method::GET, Method::HEAD].contains(request.method());
+    let token = request.uri().path().strip_prefix(PATH)?;
+    (asks && is_acme_token(token)).then_some(token)
+}
+
+fn answer(found: Result<Option<String>, KvError>) -> Response<String> {
+    let (status, text) = match found {
+        Ok(Some(text)) => (StatusCode::OK, text),
+        Ok(None) => (StatusCode::NOT_FOUND, String::new()),
+        Err(error) => {
+            tracing::error!("{error}");
+            (StatusCode::SERVICE_UNAVAILABLE, String::new())
+        }
+    };
+    let mut response = Response::new(text);
+    *response.status_mut() = status;
+    let kind = header::HeaderValue::from_static("application/octet-stream");
+    response.headers_mut().insert(header::CONTENT_TYPE, kind);
+    response
+}
+
+/// The answer to a token. While an order is running, waits for the log entry with the answer.
+async fn look_up(cluster: Cluster, token: String) -> Result<Option<String>, KvError> {
+    let until = Instant::now() + LEDGER_LAG_MAX;
+    loop {
+        let view = cluster.view();
+        let found = query::acme_answer(&view, &token)?;
+        let under_way = query::acme(&view)?.is_some_and(|acme| acme.is_under_way());
+        drop(view);
+        if found.is_some() || !under_way || Instant::now() >= until {
+            return Ok(found);
+        }
+        sleep(CHECK_EVERY).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, duplex};
+
+    use super::*;
+
+    /// The answer of a node that knows the token `abc`.
+    async fn asked(request: &str) -> String {
+        let (mut client, server) = duplex(64 << 10);
+        let serving = serve(
+            server,
+            "192.0.2.1:1024".parse().unwrap(),
+            async |token: String| Ok((token == "abc").then(|| "abc.key".to_owned())),
+        );
+        let asking = async {
+            client.write_all(request.as_bytes()).await.unwrap();
+            let mut heard = String::new();
+            client.read_to_string(&mut heard).await.unwrap();
+            heard
+        };
+        tokio::join!(serving, asking).1
+    }
+
+    fn get(path: &str) -> String {
+        format!("GET {path} HTTP/1.1\r\nhost: mx1.example\r\n\r\n")
+    }
+
+    #[tokio::test]
+    async fn a_token_is_answered_and_nothing_else_is_there() {
+        let heard = asked(&get("/.well-known/acme-challenge/abc")).await;
+        assert!(heard.starts_with("HTTP/1.1 200 OK\r\n"), "{heard}");
+        assert!(heard.ends_with("\r\n\r\nabc.key"), "{heard}");
+        for path in [
+            "/",
+            "/metrics",
+            "/.well-known/acme-challenge/",
+            "/.well-known/acme-challenge/def",
+            "/.well-known/acme-challenge/abc/",
+            "/.well-known/acme-challenge/../abc",
+        ] {
+            let heard = asked(&get(path)).await;
+            assert!(heard.starts_with("HTTP/1.1 404 "), "{path}: {heard}");
+        }
+        let posted = asked(
+            "POST /.well-known/acme-challenge/abc HTTP/1.1\r\nhost: a\r\ncontent-length: 0\r\n\r\n",
+        )
+        .await;
+        assert!(posted.starts_with("HTTP/1.1 404 "), "{posted}");
+    }
+
+    #[tokio::test]
+    async fn a_request_without_an_end_is_refused() {
+        let long = "a".repeat(2 * HEAD_OCTETS_MAX);
+        let heard = asked(&get(&format!("/{long}"))).await;
+        assert!(
+            heard.starts_with("HTTP/1.1 414 ") || heard.starts_with("HTTP/1.1 431 "),
+            "{heard}"
+        );
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_connection_of_a_silent_client_is_closed() {
+        let (_client, server) = duplex(64);
+        let peer = "192.0.2.1:1024".parse().unwrap();
+        let begun = Instant::now();
+        serve(server, peer, async |_| Ok(None)).await;
+        assert!(begun.elapsed() <= CONNECTION_TIME_MAX + Duration::from_secs(1));
+    }
+}

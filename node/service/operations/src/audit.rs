@@ -1,0 +1,261 @@
+//! Changes by an operator or a customer. Each is in the audit.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::account::{NOT_SIGNED_IN, SIGNED_IN};
+use holdfast_ledger::query::Audited;
+use holdfast_ledger::{Command, PlanChange, PolicyChange, Reply};
+use holdfast_proto::with_plan_settings;
+use tokio::time::Instant;
+
+use crate::Error;
+use crate::domains::settings;
+
+/// The longest text that describes a command in the audit, in octets. The ledger refuses a command with a longer one
+/// (`TEXT_OCTETS_MAX` in `ledger/src/apply/audit.rs`).
+const SAYS_OCTETS_MAX: usize = 1_000;
+
+/// Stands for the rest of a text that was cut.
+const CUT: &str = " …";
+
+/// How long a person's command may wait for a quorum, at each door. The command line waits 30 seconds for an answer.
+pub const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// How long an entry in the audit may wait for a quorum. Its act has had its own time before.
+const NOTE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// The end of [`COMMAND_TIME_MAX`] for a command that begins now.
+#[must_use]
+pub fn deadline() -> Instant {
+    Instant::now() + COMMAND_TIME_MAX
+}
+
+/// Proposes a command that is not in the audit. The next read at this node sees its effect.
+pub async fn commit(cluster: &Cluster, command: Command, until: Instant) -> Result<Reply, Error> {
+    let reply = cluster.propose(command, until).await?;
+    cluster.read_barrier().await;
+    done(reply)
+}
+
+pub(crate) fn done(reply: Reply) -> Result<Reply, Error> {
+    match reply {
+        Reply::Refused(refusal) => Err(refusal.into()),
+        reply => Ok(reply),
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Person {
+    pub who: String,
+    /// Where the person is connected from.
+    pub from: String,
+}
+
+impl Person {
+    /// A service of this node. No account has such a name.
+    pub fn service(name: &str, cluster: &Cluster) -> Self {
+        Self {
+            who: name.to_owned(),
+            from: cluster.me().name.clone(),
+        }
+    }
+
+    /// Proposes a command in the person's name. The person's next request to this node sees its effect.
+    pub async fn propose(&self, cluster: &Cluster, command: Command) -> Result<Reply, Error> {
+        commit(cluster, self.gives(command), deadline()).await
+    }
+
+    /// The same for commands that enter the log in one entry. The error is that of the first one that is refused.
+    pub async fn propose_together(
+        &self,
+        cluster: &Cluster,
+        commands: Vec<Command>,
+    ) -> Result<(), Error> {
+        let commands = commands.into_iter().map(|it| self.gives(it)).collect();
+        let replies = cluster.propose_together(commands, deadline()).await?;
+        cluster.read_barrier().await;
+        replies.into_iter().try_for_each(|it| done(it).map(drop))
+    }
+
+    /// The command with the person's name and a description, for the audit.
+    #[must_use]
+    pub fn gives(&self, command: Command) -> Command {
+        self.says(says(&command), command)
+    }
+
+    fn says(&self, says: String, command: Command) -> Command {
+        Command::Audited {
+            who: self.who.clone(),
+            from: self.from.clone(),
+            says: shortened(says),
+            command: Box::new(command),
+        }
+    }
+
+    /// Adds an entry to the audit for an act that is no command of the ledger. The act stays valid if the entry cannot
+    /// be written.
+    pub async fn notes(&self, cluster: &Cluster, what: String) {
+        tracing::info!(who = self.who, from = self.from, "{what}");
+        let until = Instant::now() + NOTE_TIME_MAX;
+        match cluster.propose(self.says(what, Command::Note), until).await {
+            Ok(Reply::Refused(refusal)) => tracing::warn!("it is not in the audit: {refusal}"),
+            Ok(_) => {}
+            Err(error) => tracing::warn!("it may not be in the audit: {error}"),
+        }
+    }
+}
+
+/// Cut between two characters where it is too long.
+fn shortened(mut says: String) -> String {
+    if says.len() > SAYS_OCTETS_MAX {
+        says.truncate(says.floor_char_boundary(SAYS_OCTETS_MAX - CUT.len()));
+        says.push_str(CUT);
+    }
+    says
+}
+
+/// What the audit tells of a command: the ledger's sentence, and settings as people type them.
+fn says(command: &Command) -> String {
+    let sentence = command.sentence();
+    match command {
+        Command::SetPolicy { change, .. } => format!("{sentence}: {}", settings::sentence(change)),
+        Command::PlaceOrder { terms, .. } | Command::ChangeOrder { terms, .. }
+            if terms.policy != PolicyChange::default() =>
+        {
+            format!("{sentence}, {}", settings::sentence(&terms.policy))
+        }
+        Command::SetPlan { change, .. } => format!("{sentence}: {}", plan(change)),
+        _ => sentence,
+    }
+}
+
+fn plan(change: &PlanChange) -> String {
+    let PlanChange {
+        currency,
+        price,
+        step_bytes,
+        step_price,
+        mx_hosts,
+        reading,
+        ..
+    } = change;
+    let for_domains = with_plan_settings!(PolicyChange::default(), change);
+    let coins = |number: u64| match currency {
+        Some(currency) => format!("{number} in the smallest coins of {currency}"),
+        None => format!("{number} in the smallest coins"),
+    };
+    let own = [
+        ("price", price.map(coins)),
+        ("step", step_bytes.map(settings::size)),
+        ("step-price", step_price.map(coins)),
+        (
+            "reading",
+            reading.map(|may| if may { "yes" } else { "no" }.to_owned()),
+        ),
+        ("hosts", mx_hosts.map(|hosts| hosts.to_string())),
+    ];
+    let named = own.into_iter();
+    let mut named: Vec<_> = named
+        .filter_map(|(name, value)| Some(format!("{name} {}", value?)))
+        .collect();
+    named.push(settings::sentence(&for_domains));
+    named.retain(|text| !text.is_empty());
+    named.join(", ")
+}
+
+/// What other accounts of the same domain may read of an entry about an account: only that its owner signed in, or
+/// failed to.
+#[must_use]
+pub fn signed_in(entry: &Audited) -> Option<&'static str> {
+    let about = format!("account {}: ", entry.by);
+    let what = entry.what.strip_prefix(&about)?;
+    [SIGNED_IN, NOT_SIGNED_IN]
+        .into_iter()
+        .find(|known| *known == what)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::PickupAcl;
+    use holdfast_mail::{Domain, Network};
+
+    use super::*;
+
+    #[test]
+    fn what_is_said_of_a_long_command_is_cut_between_two_characters() {
+        assert_eq!(shortened("short".to_owned()), "short");
+        let whole = "x".repeat(SAYS_OCTETS_MAX);
+        assert_eq!(shortened(whole.clone()), whole);
+        for lead in ["", "a"] {
+            let cut = shortened(lead.to_owned() + &"ü".repeat(SAYS_OCTETS_MAX));
+            assert!(cut.len() <= SAYS_OCTETS_MAX && cut.len() > SAYS_OCTETS_MAX - 8);
+            assert!(cut.ends_with("ü …"), "{cut}");
+        }
+    }
+
+    #[test]
+    fn what_was_set_is_told_as_it_is_typed() {
+        let change = PolicyChange {
+            hold_ms: Some(864_000_000),
+            probation_ms: Some(u64::MAX),
+            listed_only: Some(true),
+            verify: Some(false),
+            ..PolicyChange::default()
+        };
+        let domain = Domain::parse("example.org").unwrap();
+        assert_eq!(
+            says(&Command::SetPolicy { domain, change }),
+            "policy: lifetime 10d, probation endless, recipients listed"
+        );
+        let change = PlanChange {
+            currency: Some("EUR".to_owned()),
+            price: Some(500),
+            quota_bytes: Some(1_500_000_000),
+            step_bytes: Some(1_000_000_001),
+            ..PlanChange::default()
+        };
+        assert_eq!(
+            plan(&change),
+            "price 500 in the smallest coins of EUR, step 1000000001 B, quota 1.5 GB"
+        );
+    }
+
+    #[test]
+    fn clients_that_may_ask_for_delivery_are_told_in_words() {
+        let reported = |pickup_acl| {
+            let domain = Domain::parse("example.org").unwrap();
+            says(&Command::SetPickupAcl { domain, pickup_acl })
+        };
+        assert_eq!(
+            reported(PickupAcl::Anybody),
+            "any client may ask for delivery"
+        );
+        let none = PickupAcl::Networks(Vec::new());
+        assert_eq!(reported(none), "no client may ask for delivery");
+    }
+
+    #[test]
+    fn a_list_of_networks_that_is_too_long_for_the_audit_is_given_all_the_same() {
+        let person = Person {
+            who: "ann".to_owned(),
+            from: String::new(),
+        };
+        let networks =
+            (0..=255).map(|third| Network::parse(&format!("10.0.{third}.0/24")).unwrap());
+        let command = Command::SetPickupAcl {
+            domain: Domain::parse("example.org").unwrap(),
+            pickup_acl: PickupAcl::Networks(networks.collect()),
+        };
+        let Command::Audited {
+            says,
+            command: given,
+            ..
+        } = person.gives(command.clone())
+        else {
+            panic!("the command has no person");
+        };
+        assert!(says.len() <= SAYS_OCTETS_MAX && says.starts_with("asking for delivery: only ["));
+        assert_eq!(*given, command);
+    }
+}

@@ -1,0 +1,93 @@
+//! Records that a customer was asked to publish. The leader looks for them, at first often and later seldom.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use holdfast_context::Cluster;
+use holdfast_ledger::{KvError, KvRead};
+use holdfast_mail::Timestamp;
+use holdfast_system::rounds::Rounds;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+/// Who has found a record, in the audit.
+pub(crate) const CHECKER: &str = "DNS check";
+
+/// A record is looked for again after a quarter of its age, within these limits.
+const RECHECK_MIN: Duration = Duration::from_secs(15);
+const RECHECK_MAX: Duration = Duration::from_secs(3600);
+
+/// The time between the beginnings of two checks.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
+const CHECKS_MAX: usize = 64;
+
+/// Checks between two searches, and the delay after them.
+const ROUND_MAX: usize = 1_000;
+const ROUND_DELAY: Duration = Duration::from_secs(5);
+
+/// When each was checked last, by its id.
+type Checked = HashMap<String, Timestamp>;
+
+/// Something that waits for a record.
+pub(crate) trait Awaited: Sized + Send + 'static {
+    fn all(view: &dyn KvRead) -> Result<Vec<Self>, KvError>;
+
+    fn id(&self) -> String;
+
+    fn since(&self) -> Timestamp;
+
+    /// Asks the DNS, and proposes what follows.
+    fn check(self, cluster: &Cluster) -> impl Future<Output = ()> + Send;
+}
+
+/// Returns when `stop` is cancelled.
+pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
+    let checking = async {
+        let mut checked = Checked::new();
+        let mut rounds = Rounds::of("awaited records");
+        loop {
+            rounds.after(sleep(ROUND_DELAY)).await;
+            if !cluster.is_acting_leader() {
+                continue;
+            }
+            let (mut known, now) = (std::mem::take(&mut checked), cluster.time());
+            match cluster
+                .read_long(move |view| Ok((due::<A>(view, &mut known, now)?, known)))
+                .await
+            {
+                Ok((due, known)) => {
+                    checked = known;
+                    let paced = stream::iter(due).then(|awaited| async {
+                        sleep(CHECK_EVERY).await;
+                        awaited
+                    });
+                    paced
+                        .for_each_concurrent(CHECKS_MAX, |awaited| awaited.check(&cluster))
+                        .await;
+                }
+                Err(error) => tracing::error!(%error, "the awaited DNS records cannot be read"),
+            }
+        }
+    };
+    stop.run_until_cancelled(checking).await;
+}
+
+/// Those that have waited longest for a check. They count as checked.
+fn due<A: Awaited>(
+    view: &dyn KvRead,
+    checked: &mut Checked,
+    now: Timestamp,
+) -> Result<Vec<A>, KvError> {
+    let mut all = A::all(view)?;
+    let mut before = std::mem::take(checked);
+    checked.extend(all.iter().filter_map(|it| before.remove_entry(&it.id())));
+    all.retain(|it| {
+        let delay = (now.since(it.since()) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
+        (checked.get(&it.id())).is_none_or(|at| now.since(*at) >= delay)
+    });
+    all.sort_by_cached_key(|it| checked.get(&it.id()).copied());
+    all.truncate(ROUND_MAX);
+    checked.extend(all.iter().map(|it| (it.id(), now)));
+    Ok(all)
+}

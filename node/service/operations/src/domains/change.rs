@@ -1,0 +1,158 @@
+//! Adds a domain, or changes its primary, its route, its settings and its plan.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, Order, PolicyChange, Refusal, level, query};
+use holdfast_mail::Domain;
+
+use super::explain::{BY_MX, primary_text};
+use super::lifetime::{self, Scope, Shortened};
+use super::names::{checked_primary, parse};
+use super::orders;
+use super::route::{Plan, RouteChange};
+use crate::{Error, Person, plans};
+
+/// What is not named stays.
+#[derive(Default)]
+pub struct Change {
+    pub name: String,
+    /// As people type it. Empty: it stays.
+    pub primary: String,
+    pub route: RouteChange,
+    pub policy: PolicyChange,
+    /// Empty: no plan.
+    pub plan: Option<String>,
+    pub extra_steps: Option<u32>,
+    /// Removes the domain's own settings that a plan has too.
+    pub follow_plan: bool,
+    pub must_be_new: bool,
+    pub must_exist: bool,
+    /// A shorter lifetime applies to queued mail without a grace.
+    pub expire_now: bool,
+    pub dry_run: bool,
+}
+
+/// What was committed, or would be.
+pub enum Changed {
+    Order(Box<Order>),
+    Domain {
+        name: String,
+        primary: String,
+        shortened: Option<Shortened>,
+    },
+}
+
+pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<Changed, Error> {
+    let domain = parse(cluster, &change.name)?;
+    if let Some(order) = query::order(&cluster.view(), &domain)? {
+        if !change.route.is_empty() {
+            return Err(Refusal::NotProven.into());
+        }
+        let order = orders::change(cluster, person, order, change).await?;
+        return Ok(Changed::Order(Box::new(order)));
+    }
+    if !change.must_be_new && !change.must_exist {
+        super::retired::refuse_import(cluster, &domain)?;
+    }
+    let known = query::domain(&cluster.view(), &domain)?;
+    let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
+    let (name, new_primary) = match change.primary.as_str() {
+        "" => (change.name, None),
+        typed => (
+            domain.to_string(),
+            Some(checked_primary(cluster, &domain, typed).await?),
+        ),
+    };
+    let primary = match (&new_primary, &known) {
+        (Some((primary, _)), _) => primary_text(primary),
+        (None, Some(record)) => primary_text(&record.primary),
+        (None, None) => return Err(Refusal::UnknownDomain.into()),
+    };
+    // In a real run, the ledger decides.
+    if known.is_none() && change.dry_run && change.must_exist {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    let plan = Plan {
+        domain: &domain,
+        primary: new_primary,
+        route: change.route,
+        must_be_new: change.must_be_new,
+        must_exist: change.must_exist,
+    };
+    let planned = plan.make(cluster, change.dry_run).await?;
+    let primary = if planned.new.by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary
+    };
+    let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
+    if change.must_be_new && !change.dry_run {
+        super::retired::make_way(cluster, person, &domain).await?;
+    }
+    let entries = [planned.commands].into_iter().chain(others);
+    let change = lifetime::Change {
+        scope: Scope::Domain(domain),
+        entries: entries.filter(|commands| !commands.is_empty()).collect(),
+        expire_now: change.expire_now,
+        dry_run: change.dry_run,
+    };
+    let shortened = change.make(cluster, person).await?;
+    Ok(Changed::Domain {
+        name,
+        primary,
+        shortened,
+    })
+}
+
+/// Defers new mail and stops expiry, or ends that.
+pub async fn suspend(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    suspended: bool,
+) -> Result<(), Error> {
+    let domain = parse(cluster, name)?;
+    person
+        .propose(cluster, Command::Suspend { domain, suspended })
+        .await
+        .map(drop)
+}
+
+/// The command that changes the domain's settings, if any are named.
+fn set_policy(
+    cluster: &Cluster,
+    domain: &Domain,
+    mut change: PolicyChange,
+) -> Result<Option<Command>, Error> {
+    let old = query::policy(&cluster.view(), domain)?;
+    // Without the fields that change nothing, nodes of an older version understand the command.
+    change.at_host.take_if(|at_host| !*at_host && !old.at_host);
+    if cluster.level() < level::ALLOWANCES {
+        change
+            .send_recipients
+            .take_if(|new| Some(*new) == old.send_recipients);
+    }
+    if cluster.level() < level::PEOPLE {
+        change.keep_readable.take_if(|is_kept| *is_kept);
+    }
+    if cluster.level() < level::MX_NAMES {
+        change.first_mx.take_if(|first_mx| !*first_mx);
+    }
+    if cluster.level() < level::SELF_SERVICE {
+        change.server_change_ms.take_if(|wait| *wait == 0);
+    }
+    if cluster.level() < level::EVENTS {
+        let old = old.complete().notify_after_ms;
+        change.notify_after_ms.take_if(|new| Some(*new) == old);
+    }
+    if cluster.level() < level::FATES {
+        let old = old.complete();
+        for (new, old) in [
+            (&mut change.keep_finished_ms, old.keep_finished_ms),
+            (&mut change.keep_delivered_ms, old.keep_delivered_ms),
+        ] {
+            new.take_if(|new| Some(*new) == old);
+        }
+    }
+    let domain = domain.clone();
+    Ok((change != PolicyChange::default()).then_some(Command::SetPolicy { domain, change }))
+}

@@ -1,0 +1,308 @@
+//! Whose mail a domain takes, and changing the list of its recipients.
+
+use std::collections::BTreeSet;
+
+use futures::StreamExt;
+use holdfast_cluster::{ProposeError, now, random_id};
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
+    is_collapse, level, query,
+};
+use holdfast_mail::readable::count;
+use holdfast_mail::{Domain, MessageId};
+use holdfast_recipient_files::{Difference, EVERYONE};
+pub use holdfast_recipient_files::{NotARecipient, recipient as parse};
+use tokio::time::Instant;
+
+use crate::audit::{commit, deadline, done};
+use crate::{Error, Fix, Person};
+
+/// Whose mail is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Mode {
+    Any,
+    Listed,
+    /// The recipients that the primary confirms.
+    Verify,
+}
+
+impl Mode {
+    const ALL: [Self; 3] = [Self::Any, Self::Listed, Self::Verify];
+
+    #[must_use]
+    pub fn of(policy: &Policy) -> Self {
+        match policy {
+            Policy { verify: true, .. } => Self::Verify,
+            Policy {
+                listed_only: true, ..
+            } => Self::Listed,
+            _ => Self::Any,
+        }
+    }
+
+    /// As it is written.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Any => "any",
+            Self::Listed => "listed",
+            Self::Verify => "verify",
+        }
+    }
+
+    #[must_use]
+    pub fn named(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|mode| mode.name() == name)
+    }
+
+    #[must_use]
+    pub fn change(self) -> PolicyChange {
+        PolicyChange {
+            listed_only: Some(self == Self::Listed),
+            verify: Some(self == Self::Verify),
+            ..PolicyChange::default()
+        }
+    }
+}
+
+/// A change of a domain's list. The names are as [`parse`] returns them.
+#[derive(Clone, Debug, Default)]
+pub struct Change {
+    /// These names are on the list afterwards, even if `remove` has them too.
+    pub add: Vec<String>,
+    pub remove: Vec<String>,
+    /// Remove all old names.
+    pub clear: bool,
+    /// A person confirms that the names which the list loses, or has lost before, are no recipients.
+    pub is_confirmed: bool,
+}
+
+impl Change {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        !self.clear && self.add.is_empty() && self.remove.is_empty()
+    }
+}
+
+/// What a change does to a list, in names.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Changed {
+    pub added: u64,
+    pub removed: u64,
+    pub kept: u64,
+    /// Not on the list afterwards, and accepted until a person confirms the loss. Earlier changes count too.
+    pub lost: u64,
+    /// The lost names that are no longer accepted, because the change is confirmed.
+    pub confirmed: u64,
+}
+
+/// What it means that a list has lost so many names. For operators and customers.
+#[must_use]
+pub fn loss_sentence(names: u64) -> String {
+    format!(
+        "The list lost most of its names at once, as after a failed export. Mail for {} stays accepted until the \
+         removal is confirmed.",
+        count(names, "lost name")
+    )
+}
+
+/// What [`change`] would do now.
+///
+/// # Errors
+/// It would be refused.
+pub async fn preview(
+    cluster: &Cluster,
+    domain: &Domain,
+    change: &Change,
+) -> Result<Changed, Error> {
+    let (domain, change) = (domain.clone(), change.clone());
+    let read = move |view: &dyn KvRead| Ok(foresee(view, &domain, &change));
+    cluster.read_long(read).await?
+}
+
+fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Changed, Error> {
+    if query::domain(view, domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    let listed = query::recipients(view, domain, None, usize::MAX)?;
+    let listed: BTreeSet<String> = listed.into_iter().collect();
+    let add = distinct(&change.add);
+    let difference = Difference::of(&listed, &add, &distinct(&change.remove), change.clear);
+    let lost = query::lost_names(view, domain, None, usize::MAX)?;
+    let found = lost.iter().filter(|name| add.contains(*name)).count();
+    let [listed, removed, lost, found] =
+        [listed.len(), difference.removed.len(), lost.len(), found].map(|names| names as u64);
+    let mut lost_after = lost - found;
+    if is_collapse(listed, removed, lost, found) {
+        if query::level(view)? < level::GRACE && !change.is_confirmed {
+            let why = format!(
+                "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
+                 keeps no lost names until its upgrade is finalized; nothing was changed"
+            );
+            return Err(Error::conflict(why).with(Fix::ConfirmRemoval));
+        }
+        lost_after += removed;
+    }
+    let confirmed = if change.is_confirmed { lost_after } else { 0 };
+    Ok(Changed {
+        added: difference.added.len() as u64,
+        removed,
+        kept: difference.kept as u64,
+        lost: lost_after - confirmed,
+        confirmed,
+    })
+}
+
+/// Changes the list, and says what has changed.
+pub async fn change(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    change: Change,
+) -> Result<Changed, Error> {
+    let until = deadline();
+    // Another node may have added the domain or changed the list a moment ago.
+    cluster.read_barrier().await;
+    let mut changed = preview(cluster, domain, &change).await?;
+    let is_confirmed = change.is_confirmed;
+    if !change.is_empty() {
+        propose(cluster, person, domain, change, until).await?;
+    }
+    let loss = query::loss(&cluster.view(), domain)?;
+    match loss {
+        Some(loss) if is_confirmed => {
+            let (domain, lost_at) = (domain.clone(), loss.at);
+            let command = Command::ConfirmRecipients { domain, lost_at };
+            commit(cluster, person.gives(command), until).await?;
+            changed.confirmed = loss.names;
+        }
+        _ => changed.lost = loss.map_or(0, |loss| loss.names),
+    }
+    Ok(changed)
+}
+
+/// Pieces of a long change that are proposed at once. With fewer, a distant quorum takes long. With more, new mail waits.
+const PIECES_AT_ONCE: usize = 16;
+
+/// Changes the list in one entry, so that the ledger sees how much it loses. At an older feature level, a long change
+/// takes effect in pieces.
+async fn propose(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    mut change: Change,
+    until: Instant,
+) -> Result<(), Error> {
+    if change.clear {
+        // The list is empty then.
+        change.remove.clear();
+    }
+    if change.add.len() + change.remove.len() <= RECIPIENTS_PER_COMMAND_MAX {
+        let command = Command::SetRecipients {
+            domain: domain.clone(),
+            add: change.add,
+            remove: change.remove,
+            clear: change.clear,
+        };
+        return commit(cluster, person.gives(command), until)
+            .await
+            .map(drop);
+    }
+    if cluster.level() < level::IMPORTS {
+        return in_pieces(cluster, person, domain, change, until).await;
+    }
+    if distinct(&change.add).len() > RECIPIENTS_MAX {
+        return Err(Refusal::TooManyRecipients.into());
+    }
+    let import = MessageId::new(now(), random_id());
+    let command = Command::ImportRecipients {
+        domain: domain.clone(),
+        import,
+        clear: change.clear,
+        added: change.add.len() as u64,
+        removed: change.remove.len() as u64,
+    };
+    let staged = (0..)
+        .zip(pieces(&change.add, &change.remove))
+        .map(|(piece, (add, remove))| Command::StageRecipients {
+            domain: domain.clone(),
+            import,
+            piece,
+            add,
+            remove,
+        });
+    let mut staged = futures::stream::iter(staged)
+        .map(|piece| cluster.propose(piece, until))
+        .buffer_unordered(PIECES_AT_ONCE);
+    while let Some(reply) = staged.next().await {
+        // A staged piece has no effect without the import.
+        done(reply.map_err(|error| ProposeError::NotProposed(error.to_string()))?)?;
+    }
+    commit(cluster, person.gives(command), until)
+        .await
+        .map(drop)
+}
+
+/// The names to add and to remove, in pieces that fit into a command.
+fn pieces(add: &[String], remove: &[String]) -> Vec<(Vec<String>, Vec<String>)> {
+    let added = add.chunks(RECIPIENTS_PER_COMMAND_MAX);
+    let removed = remove.chunks(RECIPIENTS_PER_COMMAND_MAX);
+    added
+        .map(|names| (names.to_vec(), vec![]))
+        .chain(removed.map(|names| (vec![], names.to_vec())))
+        .collect()
+}
+
+/// The names in lower case, as the list has them.
+fn distinct(names: &[String]) -> BTreeSet<String> {
+    names.iter().map(|name| name.to_lowercase()).collect()
+}
+
+/// Changes the list as versions before [`level::IMPORTS`] do. Each piece takes effect by itself, so a failure leaves a
+/// part of the change.
+async fn in_pieces(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    change: Change,
+    until: Instant,
+) -> Result<(), Error> {
+    let listed = query::recipients(&cluster.view(), domain, None, usize::MAX)?;
+    let listed: BTreeSet<String> = listed.into_iter().collect();
+    // For some time, the list has the old and the new names.
+    if distinct(&change.add).union(&listed).count() > RECIPIENTS_MAX {
+        return Err(Refusal::TooManyRecipients.into());
+    }
+    let (add, remove) = in_order(&listed, change);
+    for (add, remove) in pieces(&add, &remove) {
+        let command = Command::SetRecipients {
+            domain: domain.clone(),
+            add,
+            remove,
+            clear: false,
+        };
+        commit(cluster, person.gives(command), until).await?;
+    }
+    Ok(())
+}
+
+/// The names to add first, and those to remove afterwards. A name that was accepted before and is on the new list is never
+/// refused in between.
+fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<String>) {
+    let (mut add, mut remove) = (change.add, change.remove);
+    let new = distinct(&add);
+    if change.clear {
+        remove.extend(listed.iter().cloned());
+    }
+    remove.retain(|name| !new.contains(&name.to_lowercase()));
+    // An empty list accepts all names, and a list with one name refuses the others.
+    if listed.is_empty() && !new.contains(EVERYONE) {
+        add.insert(0, EVERYONE.to_owned());
+        remove.push(EVERYONE.to_owned());
+    }
+    (add, remove)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,261 @@
+//! Changes how mail goes to a domain's primary. Every person's change of a primary or a route is planned here.
+//!
+//! A route has the login and the rule for TLS of one server. So if primary and route change, they do in one entry of the
+//! log, and no node ever has one without the other.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    ClientInfo, Command, KvRead, Primary, Refusal, Route, RouteTls, level, query,
+};
+use holdfast_mail::Domain;
+use holdfast_smtp::PORT;
+use tokio::time::{Instant, sleep};
+
+use crate::{Error, Fix, Person};
+
+/// How long a change waits for this node to have the newest state. It is longer than an election.
+const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
+const CATCH_UP_POLL: Duration = Duration::from_millis(100);
+
+/// What is not named stays. The fields are those of [`Route`].
+#[derive(Clone, Default, PartialEq, Eq)]
+pub struct RouteChange {
+    pub by_mx: Option<bool>,
+    pub lmtp: Option<bool>,
+    pub tls: Option<RouteTls>,
+    pub login: Option<Option<(String, String)>>,
+    pub private: Option<bool>,
+    pub key: Option<Option<[u8; 32]>>,
+    pub client_info: Option<ClientInfo>,
+    pub certificate: Option<bool>,
+    pub direct: Option<bool>,
+}
+
+impl RouteChange {
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// # Errors
+    /// The settings contradict each other.
+    pub fn applied_to(self, old: Route) -> Result<Route, Refusal> {
+        let new = Route {
+            by_mx: self.by_mx.unwrap_or(old.by_mx),
+            lmtp: self.lmtp.unwrap_or(old.lmtp),
+            tls: self.tls.unwrap_or(old.tls),
+            login: self.login.unwrap_or(old.login),
+            private: self.private.unwrap_or(old.private),
+            key: self.key.unwrap_or(old.key),
+            client_info: self.client_info.unwrap_or(old.client_info),
+            certificate: self.certificate.unwrap_or(old.certificate),
+            direct: self.direct.unwrap_or(old.direct),
+        };
+        new.is_sound().then_some(new).ok_or(Refusal::UnsoundRoute)
+    }
+}
+
+/// Changes the route only. Returns the route before and after.
+pub async fn set(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+    change: RouteChange,
+) -> Result<(Route, Route), Error> {
+    let plan = Plan {
+        domain,
+        primary: None,
+        route: change,
+        must_be_new: false,
+        must_exist: true,
+    };
+    let Planned { old, new, commands } = plan.make(cluster, false).await?;
+    if !commands.is_empty() {
+        person.propose_together(cluster, commands).await?;
+    }
+    Ok((old, new))
+}
+
+/// The whole route is written. From an old state, that would bring back the login of a former server.
+async fn catch_up(cluster: &Cluster) -> Result<(), Error> {
+    let until = Instant::now() + CATCH_UP_TIME_MAX;
+    while !cluster.read_barrier().await {
+        if Instant::now() >= until {
+            let why = "this node cannot make sure that it knows the newest route";
+            return Err(Error::unavailable(why).with(Fix::TryAgain));
+        }
+        sleep(CATCH_UP_POLL).await;
+    }
+    Ok(())
+}
+
+/// A change of the primary, of the route, or of both.
+pub(super) struct Plan<'a> {
+    pub(super) domain: &'a Domain,
+    /// And whether MX records name it. That goes before `route`.
+    pub(super) primary: Option<(Primary, bool)>,
+    pub(super) route: RouteChange,
+    pub(super) must_be_new: bool,
+    pub(super) must_exist: bool,
+}
+
+pub(super) struct Planned {
+    old: Route,
+    pub(super) new: Route,
+    /// For one entry of the log.
+    pub(super) commands: Vec<Command>,
+}
+
+impl Plan<'_> {
+    /// Plans against the newest state. A dry run takes the state that this node has.
+    pub(super) async fn make(self, cluster: &Cluster, dry_run: bool) -> Result<Planned, Error> {
+        let by_mx = self.primary.as_ref().map(|(_, by_mx)| *by_mx);
+        let was_by_mx = query::route(&cluster.view(), self.domain)?.by_mx;
+        let names_route = !self.route.is_empty() || by_mx.is_some_and(|it| it != was_by_mx);
+        if !dry_run && names_route {
+            catch_up(cluster).await?;
+        } else if !dry_run && self.primary.is_some() {
+            cluster.read_barrier().await;
+        }
+        self.against(&cluster.view())
+    }
+
+    fn against(mut self, view: &dyn KvRead) -> Result<Planned, Error> {
+        let (domain, must_be_new, must_exist) = (self.domain, self.must_be_new, self.must_exist);
+        let (record, old) = (query::domain(view, domain)?, query::route(view, domain)?);
+        let port = match (&self.primary, &record) {
+            (Some((primary, by_mx)), _) => {
+                self.route.by_mx = Some(*by_mx);
+                primary.port
+            }
+            (None, Some(record)) => record.primary.port,
+            (None, None) => return Err(Refusal::UnknownDomain.into()),
+        };
+        // Below level 8, the ledger would refuse the primary, and take the route all the same.
+        if self.primary.is_some() && query::is_erasing(view, domain)? {
+            return Err(Refusal::Erasing.into());
+        }
+        if must_be_new && record.is_some() {
+            return Err(Refusal::DomainExists.into());
+        }
+        let is_named = !self.route.is_empty();
+        let route = self.route.applied_to(old.clone())?;
+        // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
+        if is_named && route.lmtp && port == PORT {
+            return Err(Error::wrong(format!(
+                "{port} is the port of SMTP, and LMTP never goes there (RFC 2033); name the primary's LMTP port"
+            )));
+        }
+        let set_route = (route != old).then(|| Command::SetRoute {
+            domain: domain.clone(),
+            route: route.clone(),
+        });
+        let has_one_command = query::level(view)? >= level::PRIMARY_WITH_ROUTE;
+        let commands = match self.primary {
+            None => Vec::from_iter(set_route),
+            Some((primary, _)) if set_route.is_some() && has_one_command => {
+                vec![Command::SetPrimary {
+                    domain: domain.clone(),
+                    primary,
+                    route: route.clone(),
+                    must_be_new,
+                    must_exist,
+                }]
+            }
+            Some((primary, _)) => {
+                let set_domain = Command::SetDomain {
+                    domain: domain.clone(),
+                    primary,
+                    must_be_new,
+                    must_exist,
+                };
+                [set_domain].into_iter().chain(set_route).collect()
+            }
+        };
+        Ok(Planned {
+            old,
+            new: route,
+            commands,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_fixtures::ledger::{TestState, domain};
+
+    use super::*;
+
+    /// `a.example` has a login for its old server.
+    fn state(level: u32) -> TestState {
+        let mut state = TestState::at_level(level);
+        state.add("a.example");
+        let route = Route {
+            tls: RouteTls::Required,
+            login: Some(("us".to_owned(), "secret".to_owned())),
+            ..Route::default()
+        };
+        let domain = domain("a.example");
+        state.enter(Command::SetRoute { domain, route });
+        state
+    }
+
+    fn plan(state: &TestState, port: u16, route: RouteChange) -> Result<Planned, Error> {
+        let host = "new.example".to_owned();
+        let plan = Plan {
+            domain: &domain("a.example"),
+            primary: Some((Primary { host, port }, false)),
+            route,
+            must_be_new: false,
+            must_exist: true,
+        };
+        plan.against(&state.kv)
+    }
+
+    #[test]
+    fn primary_and_route_are_planned_together_in_commands_that_all_nodes_know() {
+        let no_login = RouteChange {
+            login: Some(None),
+            ..RouteChange::default()
+        };
+        for (level, verbs) in [
+            (7, "[<set_domain>, <set_route>]"),
+            (level::NEWEST, "[<set_primary>]"),
+        ] {
+            let planned = plan(&state(level), 25, no_login.clone()).unwrap();
+            assert_eq!(format!("{:?}", planned.commands), verbs);
+            assert_eq!(format!("{:?}", planned.new), "host, smtp, tls required");
+        }
+    }
+
+    #[test]
+    fn a_route_that_cannot_be_keeps_the_old_primary() {
+        let in_clear = RouteChange {
+            tls: Some(RouteTls::Opportunistic),
+            ..RouteChange::default()
+        };
+        let lmtp = RouteChange {
+            lmtp: Some(true),
+            ..RouteChange::default()
+        };
+        assert!(plan(&state(7), 25, in_clear).is_err());
+        assert!(plan(&state(7), 25, lmtp.clone()).is_err());
+        assert!(plan(&state(7), 24, lmtp).is_ok());
+    }
+
+    #[test]
+    fn adding_a_domain_twice_leaves_its_route() {
+        let (host, port) = ("a.example".to_owned(), 25);
+        let plan = Plan {
+            domain: &domain("a.example"),
+            primary: Some((Primary { host, port }, true)),
+            route: RouteChange::default(),
+            must_be_new: true,
+            must_exist: false,
+        };
+        let refused = plan.against(&state(7).kv).err();
+        assert_eq!(refused.unwrap().reason, Some(Refusal::DomainExists));
+    }
+}

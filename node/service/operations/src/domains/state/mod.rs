@@ -1,0 +1,600 @@
+//! The one state of a domain, for `status`, `domain list`, `top`, `events`, metrics, notices, portal and API.
+//!
+//! The state is a list of problems. What is not known is a problem too, so a domain is green only if the cluster has
+//! evidence for all of this: senders find a node that takes mail, the log commits, a usual message fits, queued mail
+//! moves, nothing waits for a person, and nothing has expired unseen.
+
+mod problem;
+mod stall;
+#[cfg(test)]
+pub(crate) mod tests;
+
+use std::time::Duration;
+
+use holdfast_context::primary::health;
+pub use holdfast_context::service::{Obstacle, Service};
+use holdfast_ledger::allowance::{self, Allowance};
+use holdfast_ledger::notice::shown_address;
+use holdfast_ledger::query::{self, Hosts, Reach};
+use holdfast_ledger::{
+    KvError, KvRead, Order, Pause, Policy, Probation, Stop, level, server_change,
+};
+use holdfast_mail::checkup::Leaves;
+use holdfast_mail::readable::span;
+use holdfast_mail::{Domain, Timestamp, mutant};
+
+use super::backlog::{self, COUNTED_MAX, Expiring};
+use super::{explain, proof, quota, restored};
+use crate::mail_search::Tally;
+pub use problem::{Audience, Colour, Kind, Problem};
+
+/// The word for a domain without a problem.
+pub const PROTECTED: &str = "protected";
+
+/// Younger mail may be on its way through the cluster.
+pub const QUEUED_AFTER: Duration = Duration::from_secs(15);
+
+/// Mail moves if the primary has accepted some within this time.
+const MOVING_WITHIN: Duration = Duration::from_secs(30);
+
+/// A primary that is up, and accepts nothing for so long, does not only greylist.
+const STALLED_AFTER: Duration = Duration::from_secs(15 * 60);
+
+/// A zone is read every day. If that fails for so long, what it said no longer counts.
+const ZONE_TRUSTED_FOR: Duration = Duration::from_secs(3 * 86_400);
+
+const REFUSED_IN_A_ROW: usize = holdfast_ledger::REFUSED_IN_A_ROW as usize;
+
+/// From this use of the quota on, its owner is warned.
+const QUOTA_HIGH_PERCENT: u64 = 80;
+
+/// Rows that are read to find one of a kind.
+const PAGE: usize = 256;
+
+/// The same for sent mail, of which an operator may have put some on hold.
+const SENT_AMONG: usize = 16;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DomainState {
+    /// The gravest first.
+    pub problems: Vec<Problem>,
+    /// Queued messages.
+    pub queued: u64,
+    /// When the oldest of them arrived.
+    pub oldest: Option<Timestamp>,
+    /// The primary has accepted mail a moment ago.
+    pub is_moving: bool,
+    /// While the mail of an outage is delivered.
+    pub progress: Option<Progress>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Progress {
+    /// When the primary came back.
+    pub since: Timestamp,
+    pub delivered: u64,
+    pub all: u64,
+}
+
+/// Reads the states of domains from one view.
+pub struct States<'a> {
+    view: &'a dyn KvRead,
+    service: &'a Service,
+    now: Timestamp,
+    hosts: Hosts,
+}
+
+impl<'a> States<'a> {
+    #[must_use]
+    pub fn new(view: &'a dyn KvRead, service: &'a Service, now: Timestamp) -> Self {
+        let hosts = Hosts::default();
+        Self {
+            view,
+            service,
+            now,
+            hosts,
+        }
+    }
+
+    /// Also for a host or an external domain, which have only problems of their queue.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn of(&mut self, domain: &Domain) -> Result<DomainState, KvError> {
+        let view = self.view;
+        let policy = query::policy(view, domain)?;
+        // A customer who fetches the mail need not be reachable.
+        let is_delivered = health::leaves(&policy) == Leaves::Delivered;
+        let reach = query::reach(view, domain)?;
+        let down_since = reach
+            .as_ref()
+            .and_then(|it| it.down.is_some().then_some(it.since));
+        let reach = reach.filter(|_| is_delivered);
+        let mut state = DomainState::default();
+        if let Some(record) = query::domain(view, domain)? {
+            if let Some(obstacle) = self.service.obstacle {
+                state.add(None, Kind::NotAccepting(obstacle));
+            } else if let Some(share) = self.service.disk_share
+                && allowance::stored(view, domain)? > share
+            {
+                state.add(None, Kind::NotAccepting(Obstacle::LargeUser));
+            }
+            for bound in Allowance::of(view, domain)?.reached(&policy, self.now) {
+                state.add(None, Kind::BoundReached(bound));
+            }
+            let mut zone = self.zone(domain)?;
+            if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {
+                let (since, why) = (None, restored::WHY.to_owned());
+                zone = Some(Problem {
+                    since,
+                    kind: Kind::Unchecked { why },
+                });
+            }
+            state.problems.extend(zone);
+            self.sent_mail(domain, &mut state)?;
+            self.ended(domain, &mut state)?;
+            self.slips(domain, &policy, &mut state)?;
+            if policy.suspended.is_some() {
+                state.add(
+                    policy.cancelled.or(policy.suspended),
+                    policy.cancelled.map_or(Kind::Suspended, Kind::Cancelled),
+                );
+            }
+            if let Some(gone) = query::targets(view, Some(domain))?
+                .iter()
+                .find(|it| it.gone_at_ms != 0)
+            {
+                state.add(
+                    Some(Timestamp(gone.gone_at_ms)),
+                    Kind::TargetGone {
+                        address: shown_address(gone),
+                    },
+                );
+            }
+            if let Some(change) = server_change::waiting(view, domain)? {
+                let kind = Kind::ServerChange {
+                    to: explain::primary_text(&change.to),
+                    account: change.account,
+                    due_at: change.due_at,
+                };
+                state.add(Some(change.asked_at), kind);
+            }
+        } else if let Some(order) = query::order(view, domain)? {
+            state = DomainState::of_order(&order);
+        }
+        match policy.stop {
+            Some(Stop::Paused(Pause { since, until, .. })) => {
+                state.add(Some(since), Kind::Paused { until })
+            }
+            None => {}
+        }
+        if let Some(Reach {
+            down: Some(why),
+            since,
+            ..
+        }) = &reach
+        {
+            let why = why.trim_end_matches("; mail is kept").to_owned();
+            state.add(Some(*since), Kind::Down { why });
+        }
+        let cannot_ask = down_since.is_some() || policy.signed_in_only;
+        if policy.verify
+            && policy.stop.is_none()
+            && cannot_ask
+            && !self.knows_a_recipient(domain)?
+        {
+            state.add(down_since, Kind::RecipientsUnknown);
+        }
+        self.quota(domain, &policy, &mut state)?;
+        if query::counts(view, domain)?.messages > 0 {
+            self.queue(domain, &policy, reach.as_ref(), &mut state)?;
+            self.decisions(domain, &policy, &mut state)?;
+        }
+        if policy.stop.is_none() {
+            self.mail_of_hosts(domain, &mut state)?;
+        }
+        if mutant("outage-is-green") {
+            let is_outage = |kind: &Kind| matches!(kind, Kind::Down { .. } | Kind::Waiting { .. });
+            state.problems.retain(|problem| !is_outage(&problem.kind));
+        }
+        state.problems.sort_by_key(|it| it.kind.rank());
+        Ok(state)
+    }
+
+    fn zone(&self, domain: &Domain) -> Result<Option<Problem>, KvError> {
+        let unchecked = |since, why: &str| {
+            let kind = Kind::Unchecked {
+                why: why.to_owned(),
+            };
+            Ok(Some(Problem { since, kind }))
+        };
+        let Some(record) = query::zone(self.view, domain)? else {
+            if query::level(self.view)? < level::EVENTS {
+                return unchecked(
+                    None,
+                    "zones are checked once the upgrade of the cluster is finalized",
+                );
+            }
+            return unchecked(None, "they were not checked yet");
+        };
+        let why = record
+            .error
+            .as_deref()
+            .unwrap_or("no node has checked them lately");
+        let Some(zone) = record.zone else {
+            return unchecked(Some(record.since), why);
+        };
+        let was_protected = record.was_protected;
+        let unprotected = |since, why, fix| {
+            let kind = Kind::Unprotected {
+                why,
+                fix,
+                was_protected,
+            };
+            Ok(Some(Problem { since, kind }))
+        };
+        if !zone.fault.is_empty() {
+            return unprotected(Some(record.since), zone.fault, zone.fix);
+        }
+        if self.now.since(record.read_at) > ZONE_TRUSTED_FOR {
+            return unchecked(Some(record.read_at), why);
+        }
+        let Some(live) = &self.service.live else {
+            return unchecked(None, "this node has just started");
+        };
+        if zone.nodes.iter().any(|node| live.contains(node)) {
+            return Ok(None);
+        }
+        let why = format!(
+            "{} cannot take mail now, and the MX records name no other node",
+            zone.nodes.join(" and ")
+        );
+        let fix = "name more nodes in the zone, as `domain dns` shows, or have the operator bring the node back";
+        unprotected(None, why, fix.to_owned())
+    }
+
+    fn knows_a_recipient(&self, domain: &Domain) -> Result<bool, KvError> {
+        if query::cached_answer(self.view, domain, "")?.is_some_and(|anyone| anyone.takes) {
+            return Ok(true);
+        }
+        let first = query::cached_answers(self.view, domain, None, PAGE)?;
+        Ok(first.len() == PAGE || first.iter().any(|(_, answer)| answer.takes))
+    }
+
+    fn quota(
+        &self,
+        domain: &Domain,
+        policy: &Policy,
+        state: &mut DomainState,
+    ) -> Result<(), KvError> {
+        if policy.quota_bytes.or(policy.quota_messages).is_none() {
+            return Ok(());
+        }
+        let used = query::quota_used(self.view, domain)?;
+        let percent = quota::percent(policy, used).unwrap_or(0);
+        if quota::is_full(policy, used) {
+            state.add(
+                None,
+                Kind::Full {
+                    for_good: policy.full_for_good,
+                },
+            );
+        } else if quota::is_tiny(policy) {
+            state.add(None, Kind::QuotaTiny);
+        } else if percent >= QUOTA_HIGH_PERCENT {
+            state.add(None, Kind::QuotaHigh { percent });
+        }
+        Ok(())
+    }
+
+    /// Whether the queued mail moves.
+    fn queue(
+        &self,
+        domain: &Domain,
+        policy: &Policy,
+        reach: Option<&Reach>,
+        state: &mut DomainState,
+    ) -> Result<(), KvError> {
+        let (view, now) = (self.view, self.now);
+        let Some(first) = query::queued(view, domain, None, 1)?.pop() else {
+            return Ok(());
+        };
+        let oldest = first.message.at();
+        (state.queued, state.oldest) = (query::pending(view, domain)?, Some(oldest));
+        if policy.stop.is_some() {
+            return Ok(());
+        }
+        let is_down = reach.is_some_and(|it| it.down.is_some());
+        if (!is_down || first.attempts > 0)
+            && let Some((demand, reply)) = explain::demand(view, domain)?
+            && explain::is_firm(demand, &reply)
+        {
+            state.add(None, Kind::RefusesNodes { demand, reply });
+            return Ok(());
+        }
+        if is_down {
+            return Ok(());
+        }
+        let health = query::health(view, domain)?;
+        state.is_moving = health.taken > 0 && now.since(health.last) < MOVING_WITHIN;
+        if state.is_moving {
+            let last = query::outages(view, domain)?.pop();
+            state.progress = last.filter(|it| first.seq <= it.last_seq).and_then(|it| {
+                let (delivered, all) = (it.delivered, it.messages());
+                Some(Progress {
+                    since: it.until?,
+                    delivered,
+                    all,
+                })
+            });
+        }
+        let reply = first.last_reply;
+        let since = oldest
+            .max(health.last)
+            .max(policy.resumed_at)
+            .max(reach.map_or(oldest, |it| it.since));
+        if now.since(since) >= STALLED_AFTER
+            && health::leaves(policy) == Leaves::Delivered
+            && let Some(row) = stall::evidence(view, domain, now)?
+        {
+            let reply = row.last_reply;
+            state.add(Some(since), Kind::Stalled { reply });
+            return Ok(());
+        }
+        // Other mail may move while the oldest is deferred. That is normal for a moment after an outage.
+        let is_passed_by = first.attempts > 0
+            && state
+                .progress
+                .is_none_or(|it| now.since(it.since) >= STALLED_AFTER);
+        if is_passed_by
+            || !state.is_moving && (first.attempts > 0 || now.since(oldest) >= QUEUED_AFTER)
+        {
+            state.add(Some(oldest), Kind::Waiting { reply });
+        }
+        Ok(())
+    }
+
+    /// Open mail that needs a person.
+    fn decisions(
+        &self,
+        domain: &Domain,
+        policy: &Policy,
+        state: &mut DomainState,
+    ) -> Result<(), KvError> {
+        let view = self.view;
+        if let Some(soon) = backlog::expiring(view, domain, self.now)? {
+            state.add(None, Kind::Expiring(soon));
+        }
+        if let Some(first) = query::oldest_on_hold(view, domain)? {
+            state.add(Some(first.message.at()), Kind::OnHold);
+        }
+        let is_kept = policy.probation == Probation::Endless;
+        // Refused spam is kept without another try, and is no fault of the primary.
+        let refused = query::refused(view, domain, PAGE)?;
+        let kept = || {
+            refused
+                .iter()
+                .filter(|row| is_kept || row.retry_at.is_some())
+        };
+        if let Some(first) = kept().next() {
+            // A primary that accepts more than it refuses is healthy. Its refusals count after the probation.
+            let health = query::health(view, domain)?;
+            let in_a_row = kept().filter(|row| row.message.at() > health.last).count();
+            let is_healthy = health.taken > health.refused
+                && !health.refuses_all
+                && in_a_row < REFUSED_IN_A_ROW
+                && kept().count() < PAGE;
+            if is_kept || !is_healthy {
+                state.add(
+                    Some(first.message.at()),
+                    Kind::Refused {
+                        is_retried: !is_kept,
+                    },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    fn sent_mail(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
+        let oldest = query::waiting_outside(self.view, domain, SENT_AMONG)?
+            .into_iter()
+            .next();
+        if let Some(late) =
+            oldest.filter(|it| self.now.since(it.envelope.received_at) >= query::SENT_LATE_AFTER)
+        {
+            let (to, reply) = (late.to, late.last_reply);
+            state.add(
+                Some(late.envelope.received_at),
+                Kind::SentWaiting { to, reply },
+            );
+        }
+        Ok(())
+    }
+
+    fn ended(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
+        let finished = query::finished_counts(self.view, domain)?;
+        if finished.missed > 0 {
+            state.add(
+                None,
+                Kind::Missed {
+                    messages: finished.missed,
+                },
+            );
+        }
+        if finished.expired > 0 {
+            state.add(
+                None,
+                Kind::Expired {
+                    messages: finished.expired,
+                },
+            );
+        }
+        Ok(())
+    }
+
+    fn slips(
+        &mut self,
+        domain: &Domain,
+        policy: &Policy,
+        state: &mut DomainState,
+    ) -> Result<(), KvError> {
+        if let Some(loss) = query::loss(self.view, domain)? {
+            state.add(Some(loss.at), Kind::LostRecipients { names: loss.names });
+        }
+        let source = query::source(self.view, domain)?;
+        if let Some((since, why)) = source.and_then(|it| it.fault(self.now)) {
+            state.add(Some(since), Kind::SourceFailed { why });
+        }
+        if let (Some(grace), Some(lifetime)) = (policy.grace, policy.hold) {
+            let mail = query::shortened(self.view, domain, &mut self.hosts, self.now, COUNTED_MAX)?;
+            if mail.messages > 0 {
+                state.add(
+                    Some(grace.since),
+                    Kind::Shortened {
+                        grace,
+                        lifetime,
+                        mail,
+                    },
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Mail for a host below the domain is in a queue of its own.
+    fn mail_of_hosts(&mut self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
+        let (mut waiting, mut expiring) = (Vec::new(), None);
+        for host in self.hosts.of(self.view, domain)? {
+            expiring = expiring
+                .into_iter()
+                .chain(backlog::expiring(self.view, host, self.now)?)
+                .min_by_key(|it: &Expiring| it.first);
+            let queued = query::queued(self.view, host, None, 1)?.pop();
+            let refused = query::refused(self.view, host, 1)?.pop();
+            let first = queued
+                .or(refused)
+                .or(query::oldest_on_hold(self.view, host)?);
+            waiting.extend(first.map(|row| (row.message.at(), host)));
+        }
+        if let Some(soon) = expiring.filter(|_| state.expiring().is_none()) {
+            state.add(None, Kind::Expiring(soon));
+        }
+        let oldest = waiting.into_iter().min();
+        if let Some((since, host)) =
+            oldest.filter(|(since, _)| self.now.since(*since) >= QUEUED_AFTER)
+        {
+            state.add(Some(since), Kind::HostWaiting { host: host.clone() });
+        }
+        Ok(())
+    }
+}
+
+impl DomainState {
+    /// Without the mail that other customers have sent to the name.
+    #[must_use]
+    pub fn of_order(order: &Order) -> Self {
+        let mut state = Self::default();
+        state.add(Some(order.ordered_at), Kind::Unproven(proof::record(order)));
+        if order.suspended.is_some() {
+            state.add(order.suspended, Kind::Suspended);
+        }
+        state
+    }
+
+    fn add(&mut self, since: Option<Timestamp>, kind: Kind) {
+        self.problems.push(Problem { since, kind });
+    }
+
+    #[must_use]
+    pub fn colour(&self) -> Colour {
+        self.problems
+            .first()
+            .map_or(Colour::Green, |it| it.kind.colour())
+    }
+
+    /// That of the gravest problem.
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        self.problems.first().map_or(PROTECTED, |it| it.kind.word())
+    }
+
+    /// Whether this is the domain's colour, or the word of one of its problems.
+    #[must_use]
+    pub fn matches(&self, word: &str) -> bool {
+        [self.colour().word(), self.word()].contains(&word) || self.has(|kind| kind.word() == word)
+    }
+
+    pub fn has(&self, is_it: impl Fn(&Kind) -> bool) -> bool {
+        self.problems.iter().any(|it| is_it(&it.kind))
+    }
+
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.has(|kind| matches!(kind, Kind::Full { .. }))
+    }
+
+    /// Since when the primary is down, and why.
+    #[must_use]
+    pub fn down(&self) -> Option<(Timestamp, &str)> {
+        self.problems.iter().find_map(|it| match &it.kind {
+            Kind::Down { why } => Some((it.since?, why.as_str())),
+            _ => None,
+        })
+    }
+
+    #[must_use]
+    pub fn expiring(&self) -> Option<Expiring> {
+        self.problems.iter().find_map(|it| match it.kind {
+            Kind::Expiring(soon) => Some(soon),
+            _ => None,
+        })
+    }
+
+    /// What becomes of the queued mail, for a table. The reason comes last, because tables cut long lines.
+    #[must_use]
+    pub fn brief(&self, tally: &Tally, now: Timestamp) -> String {
+        let (mut says, mut reason) = (Vec::new(), "");
+        if let Some((since, why)) = self.down() {
+            says.push(format!("down {}", span(now.since(since))));
+            reason = why;
+        }
+        if let Some(Progress {
+            since,
+            delivered,
+            all,
+        }) = self.progress
+        {
+            says.push(format!(
+                "back {}, delivering: {delivered} of {all}",
+                span(now.since(since))
+            ));
+        }
+        for problem in &self.problems {
+            let age = span(now.since(problem.since.unwrap_or(now)));
+            let (text, why) = match &problem.kind {
+                Kind::Unprotected { .. } => ("not protected".to_owned(), ""),
+                Kind::Full { .. } => ("full".to_owned(), ""),
+                Kind::Paused { until } => {
+                    (format!("paused for {} more", span(until.since(now))), "")
+                }
+                Kind::Expiring(soon) => (soon.brief(now), ""),
+                Kind::Stalled { reply } => (format!("stalled {age}"), reply.as_str()),
+                Kind::RefusesNodes { reply, .. } => {
+                    ("refuses the nodes".to_owned(), reply.as_str())
+                }
+                _ => continue,
+            };
+            says.push(text);
+            if reason.is_empty() {
+                reason = why;
+            }
+        }
+        says.extend((tally.refused > 0).then(|| format!("{} refused", tally.refused)));
+        says.extend((tally.on_hold > 0).then(|| format!("{} on hold", tally.on_hold)));
+        match reason {
+            "" => says.join(", "),
+            reason => format!("{}: {reason}", says.join(", ")),
+        }
+    }
+}

@@ -1,0 +1,199 @@
+//! A domain or an order, as operators and billing systems see it; and lists of them.
+
+use std::collections::BTreeMap;
+
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, Counts, DomainRecord};
+use holdfast_ledger::{KvError, KvRead, Order, PolicyChange, Refusal, SourceRecord};
+use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::{Domain, Timestamp};
+
+use super::explain::{self, BY_MX, primary_text};
+use super::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
+use super::{PAGE, names, proof};
+use crate::Error;
+use crate::recipient_source::change::Shown;
+
+pub struct Summary {
+    pub name: Domain,
+    /// Empty: an operator has added it.
+    pub reference: String,
+    /// As people type it.
+    pub primary: String,
+    /// Empty: none.
+    pub plan: String,
+    pub extra_steps: u32,
+    /// All settings that are in force.
+    pub policy: PolicyChange,
+    /// Those that were set for the domain itself.
+    pub own: PolicyChange,
+    pub source: Option<Shown>,
+    pub suspended: Option<Timestamp>,
+    pub cancelled: Option<Timestamp>,
+    pub created_at: Timestamp,
+    pub state: DomainState,
+    pub open: Counts,
+    pub stage: Stage,
+}
+
+pub enum Stage {
+    /// It is a domain when its DNS has this record.
+    Ordered(TxtRecord),
+    Proven(DomainRecord),
+}
+
+impl Summary {
+    pub async fn of(cluster: &Cluster, name: &str) -> Result<Self, Error> {
+        if let Some(order) = query::order(&cluster.view(), &names::parse(cluster, name)?)? {
+            return Ok(Self::of_order(&cluster.view(), &order)?);
+        }
+        let (record, service) = (
+            names::current_record(cluster, name).await?,
+            cluster.service(),
+        );
+        // A running grace has the domain's whole queue read.
+        let summary = cluster.read_long(move |view| {
+            let state = States::new(view, &service, now()).of(&record.name)?;
+            Self::of_domain(view, &record, state)
+        });
+        Ok(summary.await?)
+    }
+
+    fn of_domain(
+        view: &dyn KvRead,
+        record: &DomainRecord,
+        state: DomainState,
+    ) -> Result<Self, KvError> {
+        let policy = query::policy(view, &record.name)?;
+        let (plan, extra_steps) = query::subscription(view, &record.name)?.unwrap_or_default();
+        let fetched = |it: SourceRecord| Shown {
+            fetched_at: it.fetched_at,
+            error: it.fault(now()).map(|(_, why)| why),
+            ..Shown::of(&it.source)
+        };
+        Ok(Self {
+            name: record.name.clone(),
+            reference: record.reference.clone(),
+            primary: explain::primary_of(view, record)?,
+            plan,
+            extra_steps,
+            policy: policy.complete(),
+            own: query::own_policy(view, &record.name)?,
+            source: query::source(view, &record.name)?.map(fetched),
+            suspended: policy.suspended,
+            cancelled: policy.cancelled,
+            created_at: record.created_at,
+            state,
+            open: query::counts(view, &record.name)?,
+            stage: Stage::Proven(record.clone()),
+        })
+    }
+
+    /// It has no mail: what is queued for its name is that of other customers.
+    pub fn of_order(view: &dyn KvRead, order: &Order) -> Result<Self, KvError> {
+        let terms = &order.terms;
+        Ok(Self {
+            name: order.name.clone(),
+            reference: order.reference.clone(),
+            primary: if terms.by_mx {
+                BY_MX.to_owned()
+            } else {
+                primary_text(&terms.primary)
+            },
+            plan: terms.plan.clone(),
+            extra_steps: terms.extra_steps,
+            policy: query::ordered_policy(view, terms)?.complete(),
+            own: terms.policy,
+            source: order.source.as_ref().map(Shown::of),
+            suspended: order.suspended,
+            cancelled: None,
+            created_at: order.ordered_at,
+            state: DomainState::of_order(order),
+            open: Counts::default(),
+            stage: Stage::Ordered(proof::record(order)),
+        })
+    }
+}
+
+/// The domains of a list, by name.
+#[derive(Default)]
+pub struct Listing {
+    /// A colour, or the word of a problem. Empty: all.
+    pub state: String,
+    /// Empty: those without a plan.
+    pub plan: Option<String>,
+    /// Empty: those that an operator has added.
+    pub reference: Option<String>,
+    /// An export has no orders, because its import would add them without a proof.
+    pub has_orders: bool,
+    pub after: Option<Domain>,
+}
+
+impl Listing {
+    /// Refuses a state or a plan that does not exist.
+    pub fn check(&self, view: &dyn KvRead) -> Result<(), Error> {
+        let words = Kind::WORDS.map(|(word, _)| word);
+        let words = [&Colour::ALL.map(Colour::word)[..], &[PROTECTED], &words].concat();
+        if !self.state.is_empty() && !words.contains(&self.state.as_str()) {
+            let (state, words) = (&self.state, words.join(", "));
+            return Err(Error::wrong(format!(
+                "{state:?} is not a state; there are {words}"
+            )));
+        }
+        if let Some(plan) = self.plan.as_ref().filter(|plan| !plan.is_empty()) {
+            query::plan(view, plan)?.ok_or(Refusal::UnknownPlan)?;
+        }
+        Ok(())
+    }
+
+    /// Reads the next page. It is empty at the end. This can take long.
+    pub fn next(&mut self, view: &dyn KvRead, service: &Service) -> Result<Vec<Summary>, KvError> {
+        let (mut states, mut found) = (States::new(view, service, now()), BTreeMap::new());
+        let has_plan = |plan: &str| self.plan.as_ref().is_none_or(|wanted| wanted == plan);
+        let has_state = |state: &DomainState| self.state.is_empty() || state.matches(&self.state);
+        let has_reference = |it: &String| self.reference.as_ref().is_none_or(|wanted| wanted == it);
+        while found.is_empty() {
+            let after = self.after.as_ref();
+            let records = query::domains(view, after, PAGE)?;
+            let orders = query::orders(view, after, if self.has_orders { PAGE } else { 0 })?;
+            // Up to this name, both tables were read.
+            let names = (records.iter().map(|it| &it.name)).chain(orders.iter().map(|it| &it.name));
+            let names: BTreeMap<&str, &Domain> = names.map(|name| (name.as_str(), name)).collect();
+            let Some((&last, &name)) = names.iter().take(PAGE).next_back() else {
+                break;
+            };
+            self.after = Some(name.clone());
+            for record in records
+                .iter()
+                .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
+            {
+                if self.plan.is_some()
+                    && !has_plan(
+                        &query::subscription(view, &record.name)?
+                            .unwrap_or_default()
+                            .0,
+                    )
+                {
+                    continue;
+                }
+                let state = states.of(&record.name)?;
+                if has_state(&state) {
+                    found.insert(
+                        record.name.to_string(),
+                        Summary::of_domain(view, record, state)?,
+                    );
+                }
+            }
+            for order in orders
+                .iter()
+                .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
+            {
+                if has_plan(&order.terms.plan) && has_state(&DomainState::of_order(order)) {
+                    found.insert(order.name.to_string(), Summary::of_order(view, order)?);
+                }
+            }
+        }
+        Ok(found.into_values().collect())
+    }
+}

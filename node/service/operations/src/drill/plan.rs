@@ -1,0 +1,462 @@
+//! Chooses the nodes that fail in a drill, and the coordinator. Refuses a drill that the cluster cannot afford.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_cluster::membership::Fitness;
+use holdfast_context::Cluster;
+use holdfast_context::rank::rank;
+use holdfast_ledger::drill::{
+    DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
+};
+pub use holdfast_ledger::drill::{kind, kind_name};
+use holdfast_ledger::level;
+use holdfast_mail::{Domain, NodeId};
+
+use crate::Error;
+
+/// The drill that an operator or a schedule asks for.
+#[derive(Clone, Debug)]
+pub struct DrillRequest {
+    pub kind: DrillKind,
+    /// The region that fails; empty: any.
+    pub region: String,
+    /// The node that fails, by name or id; empty: any.
+    pub node: String,
+    /// How long the failure lasts.
+    pub lasts: Duration,
+    /// Canaries a second.
+    pub rate: u32,
+}
+
+/// A member as it is now.
+#[derive(Clone, Debug)]
+struct Candidate {
+    id: NodeId,
+    name: String,
+    region: String,
+    voter: bool,
+    leads: bool,
+    /// Why the member cannot replace another one now.
+    fault: Option<String>,
+}
+
+/// Makes the plan of a drill. This node coordinates the drill, unless it fails in it.
+///
+/// # Errors
+/// There is to be no drill now.
+pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
+    let reports = cluster.reports().await;
+    if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
+        return Err(Error::conflict(format!(
+            "{link}: with a bad link, a drill would risk the quorum\nfix: {}",
+            link.fix()
+        )));
+    }
+    let leader = cluster.leader();
+    if leader.is_none() || !cluster.has_quorum() {
+        return Err(Error::conflict(
+            "the cluster has no quorum now, and this is a real failure\nfix: see which nodes do not answer: holdfast cluster status"
+                .to_owned(),
+        ));
+    }
+    if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
+        return Err(Error::conflict(
+            "the mail of a refused node moves to another one only after the upgrade is finalized\nfix: holdfast cluster \
+             finalize-upgrade"
+                .to_owned(),
+        ));
+    }
+    let nodes: Vec<Candidate> = Fitness::of_all(&reports)
+        .map(|(report, fitness)| {
+            let is_drained = report.status.as_ref().is_ok_and(|it| it.drained);
+            let fault = fitness.fault().map(ToString::to_string);
+            Candidate {
+                fault: fault.or_else(|| is_drained.then(|| "is drained".to_owned())),
+                leads: leader == Some(report.member.id),
+                id: report.member.id,
+                name: report.member.name.clone(),
+                region: report.member.region.clone(),
+                voter: report.member.voter,
+            }
+        })
+        .collect();
+    choose(&nodes, cluster.me().id, request)
+}
+
+/// Whether an operator may name the node that fails.
+pub fn takes_node(kind: DrillKind) -> bool {
+    matches!(
+        kind,
+        DrillKind::NodeLoss | DrillKind::DiskFull | DrillKind::NodeBlocked
+    )
+}
+
+/// Whether the nodes that fail are cut off from the others.
+pub fn cuts_off(kind: DrillKind) -> bool {
+    !matches!(
+        kind,
+        DrillKind::PrimaryOutage | DrillKind::DiskFull | DrillKind::NodeBlocked
+    )
+}
+
+/// Checks a request, whatever the state of the nodes is. So a schedule with a mistake is refused when it is set.
+///
+/// # Errors
+/// What is wrong.
+pub fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), Error> {
+    let invalid = |why: String| Err(Error::wrong(why));
+    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
+    if request.kind == DrillKind::Unspecified {
+        return invalid(format!(
+            "there is no such kind of drill\nfix: one of {}",
+            KINDS.map(|(_, name)| name).join(", ")
+        ));
+    }
+    if request.lasts.is_zero() || request.lasts > DRILL_TIME_MAX {
+        let minutes = DRILL_TIME_MAX.as_secs() / 60;
+        return invalid(format!(
+            "a drill lasts from a second to {minutes} minutes\nfix: --duration 5m, or another time up to {minutes}m"
+        ));
+    }
+    if !(1..=DRILL_RATE_MAX).contains(&request.rate) {
+        return invalid(format!(
+            "a drill sends 1 to {DRILL_RATE_MAX} canaries a second\nfix: --rate 5, or another number up to {DRILL_RATE_MAX}"
+        ));
+    }
+    if !request.region.is_empty() && !takes_region {
+        return invalid(
+            "only region-loss and partition have a region\nfix: leave out --region, or choose one of them".to_owned(),
+        );
+    }
+    if !request.node.is_empty() && !takes_node(request.kind) {
+        return invalid(
+            "only node-loss, disk-full and node-blocked have a node\nfix: leave out --target, or choose one of them".to_owned(),
+        );
+    }
+    if !request.region.is_empty() && !regions.contains(request.region.as_str()) {
+        let known: Vec<&str> = regions.iter().copied().collect();
+        return invalid(format!(
+            "there is no node in a region {}\nfix: the regions are {}",
+            request.region,
+            known.join(", ")
+        ));
+    }
+    Ok(())
+}
+
+fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<DrillPlan, Error> {
+    let unsafe_now = |why: String| Err(Error::conflict(why));
+    let regions = nodes.iter().map(|node| node.region.as_str()).collect();
+    check(request, &regions)?;
+    if let Some(fault) = nodes.iter().find(|node| node.fault.is_some()) {
+        return unsafe_now(format!(
+            "{name} {}: with one failure there already, a drill would risk the quorum\nfix: try again when {name} \
+             is back in service (holdfast cluster status)",
+            fault.fault.as_deref().unwrap_or_default(),
+            name = fault.name
+        ));
+    }
+    let failing = failing(nodes, me, request)?;
+    let voters = nodes.iter().filter(|node| node.voter).count();
+    let quorum = voters / 2 + 1;
+    let left = nodes
+        .iter()
+        .filter(|node| node.voter && !failing.contains(&node.id));
+    let left = left.count();
+    if left < quorum && cuts_off(request.kind) {
+        return unsafe_now(format!(
+            "of {voters} voters {left} would be left and {quorum} are needed: no mail would be taken while the \
+             drill lasts\nfix: let nodes in other regions join first (holdfast cluster invite), or simulate the loss \
+             of less: holdfast drill run --kind node-loss"
+        ));
+    }
+    let coordinator = nodes
+        .iter()
+        .filter(|node| !failing.contains(&node.id))
+        .min_by_key(|node| (node.id != me, !node.voter, node.id));
+    let Some(coordinator) = coordinator else {
+        return unsafe_now(
+            "no node would be left to take mail, or to end the drill\nfix: let another node join first: holdfast \
+             cluster invite"
+                .to_owned(),
+        );
+    };
+    Ok(DrillPlan {
+        kind: request.kind.into(),
+        nodes: failing.iter().map(|node| node.0).collect(),
+        region: match request.kind {
+            DrillKind::RegionLoss | DrillKind::Partition => region_of(nodes, &failing),
+            _ => String::new(),
+        },
+        coordinator: coordinator.id.0,
+        duration_ms: u64::try_from(request.lasts.as_millis()).unwrap_or(u64::MAX),
+        rate: request.rate,
+    })
+}
+
+/// The region of the first node that fails.
+fn region_of(nodes: &[Candidate], failing: &BTreeSet<NodeId>) -> String {
+    let first = nodes.iter().find(|node| failing.contains(&node.id));
+    first.map_or_else(String::new, |node| node.region.clone())
+}
+
+/// The nodes that fail.
+fn failing(
+    nodes: &[Candidate],
+    me: NodeId,
+    request: &DrillRequest,
+) -> Result<BTreeSet<NodeId>, Error> {
+    let one = |node: Option<&Candidate>| node.map(|node| node.id).into_iter().collect();
+    Ok(match request.kind {
+        DrillKind::Unspecified | DrillKind::PrimaryOutage => BTreeSet::new(),
+        DrillKind::LeaderLoss => one(nodes.iter().find(|node| node.leads)),
+        DrillKind::NodeLoss | DrillKind::DiskFull if request.node.is_empty() => {
+            // Not the leader, because that is another kind of drill. Rather not this node, because the operator watches
+            // the drill from here.
+            let others = nodes.iter().filter(|node| node.voter);
+            one(others.min_by_key(|node| (node.leads, node.id == me, node.id)))
+        }
+        DrillKind::NodeBlocked if request.node.is_empty() => one(first_for_canaries(nodes)),
+        DrillKind::NodeLoss | DrillKind::DiskFull | DrillKind::NodeBlocked => {
+            let named = nodes
+                .iter()
+                .find(|node| node.name == request.node || node.id.to_string() == request.node);
+            if named.is_none() {
+                let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
+                return Err(Error::wrong(format!(
+                    "there is no node {}\nfix: the nodes are {}",
+                    request.node,
+                    names.join(", ")
+                )));
+            }
+            one(named)
+        }
+        DrillKind::RegionLoss | DrillKind::Partition => {
+            let region = if request.region.is_empty() {
+                smallest_region(nodes, me)
+            } else {
+                request.region.clone()
+            };
+            let there = nodes.iter().filter(|node| node.region == region);
+            there.map(|node| node.id).collect()
+        }
+    })
+}
+
+/// The node that would deliver the canaries.
+fn first_for_canaries(nodes: &[Candidate]) -> Option<&Candidate> {
+    let domain = Domain::parse(DRILL_DOMAIN).ok()?;
+    let ids: Vec<NodeId> = nodes.iter().map(|node| node.id).collect();
+    nodes.iter().min_by_key(|node| rank(&domain, node.id, &ids))
+}
+
+/// The region with the fewest nodes. This node's region is the last choice.
+fn smallest_region(nodes: &[Candidate], me: NodeId) -> String {
+    let here = nodes.iter().find(|node| node.id == me);
+    let here = here.map_or("", |node| node.region.as_str());
+    let regions: BTreeSet<&str> = nodes.iter().map(|node| node.region.as_str()).collect();
+    let size = |region: &str| nodes.iter().filter(|node| node.region == region).count();
+    let smallest = regions
+        .into_iter()
+        .min_by_key(|region| (*region == here, size(region)));
+    smallest.unwrap_or_default().to_owned()
+}
+
+/// The region of a scheduled drill. If the schedule has none, the region whose last drill was longest ago.
+pub(crate) fn overdue_region(cluster: &Cluster, request: &DrillRequest, past: &[Drill]) -> String {
+    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
+    if !request.region.is_empty() || !takes_region {
+        return request.region.clone();
+    }
+    let members = cluster.members();
+    let last = |region: &str| {
+        let there = past.iter().filter(|drill| {
+            drill.plan.kind() == request.kind
+                && drill.plan.region == region
+                && drill.report.is_some()
+        });
+        there.map(|drill| drill.began_at).max()
+    };
+    let regions: BTreeSet<&str> = members.iter().map(|m| m.region.as_str()).collect();
+    let overdue = regions.into_iter().min_by_key(|region| last(region));
+    overdue.unwrap_or_default().to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Fix, Kind};
+
+    /// Voters by name and region. The first one leads.
+    fn nodes(list: &[(&str, &str)]) -> Vec<Candidate> {
+        (1..)
+            .zip(list)
+            .map(|(id, (name, region))| Candidate {
+                id: NodeId(id),
+                name: (*name).to_owned(),
+                region: (*region).to_owned(),
+                voter: true,
+                leads: id == 1,
+                fault: None,
+            })
+            .collect()
+    }
+
+    fn three() -> Vec<Candidate> {
+        nodes(&[("n1", "eu"), ("n2", "us"), ("n3", "ap")])
+    }
+
+    fn request(kind: DrillKind) -> DrillRequest {
+        DrillRequest {
+            kind,
+            region: String::new(),
+            node: String::new(),
+            lasts: Duration::from_secs(60),
+            rate: 5,
+        }
+    }
+
+    fn outcome(chosen: &Result<DrillPlan, Error>) -> String {
+        match chosen {
+            Ok(plan) => format!("{:?} fail, {} coordinates", plan.nodes, plan.coordinator),
+            Err(Error {
+                why,
+                fix: Some(Fix::Operator(fix)),
+                ..
+            }) => format!("{why}\nfix: {fix}"),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn the_node_that_is_asked_coordinates_unless_it_fails() {
+        let at = |me, kind| outcome(&choose(&three(), NodeId(me), &request(kind)));
+        assert_eq!(at(1, DrillKind::LeaderLoss), "[1] fail, 2 coordinates");
+        assert_eq!(at(3, DrillKind::LeaderLoss), "[1] fail, 3 coordinates");
+        assert_eq!(at(1, DrillKind::NodeLoss), "[2] fail, 1 coordinates");
+        assert_eq!(at(2, DrillKind::NodeLoss), "[3] fail, 2 coordinates");
+        assert_eq!(at(2, DrillKind::RegionLoss), "[3] fail, 2 coordinates");
+        assert_eq!(at(2, DrillKind::PrimaryOutage), "[] fail, 2 coordinates");
+        let named = DrillRequest {
+            node: "n2".to_owned(),
+            ..request(DrillKind::DiskFull)
+        };
+        assert_eq!(
+            outcome(&choose(&three(), NodeId(2), &named)),
+            "[2] fail, 1 coordinates"
+        );
+    }
+
+    #[test]
+    fn the_node_that_would_deliver_is_refused_and_that_costs_no_quorum() {
+        let two = nodes(&[("n1", "eu"), ("n2", "us")]);
+        let plan = choose(&two, NodeId(1), &request(DrillKind::NodeBlocked)).unwrap();
+        let (domain, ids) = (Domain::parse(DRILL_DOMAIN).unwrap(), [1, 2].map(NodeId));
+        let rank_of = |node: u64| rank(&domain, NodeId(node), &ids);
+        assert_eq!(plan.nodes.len(), 1);
+        assert_eq!(rank_of(plan.nodes[0]), Some(0));
+        assert_eq!(rank_of(plan.coordinator), Some(1));
+    }
+
+    #[test]
+    fn what_would_cost_the_quorum_is_refused() {
+        let two_regions = nodes(&[("n1", "eu"), ("n2", "eu"), ("n3", "us")]);
+        let eu = DrillRequest {
+            region: "eu".to_owned(),
+            ..request(DrillKind::RegionLoss)
+        };
+        let why = choose(&two_regions, NodeId(3), &eu).unwrap_err();
+        assert!(why.kind == Kind::Conflict, "{why}");
+        assert!(
+            why.to_string().contains("1 would be left and 2 are needed"),
+            "{why}"
+        );
+        let alone = nodes(&[("n1", "eu")]);
+        for (kind, _) in KINDS
+            .iter()
+            .filter(|(kind, _)| *kind != DrillKind::PrimaryOutage)
+        {
+            let chosen = choose(&alone, NodeId(1), &request(*kind));
+            assert!(
+                matches!(
+                    chosen,
+                    Err(Error {
+                        kind: Kind::Conflict,
+                        ..
+                    })
+                ),
+                "{}",
+                outcome(&chosen)
+            );
+            assert!(outcome(&chosen).contains("\nfix: "), "{}", outcome(&chosen));
+        }
+    }
+
+    #[test]
+    fn with_a_real_failure_there_is_no_drill() {
+        let mut nodes = three();
+        nodes[2].fault = Some("does not answer".to_owned());
+        let why = choose(&nodes, NodeId(1), &request(DrillKind::PrimaryOutage)).unwrap_err();
+        assert!(why.to_string().starts_with("n3 does not answer"), "{why}");
+    }
+
+    #[test]
+    fn a_request_is_checked_whatever_fails_now() {
+        let regions = BTreeSet::from(["eu", "us"]);
+        let in_region = |kind, region: &str| DrillRequest {
+            region: region.to_owned(),
+            ..request(kind)
+        };
+        let sense =
+            |request: &DrillRequest| check(request, &regions).map_err(|error| outcome(&Err(error)));
+        assert_eq!(sense(&in_region(DrillKind::RegionLoss, "eu")), Ok(()));
+        // Each in turn.
+        assert_eq!(sense(&request(DrillKind::Partition)), Ok(()));
+        let why = sense(&in_region(DrillKind::RegionLoss, "mars")).unwrap_err();
+        assert!(
+            why.contains("region mars\nfix: the regions are eu, us"),
+            "{why}"
+        );
+        let why = sense(&in_region(DrillKind::NodeLoss, "eu")).unwrap_err();
+        assert!(why.contains("only region-loss and partition"), "{why}");
+    }
+
+    #[test]
+    fn a_wrong_request_is_refused_with_a_fix() {
+        let region = |kind| DrillRequest {
+            region: "mars".to_owned(),
+            ..request(kind)
+        };
+        for request in [
+            region(DrillKind::RegionLoss),
+            region(DrillKind::LeaderLoss),
+            request(DrillKind::Unspecified),
+            DrillRequest {
+                node: "n9".to_owned(),
+                ..request(DrillKind::NodeLoss)
+            },
+            DrillRequest {
+                lasts: DRILL_TIME_MAX * 2,
+                ..request(DrillKind::NodeLoss)
+            },
+            DrillRequest {
+                rate: 0,
+                ..request(DrillKind::NodeLoss)
+            },
+        ] {
+            let chosen = choose(&three(), NodeId(1), &request);
+            assert!(
+                matches!(
+                    chosen,
+                    Err(Error {
+                        kind: Kind::Wrong,
+                        ..
+                    })
+                ),
+                "{request:?}"
+            );
+            assert!(outcome(&chosen).contains("\nfix: "), "{}", outcome(&chosen));
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! The server that gets the canaries, in the place of a customer's server.
+//!
+//! It listens on the loopback address, so that no firewall is in the way. It notes the canaries and drops all messages.
+//! Each node has its own, so a node that is to be refused is refused by its own one.
+
+use std::io;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use holdfast_cluster::now;
+use holdfast_cluster_proto::Receipt;
+use holdfast_context::Cluster;
+use holdfast_context::smtp_io::server::{SessionHandler, serve};
+use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_mail::MessageId;
+use holdfast_net::accept;
+use holdfast_net::accept::ConnectionHandler;
+use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
+use holdfast_net::listen::Listener;
+use holdfast_smtp::reply::Reply;
+use holdfast_smtp::server::{Named, Options, Question, Session};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
+/// The header field with the drill and the number of a canary.
+pub(super) const FIELD: &str = "Holdfast-Canary: ";
+
+/// Octets of a message that are searched for the field. Trace fields come before it.
+const LOOKED_AT_MAX: usize = 8 << 10;
+
+/// The largest message, octets. A canary has some hundred.
+const MESSAGE_BYTES_MAX: u64 = 1 << 20;
+
+/// Sessions at a time. The delivery opens no more.
+const SESSIONS_MAX: usize = 32;
+
+/// Begins to listen.
+///
+/// # Errors
+/// The socket cannot be opened.
+pub(super) fn listen(cluster: &Cluster) -> io::Result<Listener> {
+    let listener = Listener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
+    cluster.fault_injector().set_sink(listener.address()?);
+    Ok(listener)
+}
+
+/// Accepts canaries until the future is dropped.
+pub(super) async fn run(cluster: Cluster, listener: Listener) {
+    let (_running, stop) = watch::channel(false);
+    let port = Port {
+        cluster,
+        stop,
+        connections: ConnectionCounter::default(),
+    };
+    accept::serve(listener, Arc::new(port), std::future::pending()).await;
+}
+
+/// The listener, and what its sessions need.
+struct Port {
+    cluster: Cluster,
+    stop: watch::Receiver<bool>,
+    connections: ConnectionCounter,
+}
+
+impl ConnectionHandler for Port {
+    fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
+        let limits = ConnectionLimits {
+            all_max: SESSIONS_MAX,
+            each_max: SESSIONS_MAX,
+        };
+        let entered = self.connections.enter(client, limits);
+        entered.map_err(|_| Vec::new())
+    }
+
+    async fn serve(&self, stream: TcpStream, client: SocketAddr) {
+        let session = Session::new(Options::new(DRILL_DOMAIN, MESSAGE_BYTES_MAX, false));
+        let mut handler = CanarySession {
+            cluster: self.cluster.clone(),
+            content: Vec::new(),
+        };
+        if let Err(error) = serve(stream, session, None, &mut handler, self.stop.clone()).await {
+            tracing::debug!(peer = %client, "a canary's session broke off: {error}");
+        }
+    }
+}
+
+struct CanarySession {
+    cluster: Cluster,
+    /// The beginning of the message.
+    content: Vec<u8>,
+}
+
+impl SessionHandler for CanarySession {
+    fn replica(&self) -> Option<holdfast_cluster::Replica> {
+        None
+    }
+
+    async fn ask(&mut self, question: Question, _session: &Session) -> Option<Reply> {
+        Some(match question {
+            Question::Rcpt(_) if self.cluster.fault_injector().is_blocked() => listed(),
+            Question::Mail(_) | Question::Rcpt(_) | Question::Content => {
+                Reply::new(250, 0, 0, "Ok")
+            }
+            Question::Message => {
+                let content = std::mem::take(&mut self.content);
+                if let Some((drill, canary)) = canary(&content) {
+                    let at_ms = now().0;
+                    let receipt = Receipt { canary, at_ms };
+                    self.cluster.fault_injector().received(drill, receipt);
+                }
+                // A message without the field is no canary.
+                Reply::new(250, 0, 0, "taken")
+            }
+            Question::Etrn(_) | Question::Login(_) | Question::Proof(_) | Question::Atrn(_) => {
+                Reply::new(502, 5, 1, "nothing of the kind here")
+            }
+        })
+    }
+
+    async fn body(&mut self, bytes: Vec<u8>) {
+        let room = LOOKED_AT_MAX.saturating_sub(self.content.len());
+        self.content.extend(bytes.iter().take(room));
+    }
+
+    fn refused(&mut self, _reply: &Reply, _: Option<Named>) {}
+
+    fn reset(&mut self) {
+        self.content.clear();
+    }
+}
+
+/// What a server answers to a client on a blocklist.
+fn listed() -> Reply {
+    Reply::new(554, 7, 1, "this address is on a blocklist, in a drill")
+}
+
+/// The drill and the number in the header of a canary.
+fn canary(content: &[u8]) -> Option<(MessageId, u64)> {
+    let text = String::from_utf8_lossy(content);
+    let header = text.lines().take_while(|line| !line.is_empty());
+    let mut fields = header.filter_map(|line| line.strip_prefix(FIELD));
+    let (drill, number) = fields.next()?.split_once(' ')?;
+    Some((drill.parse().ok()?, number.trim().parse().ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::Timestamp;
+    use holdfast_mail::answer::{Demand, Subject};
+
+    use super::*;
+
+    #[test]
+    fn the_refusal_is_about_the_node_and_ends_no_canary() {
+        let subject = Subject::of_recorded(&listed().to_string(), false);
+        assert_eq!(subject, Some(Subject::Us(Demand::Reputation)));
+    }
+
+    #[test]
+    fn a_canary_is_known_by_its_header_alone() {
+        let drill = MessageId::new(Timestamp(7), 7);
+        let message = |header: &str, body: &str| {
+            canary(format!("Received: by us\r\n{header}\r\n\r\n{body}\r\n").as_bytes())
+        };
+        let field = format!("{FIELD}{drill} 12");
+        assert_eq!(message(&field, "chirp"), Some((drill, 12)));
+        assert_eq!(message("Subject: canary", &field), None);
+        assert_eq!(message(&format!("{FIELD}{drill}"), ""), None);
+    }
+}

@@ -1,0 +1,167 @@
+//! What a person does with mail. The command line, the portal and the API all call [`run`].
+//!
+//! An action changes the rows that a list shows for the same selection, and no others: a message that is refused for
+//! one recipient may be queued for another. `plan.rs` decides which commands that takes.
+
+mod plan;
+#[cfg(test)]
+mod tests;
+
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
+use holdfast_mail::{Domain, MessageId};
+
+use crate::mail_search::Wanted;
+use crate::{Error, Person};
+use plan::{Piece, Plan};
+
+#[derive(Clone, Debug)]
+pub struct Action {
+    pub how: Disposal,
+    /// The states of the rows that the person has seen. Empty: the usual ones for `how`.
+    pub states: Vec<State>,
+    /// The name in the audit, and in the fate of deleted mail.
+    pub by: String,
+    /// Only count.
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug)]
+pub enum Selection {
+    /// An id that the cluster does not have changes nothing.
+    Ids(Vec<MessageId>),
+    /// The states are those of the action.
+    Search(Wanted),
+}
+
+/// Numbers of messages. A message counts in each of its domains.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Done {
+    pub messages: u64,
+    pub bytes: u64,
+    /// Not redelivered, because the content is gone.
+    pub without_content: u64,
+    /// Not changed: below level 6, a command would also change rows that are not selected.
+    pub needs_upgrade: u64,
+    /// Not bounced by a search, because the sender may be forged.
+    pub forged: u64,
+}
+
+/// Below [`level::FATES`], there is no finished mail.
+#[must_use]
+pub fn needs_upgrade() -> Error {
+    Error::conflict("the cluster keeps finished mail only after its upgrade is finalized")
+        .with(crate::Fix::KeepFinishedMail)
+}
+
+/// The action with this word, as in `holdfast mail hold`.
+#[must_use]
+pub fn named(word: &str) -> Option<Disposal> {
+    Some(match word {
+        "requeue" => Disposal::Requeue,
+        "discard" => Disposal::Discard,
+        "bounce" => Disposal::Bounce,
+        "hold" => Disposal::Hold,
+        "release" => Disposal::Release,
+        "delete" => Disposal::Delete,
+        "undelete" => Disposal::Undelete,
+        "redeliver" => Disposal::Redeliver,
+        "dismiss" => Disposal::Dismiss,
+        "purge" => Disposal::Purge,
+        _ => return None,
+    })
+}
+
+/// Changes the selected mail of all domains, or of `only`. A domain's finished mail includes that of its hosts.
+///
+/// # Errors
+/// Much mail is changed in several commands. Those before the error stay in force.
+pub async fn run(
+    cluster: &Cluster,
+    person: &Person,
+    action: &Action,
+    only: Option<&Domain>,
+    mut selection: Selection,
+) -> Result<Done, Error> {
+    if let Selection::Search(wanted) = &mut selection {
+        // New mail is left out, because it could keep the search going.
+        wanted.received_before = wanted.received_before.or(Some(now()));
+    }
+    let has_fates = cluster.level() >= level::FATES;
+    let mut plan = Plan::new(action, only, selection, has_fates)?;
+    let mut done = Done::default();
+    // A retired domain does not keep the mail of other domains from its redelivery.
+    let mut retired = None;
+    // Each page has its own view. Mail of earlier pages does not come again.
+    while let Some(pieces) = plan.next(&cluster.view(), &mut done)? {
+        for piece in pieces {
+            done.bytes += piece.bytes;
+            done.messages += if action.dry_run {
+                piece.messages.len() as u64
+            } else {
+                let domain = piece.domain.clone();
+                match propose(cluster, person, action, piece).await {
+                    Err(error) if error.reason == Some(Refusal::Retired) => {
+                        retired = Some(domain);
+                        0
+                    }
+                    messages => messages?,
+                }
+            };
+        }
+        tokio::task::yield_now().await;
+    }
+    retired.map_or(Ok(done), |domain| Err(not_redelivered(&domain, done)))
+}
+
+fn not_redelivered(retired: &Domain, done: Done) -> Error {
+    let mut why =
+        format!("the cancellation of {retired} has ended, so its mail is kept but not redelivered");
+    if done.messages > 0 {
+        why += &format!(". Queued again in other domains: {}", done.messages);
+    }
+    let fix = format!("bring the domain back first: holdfast domain resume {retired}");
+    Error {
+        why,
+        ..Refusal::Retired.into()
+    }
+    .with(crate::Fix::Operator(fix))
+}
+
+/// Returns the number of changed messages.
+async fn propose(
+    cluster: &Cluster,
+    person: &Person,
+    action: &Action,
+    piece: Piece,
+) -> Result<u64, Error> {
+    let (domain, how, by) = (piece.domain.clone(), action.how, &action.by);
+    match person.propose(cluster, action.command(piece)).await {
+        Ok(Reply::Disposed { messages, more }) => {
+            tracing::info!(%domain, ?how, messages, by, "a person changed mail");
+            // The command names its messages, so only the bound of finished mail ends it early.
+            if more {
+                return Err(Refusal::PurgeFirst.into());
+            }
+            Ok(messages)
+        }
+        Ok(_) => Err(Refusal::Malformed.into()),
+        // The last mail of an external domain was delivered meanwhile.
+        Err(error) if error.reason == Some(Refusal::UnknownDomain) => Ok(0),
+        Err(error) => Err(error),
+    }
+}
+
+impl Action {
+    fn command(&self, piece: Piece) -> Command {
+        Command::Dispose {
+            domain: piece.domain,
+            how: self.how,
+            messages: piece.messages,
+            queued: piece.scope.queued,
+            by: self.by.clone(),
+            states: piece.scope.states,
+        }
+    }
+}

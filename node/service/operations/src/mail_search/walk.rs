@@ -1,0 +1,378 @@
+//! Lists all mail of the cluster, or of one domain, page by page.
+//!
+//! The domains come in the order of their names, external ones too. Open mail is first, then come the notifications
+//! or the finished mail. Only a cursor is kept between two pages, so that each page can have its own view.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, QueuedDsn};
+use holdfast_ledger::{KvError, KvRead, Seq};
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Domain, Envelope, MessageId};
+
+use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
+
+/// Notifications, or names of domains, read at once.
+const PAGE: usize = 256;
+
+#[derive(Clone, Debug)]
+pub enum Found {
+    Mail {
+        domain: Domain,
+        mail: Listed,
+    },
+    /// A notification to an external domain, or a message whose sender does not have its notification yet.
+    Notification {
+        domain: Domain,
+        report: QueuedDsn,
+        envelope: Envelope,
+    },
+    /// The domain of a host's mail is its parent.
+    Finished {
+        domain: Domain,
+        mail: finished::Listed,
+    },
+}
+
+#[derive(Clone, Debug)]
+pub struct Walk {
+    wanted: Wanted,
+    only: Option<Domain>,
+    cursor: Cursor,
+    /// The messages that were compared with the search so far.
+    searched: u64,
+}
+
+#[derive(Clone, Debug)]
+enum Cursor {
+    /// In this domain, behind this message.
+    In(Domain, Option<Seq>),
+    /// At the next domain.
+    Behind(Option<Domain>),
+    Notifications(Option<Seq>),
+    /// At the notifications that are not written yet.
+    PendingDsn(Option<(MessageId, Kind)>),
+    /// In the finished mail of this domain, behind this message.
+    FinishedIn(Domain, Option<Seq>),
+    /// At the next domain with finished mail.
+    FinishedBehind(Option<Domain>),
+    End,
+}
+
+impl Walk {
+    #[must_use]
+    pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
+        let cursor = match &only {
+            _ if !wanted.has_open_states() => Cursor::FinishedBehind(None),
+            Some(domain) => Cursor::In(domain.clone(), None),
+            None => Cursor::Behind(None),
+        };
+        Self {
+            wanted,
+            only,
+            cursor,
+            searched: 0,
+        }
+    }
+
+    /// The messages that were searched so far, and about how many there are.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    pub fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
+        let (open, finished) = match &self.only {
+            Some(only) => {
+                let owner = finished::owner(view, only)?;
+                (
+                    query::counts(view, only)?,
+                    query::finished_counts(view, &owner)?,
+                )
+            }
+            None => (query::total(view)?, query::finished_total(view)?),
+        };
+        let mut all = 0;
+        if self.wanted.has_open_states() {
+            all += open.messages;
+        }
+        if self.wanted.has_finished_states() {
+            all += State::FINISHED
+                .iter()
+                .map(|it| it.messages(&finished))
+                .sum::<u64>();
+        }
+        Ok((self.searched, all.max(self.searched)))
+    }
+
+    /// Skips the remaining open mail of the domain that the last page was from.
+    pub fn skip_domain(&mut self) {
+        if let Cursor::In(domain, Some(_)) = &self.cursor {
+            self.cursor = self.behind(domain.clone());
+        }
+    }
+
+    /// What follows the open mail of a domain.
+    fn behind(&self, domain: Domain) -> Cursor {
+        match self.only {
+            Some(_) => Cursor::Notifications(None),
+            None => Cursor::Behind(Some(domain)),
+        }
+    }
+
+    /// Does what [`Self::next`] does, with the cluster's current state, and not on a thread of the runtime.
+    pub async fn next_in(
+        &mut self,
+        cluster: &Cluster,
+        limit: usize,
+    ) -> Result<Option<Vec<Found>>, KvError> {
+        let mut walk = self.clone();
+        let read = cluster.read_long(move |view| Ok((walk.next_part(view, limit)?, walk)));
+        let (page, walk) = read.await?;
+        *self = walk;
+        Ok(page)
+    }
+
+    /// Passes over a limited number of empty pages, because each small domain has some.
+    fn next_part(
+        &mut self,
+        view: &dyn KvRead,
+        limit: usize,
+    ) -> Result<Option<Vec<Found>>, KvError> {
+        let end = self.searched + LOOKED_AT_MAX as u64;
+        for _ in 0..PAGE {
+            match self.next(view, limit)? {
+                Some(page) if page.is_empty() && self.searched < end => {}
+                page => return Ok(page),
+            }
+        }
+        Ok(Some(Vec::new()))
+    }
+
+    /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
+    ///
+    /// # Errors
+    /// The rows cannot be read.
+    pub fn next(&mut self, view: &dyn KvRead, limit: usize) -> Result<Option<Vec<Found>>, KvError> {
+        match std::mem::replace(&mut self.cursor, Cursor::End) {
+            Cursor::In(domain, after) => {
+                let found = page(view, &domain, &self.wanted, after, limit)?;
+                self.searched += found.looked_at as u64;
+                self.cursor = match found.next {
+                    Some(seq) => Cursor::In(domain.clone(), Some(seq)),
+                    None => self.behind(domain.clone()),
+                };
+                let of = |mail| Found::Mail {
+                    domain: domain.clone(),
+                    mail,
+                };
+                Ok(Some(found.mail.into_iter().map(of).collect()))
+            }
+            Cursor::Behind(domain) => {
+                let next = query::domains_with_mail(view, domain.as_ref(), 1)?.pop();
+                self.cursor = match next {
+                    Some(domain) => Cursor::In(domain, None),
+                    None => Cursor::Notifications(None),
+                };
+                Ok(Some(Vec::new()))
+            }
+            Cursor::Notifications(_) if self.wanted.has_finished_states() => {
+                self.cursor = Cursor::FinishedBehind(None);
+                Ok(Some(Vec::new()))
+            }
+            // Notifications have none of the states of a search.
+            Cursor::Notifications(_) if !self.wanted.states.is_empty() => Ok(None),
+            Cursor::Notifications(after) => self.notifications(view, after, limit).map(Some),
+            Cursor::PendingDsn(after) => self.pending_dsns(view, after, limit).map(Some),
+            Cursor::FinishedIn(domain, after) => {
+                self.finished(view, domain, after, limit).map(Some)
+            }
+            Cursor::FinishedBehind(domain) => {
+                let next = match &self.only {
+                    Some(only) => Some(finished::owner(view, only)?),
+                    None => (query::domains_with_finished_mail(view, domain.as_ref(), 1)?.pop())
+                        .map(|(domain, _)| domain),
+                };
+                self.cursor = next.map_or(Cursor::End, |it| Cursor::FinishedIn(it, None));
+                Ok(Some(Vec::new()))
+            }
+            Cursor::End => Ok(None),
+        }
+    }
+
+    fn finished(
+        &mut self,
+        view: &dyn KvRead,
+        domain: Domain,
+        after: Option<Seq>,
+        limit: usize,
+    ) -> Result<Vec<Found>, KvError> {
+        let counts = query::finished_counts(view, &domain)?;
+        let may_have_some = self.wanted.states.iter().any(|it| it.messages(&counts) > 0)
+            && (counts.missed > 0 || !self.wanted.only_missed);
+        let mut page = if may_have_some {
+            finished::page(view, &domain, &self.wanted, after, limit)?
+        } else {
+            finished::Page::default()
+        };
+        self.searched += page.looked_at as u64;
+        if let Some(host) = self.only.as_ref().filter(|only| **only != domain) {
+            page.mail.retain(|mail| mail.is_for(host));
+        }
+        let of = |mail| Found::Finished {
+            domain: domain.clone(),
+            mail,
+        };
+        let found = page.mail.into_iter().map(of).collect();
+        self.cursor = match (page.next, &self.only) {
+            (Some(seq), _) => Cursor::FinishedIn(domain, Some(seq)),
+            (None, Some(_)) => Cursor::End,
+            (None, None) => Cursor::FinishedBehind(Some(domain)),
+        };
+        Ok(found)
+    }
+
+    fn notifications(
+        &mut self,
+        view: &dyn KvRead,
+        after: Option<Seq>,
+        limit: usize,
+    ) -> Result<Vec<Found>, KvError> {
+        let limit = limit.min(PAGE);
+        let reports = query::reports(view, after, limit)?;
+        self.cursor = match reports.last() {
+            Some(last) => Cursor::Notifications(Some(last.seq)),
+            None => Cursor::PendingDsn(None),
+        };
+        let mut found = Vec::new();
+        for report in reports {
+            let Some(envelope) = query::envelope(view, report.message)? else {
+                continue;
+            };
+            let to = envelope.recipients.first();
+            let Some(domain) = to.and_then(|to| to.address.domain()).cloned() else {
+                continue;
+            };
+            let recipients: Vec<String> = to.map(|to| to.address.to_string()).into_iter().collect();
+            if self.only.as_ref().is_none_or(|only| *only == domain)
+                && self.wanted.fits(&envelope, &recipients, &report.last_reply)
+            {
+                found.push(Found::Notification {
+                    domain,
+                    report,
+                    envelope,
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// Messages that are kept only until their senders are notified. After an outage that takes ten minutes, because the
+    /// primary may have accepted them.
+    fn pending_dsns(
+        &mut self,
+        view: &dyn KvRead,
+        after: Option<(MessageId, Kind)>,
+        limit: usize,
+    ) -> Result<Vec<Found>, KvError> {
+        let page = query::pending_dsns(view, after, limit.min(PAGE))?;
+        if let Some(last) = page.last() {
+            self.cursor = Cursor::PendingDsn(Some((last.about, last.kind)));
+        }
+        let mut found = Vec::new();
+        for pending in page {
+            // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed with
+            // the finished mail.
+            if pending.kind != Kind::Failed
+                || !places(view, pending.about)?.is_empty()
+                || !query::finished_message(view, pending.about)?.is_empty()
+            {
+                continue;
+            }
+            let Some((seq, envelope)) = query::message(view, pending.about)? else {
+                continue;
+            };
+            let to = envelope.recipients.first();
+            let Some(domain) = to.and_then(|to| to.address.domain()).cloned() else {
+                continue;
+            };
+            let recipients = envelope.recipients.iter();
+            let recipients: Vec<String> = recipients.map(|to| to.address.to_string()).collect();
+            let report = QueuedDsn {
+                seq,
+                message: pending.about,
+                attempts: 0,
+                last_reply: "bounced: its sender gets a notification".to_owned(),
+                next_at: pending.not_before,
+                give_up_at: pending.not_before,
+            };
+            if self.only.as_ref().is_none_or(|only| *only == domain)
+                && self.wanted.fits(&envelope, &recipients, &report.last_reply)
+            {
+                found.push(Found::Notification {
+                    domain,
+                    report,
+                    envelope,
+                });
+            }
+        }
+        Ok(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState};
+
+    use super::*;
+
+    #[test]
+    fn skipping_finds_each_domain_with_mail_and_reads_only_its_first_page() {
+        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        for (name, messages) in [("a.example", 500), ("b.example", 1), ("c.example", 500)] {
+            state.add(name);
+            (0..messages).for_each(|_| state.accept(name));
+        }
+        let mut walk = Walk::new(Wanted::default(), None);
+        let mut domains = Vec::new();
+        while let Some(page) = walk.next_part(&state.kv, 1).unwrap() {
+            if let [Found::Mail { domain, .. }] = &page[..] {
+                domains.push(domain.to_string());
+                walk.skip_domain();
+            }
+        }
+        assert_eq!(domains, ["a.example", "b.example", "c.example"]);
+        assert!(walk.searched < 10, "{}", walk.searched);
+    }
+
+    #[test]
+    fn a_search_without_a_match_reads_each_message_once_in_limited_parts_and_knows_how_far_it_is() {
+        const MESSAGES: u64 = 10_000;
+        for domains in [1, 200] {
+            let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+            let name = |number| format!("d{}.example", number % domains);
+            (0..domains).for_each(|number| state.add(&name(number)));
+            (0..MESSAGES).for_each(|number| state.accept(&name(number)));
+            let from = "nobody".to_owned();
+            let mut walk = Walk::new(
+                Wanted {
+                    from,
+                    ..Wanted::default()
+                },
+                None,
+            );
+            let view = Counting::new(&state.kv);
+            let mut steps = vec![0];
+            while let Some(page) = walk.next_part(&view, 100).unwrap() {
+                assert!(page.is_empty());
+                steps.push(walk.searched);
+            }
+            assert_eq!(walk.progress(&state.kv), Ok((MESSAGES, MESSAGES)));
+            assert_eq!(steps.len(), 5, "{steps:?}");
+            assert!(
+                steps
+                    .windows(2)
+                    .all(|it| it[1] - it[0] < 2 * LOOKED_AT_MAX as u64)
+            );
+            // Its row in the queue, its envelope, and a little for each page.
+            assert!((view.rows.get() as u64) < 2 * MESSAGES + MESSAGES / 10);
+        }
+    }
+}

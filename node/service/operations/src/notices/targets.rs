@@ -1,0 +1,373 @@
+//! What people do with targets. The command line, the portal and the API all call these.
+
+use std::time::Duration;
+
+use axum::http::Uri;
+use holdfast_cluster::random_id;
+use holdfast_context::Cluster;
+use holdfast_context::http_client::Scope;
+use holdfast_context::primary::dial::literal;
+use holdfast_ledger::mailing::{Mailbox, Mailing, Purpose};
+use holdfast_ledger::notice::{
+    Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
+};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
+use holdfast_mail::{Address, Domain, MessageId, Timestamp};
+use tokio::time::{Instant, sleep};
+
+use super::{event_id, event_type, text, webhook};
+use crate::{Error, Fix, Person};
+
+/// How long a person waits for the result of a test.
+const TEST_TIME_MAX: Duration = Duration::from_secs(8);
+const TEST_POLL: Duration = Duration::from_millis(100);
+
+/// Queued notices of one target that are listed.
+const QUEUED_SHOWN: usize = 10;
+
+/// Letters that cannot be taken for each other. A code has 80 bits.
+const CODE_LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
+const CODE_LEN: usize = 16;
+
+pub struct NewTarget<'a> {
+    /// A mailbox or a URL.
+    pub address: &'a str,
+    /// Of a webhook. Empty: `json`.
+    pub format: &'a str,
+    /// Only operators may say so.
+    pub is_private: bool,
+}
+
+/// A notice in a list.
+#[derive(Clone, Debug)]
+pub struct Line {
+    pub id: String,
+    pub event: &'static str,
+    pub domain: String,
+    pub at: Timestamp,
+    pub subject: String,
+    pub target: String,
+    /// `queued`, `delivered` or `failed`.
+    pub state: &'static str,
+    /// The target's last answer. For a queued notice, it may be about an earlier one.
+    pub reply: String,
+    pub next_at: Option<Timestamp>,
+}
+
+/// The targets of a domain, or of the operator, as one person changes them.
+pub struct Targets<'a> {
+    pub cluster: &'a Cluster,
+    pub person: &'a Person,
+    pub owner: Option<&'a Domain>,
+}
+
+/// Whether this is why a target was not added. Its status code is that of other refusals, and was released so.
+pub fn says_it_exists(why: &str) -> bool {
+    why == Error::from(Refusal::TargetExists).why
+}
+
+pub fn id_of(target: &Target) -> String {
+    format!("{:08x}", target.id)
+}
+
+pub fn kind_of(target: &Target) -> &'static str {
+    match target.kind() {
+        TargetKind::Mail => "mail",
+        TargetKind::Chat => "chat",
+        TargetKind::Teams => "teams",
+        TargetKind::Text => "text",
+        TargetKind::Json | TargetKind::Unspecified => "json",
+    }
+}
+
+/// The target with this id or address.
+pub fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
+    let is_it = |it: &Target| {
+        let is_mailbox = it.kind() == TargetKind::Mail && it.address.eq_ignore_ascii_case(name);
+        id_of(it) == name || it.address == name || is_mailbox
+    };
+    let found = query::targets(view, owner)?.into_iter().find(is_it);
+    Ok(found.ok_or(Refusal::UnknownTarget)?)
+}
+
+/// Whether this is the code of the mailbox, however it was typed.
+pub fn has_code(target: &Target, code: &str) -> bool {
+    let code = code.trim().to_ascii_uppercase();
+    // Hashes are compared in constant time.
+    target.kind() == TargetKind::Mail
+        && blake3::hash(code.as_bytes()) == blake3::hash(target.secret.as_bytes())
+}
+
+/// The first queued notices and the last sent ones, the newest first.
+pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvError> {
+    let targets = query::targets(view, owner)?;
+    let line = |event: &Event, target: u32, state, reply| {
+        let target = targets.iter().find(|it| it.id == target);
+        Line {
+            id: event_id(event),
+            event: event_type(event),
+            domain: event.domain.clone(),
+            at: Timestamp(event.at_ms),
+            subject: text::subject(event),
+            target: target.map_or_else(|| "a removed target".to_owned(), shown_address),
+            state,
+            reply,
+            next_at: None,
+        }
+    };
+    let mut lines = Vec::new();
+    for sent in query::sent_notices(view, owner)? {
+        let state = if sent.delivered {
+            "delivered"
+        } else {
+            "failed"
+        };
+        lines.push(line(
+            &sent.event.unwrap_or_default(),
+            sent.target,
+            state,
+            sent.reply,
+        ));
+    }
+    for target in &targets {
+        let queued = query::notices(view, owner, target.id, QUEUED_SHOWN)?;
+        lines.extend(queued.iter().map(|it| Line {
+            next_at: Some(queued[0].next_at),
+            ..line(&it.event, target.id, "queued", queued[0].last_reply.clone())
+        }));
+    }
+    lines.sort_by_key(|line| line.at);
+    lines.reverse();
+    Ok(lines)
+}
+
+impl Targets<'_> {
+    /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
+    pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
+        let target = checked(new, self.owner)?;
+        // Also a mailbox that is written in other letter case.
+        if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
+            return Err(Refusal::TargetExists.into());
+        }
+        self.may_ask(&target)?;
+        let command = Command::AddTarget {
+            domain: self.owner.cloned(),
+            target: target.clone(),
+            event: self.new_id(),
+        };
+        self.propose(command).await?;
+        Ok(target)
+    }
+
+    pub async fn confirm(&self, name: &str, code: &str) -> Result<Target, Error> {
+        let target = find(&self.cluster.view(), self.owner, name)?;
+        if !has_code(&target, code) {
+            return Err(Refusal::WrongCode.into());
+        }
+        let (domain, code) = (self.owner.cloned(), target.secret.clone());
+        self.propose(Command::ConfirmTarget {
+            domain,
+            target: target.id,
+            code,
+        })
+        .await?;
+        Ok(Target {
+            confirmed: true,
+            ..target
+        })
+    }
+
+    pub async fn remove(&self, name: &str) -> Result<Target, Error> {
+        let target = find(&self.cluster.view(), self.owner, name)?;
+        let domain = self.owner.cloned();
+        self.propose(Command::RemoveTarget {
+            domain,
+            target: target.id,
+        })
+        .await?;
+        Ok(target)
+    }
+
+    /// Sends a test, or the request for confirmation again, and waits a moment for the result.
+    pub async fn test(&self, name: &str) -> Result<Line, Error> {
+        crate::is_no_rehearsal(self.cluster)?;
+        let target = find(&self.cluster.view(), self.owner, name)?;
+        self.may_ask(&target)?;
+        let (domain, event) = (self.owner.cloned(), self.new_id());
+        self.propose(Command::TestTarget {
+            domain,
+            target: target.id,
+            event,
+        })
+        .await?;
+        let (id, until) = (format!("evt_{event}"), Instant::now() + TEST_TIME_MAX);
+        loop {
+            let lines = lines(&self.cluster.view(), self.owner)?;
+            let line = lines.into_iter().find(|line| line.id == id);
+            // A target that has failed is tried again later.
+            let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
+            match line {
+                Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
+                // The list has only the first notices of a target.
+                None if Instant::now() >= until => return Ok(self.waiting_test(id, &target)),
+                _ => sleep(TEST_POLL).await,
+            }
+        }
+    }
+
+    fn waiting_test(&self, id: String, target: &Target) -> Line {
+        let kind = if target.confirmed {
+            EventKind::Test
+        } else {
+            EventKind::Confirm
+        };
+        let event = Event {
+            kind: kind.into(),
+            domain: self.owner.map(Domain::to_string).unwrap_or_default(),
+            ..Event::default()
+        };
+        Line {
+            id,
+            event: event_type(&event),
+            at: self.cluster.time(),
+            subject: text::subject(&event),
+            target: shown_address(target),
+            state: "queued",
+            reply: "it waits behind earlier notices".to_owned(),
+            next_at: None,
+            domain: event.domain,
+        }
+    }
+
+    /// Whether a mailbox may get a request for confirmation. Below level 8, the ledger does not look at a suspension.
+    fn may_ask(&self, target: &Target) -> Result<(), Error> {
+        let is_asked = target.kind() == TargetKind::Mail && !target.confirmed;
+        let Some(domain) = self.owner.filter(|_| is_asked) else {
+            return Ok(());
+        };
+        let to = Address::from_stored(&target.address).map_err(Error::wrong)?;
+        let view = self.cluster.view();
+        let mut mailing = Mailing::new(&view, domain, Purpose::Confirmation, self.cluster.time())?;
+        Ok(mailing.add(&view, Mailbox::of(&to))??)
+    }
+
+    fn new_id(&self) -> MessageId {
+        MessageId::new(self.cluster.time(), random_id())
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), Error> {
+        self.person.propose(self.cluster, command).await.map(drop)
+    }
+}
+
+fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error> {
+    let address = new.address.trim();
+    if address.len() > TARGET_OCTETS_MAX {
+        return Err(Error::wrong(format!(
+            "the address is longer than {TARGET_OCTETS_MAX} characters"
+        )));
+    }
+    let (kind, address, secret) = if address.contains("://") {
+        let kind = match new.format {
+            "" | "json" => TargetKind::Json,
+            "chat" => TargetKind::Chat,
+            "teams" => TargetKind::Teams,
+            "text" => TargetKind::Text,
+            other => {
+                return Err(Error::wrong(format!(
+                    "{other:?} is not a format; there are json, chat, teams and text"
+                )));
+            }
+        };
+        let url: Uri = address.parse().map_err(|_| {
+            Error::wrong("the URL is not valid; it must be in ASCII, without blanks")
+        })?;
+        let host = webhook::place(&url, new.is_private)
+            .map_err(Error::wrong)?
+            .host;
+        // A name is checked at each attempt, because its address can change.
+        if literal(host).is_some_and(|ip| !new.is_private && Scope::Public.check(host, ip).is_err())
+        {
+            return Err(Error::wrong(format!("{host} is private")).with(Fix::AllowPrivate));
+        }
+        (kind, address.to_owned(), webhook::new_secret())
+    } else {
+        let letter = |byte: u8| char::from(CODE_LETTERS[usize::from(byte) % CODE_LETTERS.len()]);
+        let code = holdfast_system::random::<CODE_LEN>().map(letter);
+        (
+            TargetKind::Mail,
+            mailbox(address, owner).map_err(Error::wrong)?,
+            code.iter().collect(),
+        )
+    };
+    Ok(Target {
+        id: u32::from_be_bytes(holdfast_system::random()),
+        kind: kind.into(),
+        address,
+        secret,
+        private: new.is_private && kind != TargetKind::Mail,
+        confirmed: kind != TargetKind::Mail,
+        ..Target::default()
+    })
+}
+
+fn mailbox(text: &str, owner: Option<&Domain>) -> Result<String, String> {
+    let wrong =
+        || format!("{text:?} is neither a mail address nor a URL that begins with https://");
+    let address = Address::parse(text, true).map_err(|_| wrong())?;
+    let domain = address
+        .domain()
+        .filter(|it| !it.is_literal())
+        .ok_or_else(wrong)?;
+    if let Some(owner) = owner.map(Domain::own_name)
+        && (*domain == owner || domain.as_str().ends_with(&format!(".{owner}")))
+    {
+        let owner = owner.to_unicode();
+        return Err(format!(
+            "an address in {owner} gets no mail while its server is down; give one elsewhere"
+        ));
+    }
+    let address = address.to_string();
+    if !address.is_ascii() {
+        return Err(
+            "the part before the @ must be in ASCII, because many servers take no other".to_owned(),
+        );
+    }
+    Ok(address)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_outside_the_domain_and_outside_the_operators_network() {
+        let owner = Domain::parse("example.org").unwrap();
+        let add = |address, is_private| {
+            checked(
+                &NewTarget {
+                    address,
+                    format: "",
+                    is_private,
+                },
+                Some(&owner),
+            )
+        };
+        for (address, why) in [
+            ("it@Example.org", "elsewhere"),
+            ("it@pc.example.org", "elsewhere"),
+            ("it@[192.0.2.1]", "neither"),
+            ("hooks.example/a", "neither"),
+            ("a@b.example\r\nBcc: c@d.example", "neither"),
+            ("http://10.0.0.1/", "is private"),
+            ("http://[::ffff:127.0.0.1]/", "is private"),
+        ] {
+            let said = add(address, false).unwrap_err();
+            assert!(said.why.contains(why), "{address}: {said}");
+        }
+        assert!(add("http://10.0.0.1/", true).unwrap().confirmed);
+        let mailbox = add(" it@not-example.org ", false).unwrap();
+        assert!(!mailbox.confirmed && has_code(&mailbox, &mailbox.secret.to_lowercase()));
+        assert!(!has_code(&mailbox, ""));
+    }
+}

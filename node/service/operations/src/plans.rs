@@ -1,0 +1,190 @@
+//! Plans: what customers pay for.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    Command, EXTRA_STEPS_MAX, KvRead, PLAN_NAME_OCTETS_MAX, PRICE_MAX, Plan, PlanChange,
+    QUOTA_OCTETS_MAX, Refusal, query,
+};
+use holdfast_mail::Domain;
+
+use crate::domains::change::Change;
+use crate::domains::lifetime::{self, Scope, Shortened};
+use crate::{Error, Person};
+
+/// What is not named stays.
+#[derive(Default)]
+pub struct Wanted {
+    pub name: String,
+    pub change: PlanChange,
+    /// If not, the plan must exist.
+    pub is_new: bool,
+    /// A shorter lifetime applies to queued mail without a grace.
+    pub expire_now: bool,
+    pub dry_run: bool,
+}
+
+/// Adds or changes a plan, and says what that does to queued mail.
+pub async fn set(
+    cluster: &Cluster,
+    person: &Person,
+    wanted: Wanted,
+) -> Result<Option<Shortened>, Error> {
+    let (name, change) = (wanted.name, wanted.change);
+    let known = query::plan(&cluster.view(), &name)?;
+    check(&name, &change, known.as_ref())?;
+    if wanted.is_new && change.currency.is_none() {
+        return Err(Error::wrong("a new plan needs a currency, such as EUR"));
+    }
+    // In a real run, the ledger decides.
+    if wanted.dry_run && known.is_some() == wanted.is_new {
+        return Err(known
+            .map_or(Refusal::UnknownPlan, |_| Refusal::PlanExists)
+            .into());
+    }
+    let ends_only_a_grace = wanted.expire_now && known.is_some() && change == PlanChange::default();
+    let command = (!ends_only_a_grace).then(|| Command::SetPlan {
+        name: name.clone(),
+        change,
+        must_be_new: wanted.is_new,
+        must_exist: !wanted.is_new,
+    });
+    let change = lifetime::Change {
+        scope: Scope::Plan(name),
+        entries: command.into_iter().map(|it| vec![it]).collect(),
+        expire_now: wanted.expire_now,
+        dry_run: wanted.dry_run,
+    };
+    change.make(cluster, person).await
+}
+
+/// Checks what the ledger checks too, with errors that say what to type.
+fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Error> {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
+    // `--plan none` removes a domain from its plan.
+    let is_name = !name.is_empty() && name != "none" && name.chars().all(is_plain);
+    if !is_name || name.len() > PLAN_NAME_OCTETS_MAX {
+        return Err(Error::wrong(format!(
+            "{name:?} is not a valid name for a plan: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
+        )));
+    }
+    let is_beyond = |number: Option<u64>, max| number.is_some_and(|number| number > max);
+    if is_beyond(change.price, PRICE_MAX) || is_beyond(change.step_price, PRICE_MAX) {
+        return Err(Error::wrong(format!(
+            "a price is at most {PRICE_MAX} of the smallest coins"
+        )));
+    }
+    if is_beyond(change.quota_bytes, QUOTA_OCTETS_MAX)
+        || is_beyond(change.step_bytes, QUOTA_OCTETS_MAX)
+    {
+        return Err(Error::wrong(format!(
+            "a quota is at most {QUOTA_OCTETS_MAX} bytes"
+        )));
+    }
+    let Some(currency) = &change.currency else {
+        return Ok(());
+    };
+    if currency.len() != 3 || !currency.bytes().all(|byte| byte.is_ascii_uppercase()) {
+        return Err(Error::wrong(format!(
+            "{currency:?} is not a currency such as EUR (ISO 4217)"
+        )));
+    }
+    // A new currency for one price would change the other price from 5.00 EUR to 5.00 USD.
+    match known {
+        Some(plan)
+            if plan.currency != *currency
+                && (change.price.is_none()
+                    || plan.step_price > 0 && change.step_price.is_none()) =>
+        {
+            Err(Error::wrong(format!(
+                "the plan's prices are in {}; to change the currency, name all its prices",
+                plan.currency
+            )))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// The command that changes the domain's plan, if the change does. What the ledger would refuse is refused here, so
+/// that no domain is added without its plan.
+pub fn subscription(
+    view: &dyn KvRead,
+    domain: &Domain,
+    change: &Change,
+) -> Result<Option<Command>, Error> {
+    let (plan, extra_steps) = (change.plan.clone(), change.extra_steps);
+    if plan.is_none() && extra_steps.is_none() && !change.follow_plan {
+        return Ok(None);
+    }
+    if extra_steps.is_some_and(|steps| steps > EXTRA_STEPS_MAX) {
+        return Err(Error::wrong(format!(
+            "a domain has at most {EXTRA_STEPS_MAX} extra steps"
+        )));
+    }
+    let old = query::subscription(view, domain)?;
+    let name = plan
+        .clone()
+        .or(old.map(|(plan, _)| plan))
+        .unwrap_or_default();
+    let of = query::plan(view, &name)?;
+    if of.is_none() && !name.is_empty() {
+        return Err(Refusal::UnknownPlan.into());
+    }
+    let has_steps = of.is_some_and(|plan| plan.step_bytes > 0);
+    if extra_steps.is_some_and(|steps| steps > 0) && !has_steps {
+        return Err(Refusal::NoSteps.into());
+    }
+    Ok(Some(Command::Subscribe {
+        domain: domain.clone(),
+        plan,
+        extra_steps,
+        follow: change.follow_plan,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_price_keeps_its_currency_unless_all_prices_change() {
+        let known = basic();
+        let change = |currency: &str, price, step_price| PlanChange {
+            currency: Some(currency.to_owned()),
+            price,
+            step_price,
+            ..PlanChange::default()
+        };
+        let check = |change: &PlanChange| check("basic", change, Some(&known));
+        check(&change("EUR", Some(1), None)).unwrap();
+        check(&change("USD", Some(1), Some(1))).unwrap();
+        for half in [change("USD", Some(1), None), change("USD", None, Some(1))] {
+            let why = check(&half).unwrap_err().why;
+            assert!(why.contains("prices are in EUR"), "{why}");
+        }
+        assert!(check(&change("eur", Some(1), Some(1))).is_err());
+        assert!(check(&change("EUR", Some(PRICE_MAX + 1), None)).is_err());
+    }
+
+    fn basic() -> Plan {
+        Plan {
+            reading: true,
+            further: holdfast_ledger::PolicyChange::default(),
+            grace: None,
+            keep_finished_ms: 0,
+            send_recipients: 0,
+            name: "basic".to_owned(),
+            currency: "EUR".to_owned(),
+            price: 500,
+            quota_bytes: None,
+            quota_messages: None,
+            step_bytes: 1,
+            step_price: 100,
+            mx_hosts: 0,
+            hold_ms: 0,
+            full_for_good: false,
+            probe_ms: 0,
+            ping: false,
+            domains: 0,
+        }
+    }
+}

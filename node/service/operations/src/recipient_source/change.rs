@@ -1,0 +1,146 @@
+//! Sets a domain's source of recipients, and fetches from it on request.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
+    Source, query,
+};
+use holdfast_mail::Timestamp;
+use tokio::time::timeout;
+
+use super::{Budget, FETCH_EVERY_DEFAULT, check, shown_url, store};
+use crate::audit::COMMAND_TIME_MAX;
+use crate::domains::change::{self, Change};
+use crate::domains::names;
+use crate::domains::recipients::{Changed, Mode};
+use crate::{Error, Kind, Person};
+
+/// A source as it was typed.
+pub struct NewSource {
+    /// Without its key. An interval of zero means the default.
+    pub source: Source,
+    /// The fingerprint of the server's key, or nothing.
+    pub key: String,
+}
+
+impl NewSource {
+    pub(crate) fn checked(self) -> Result<Source, Error> {
+        let mut source = self.source;
+        if source.every_ms == 0 {
+            source.every_ms = FETCH_EVERY_DEFAULT.as_millis() as u64;
+        }
+        if !(FETCH_EVERY_MIN..=FETCH_EVERY_MAX).contains(&Duration::from_millis(source.every_ms)) {
+            return Err(Error::wrong(
+                "the time between two fetches is a minute to a day",
+            ));
+        }
+        let is_line =
+            |text: &String| text.len() <= SOURCE_OCTETS_MAX && !text.contains(char::is_control);
+        if !(is_line(&source.url) && is_line(&source.user) && is_line(&source.secret)) {
+            let why = format!(
+                "URL, login and secret are one line of at most {SOURCE_OCTETS_MAX} bytes each"
+            );
+            return Err(Error::wrong(why));
+        }
+        if source.authority.len().max(source.client_certificate.len()) > PEM_OCTETS_MAX {
+            return Err(Error::wrong(format!(
+                "an authority or a client certificate has at most {PEM_OCTETS_MAX} bytes"
+            )));
+        }
+        if source.next_servers.len() > NEXT_SERVERS_MAX || !source.next_servers.iter().all(is_line)
+        {
+            return Err(Error::wrong(format!(
+                "a source has at most {NEXT_SERVERS_MAX} next servers, each a host"
+            )));
+        }
+        if !self.key.is_empty() {
+            source.key = names::pinned_key(&self.key)?.to_vec().into();
+        }
+        source.url = source.url.trim().to_owned();
+        check(&source).map_err(Error::wrong)?;
+        Ok(source)
+    }
+}
+
+/// What people may see of a source.
+pub struct Shown {
+    /// Without its secrets.
+    pub source: Source,
+    pub has_client_certificate: bool,
+    pub fetched_at: Option<Timestamp>,
+    /// Why the list is not up to date.
+    pub error: Option<String>,
+}
+
+impl Shown {
+    pub fn of(source: &Source) -> Self {
+        let (url, secret) = (shown_url(source), String::new());
+        Self {
+            source: Source {
+                url,
+                secret,
+                client_certificate: String::new(),
+                ..source.clone()
+            },
+            has_client_certificate: !source.client_certificate.is_empty(),
+            fetched_at: None,
+            error: None,
+        }
+    }
+}
+
+/// A new source also turns the list on. A removed one leaves the list as it is.
+pub async fn set(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    source: Option<NewSource>,
+) -> Result<(), Error> {
+    let domain = names::parse(cluster, name)?;
+    let source = source.map(NewSource::checked).transpose()?;
+    let has_source = source.is_some();
+    person
+        .propose(cluster, Command::SetSource { domain, source })
+        .await?;
+    if has_source {
+        let listed = Change {
+            name: name.to_owned(),
+            must_exist: true,
+            policy: Mode::Listed.change(),
+            ..Change::default()
+        };
+        change::set(cluster, person, listed).await?;
+    }
+    Ok(())
+}
+
+/// `is_confirmed`: the list may lose most of its names.
+pub async fn fetch(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    is_confirmed: bool,
+) -> Result<Changed, Error> {
+    crate::is_no_rehearsal(cluster)?;
+    let domain = names::current_record(cluster, name).await?.name;
+    let record = query::source(&cluster.view(), &domain)?;
+    let record =
+        record.ok_or_else(|| Error::conflict(format!("{domain} has no source of recipients")))?;
+    let (cluster, person) = (cluster.clone(), person.clone());
+    // It goes on if the person does not wait.
+    let fetching = tokio::spawn(async move {
+        let mut budget = Budget::new();
+        let fetched = super::fetch(&cluster, &record, &mut budget).await;
+        store(&cluster, &person, &record, fetched, is_confirmed).await
+    });
+    let slow = |_| Error::in_doubt("the fetch is still running; the domain will show its result");
+    let fetched = timeout(COMMAND_TIME_MAX, fetching).await.map_err(slow)?;
+    fetched
+        .map_err(Error::broken)?
+        .map_err(|error| match error.kind {
+            Kind::Unavailable | Kind::InDoubt => error,
+            _ => Error::conflict(format!("{error}; the old list stays")),
+        })
+}

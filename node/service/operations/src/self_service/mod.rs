@@ -1,0 +1,73 @@
+//! What customers do without their provider: pause delivery, change their server's address, invite colleagues.
+//!
+//! The command line, the portal and the API all call these operations. The ledger has the rules. Here is what only a
+//! node can do: read what people type, ask the DNS, draw secrets, and notice that a time has come.
+
+mod colleagues;
+mod pause;
+mod server;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::Pause;
+use holdfast_ledger::allowance::Bound;
+use holdfast_ledger::{Command, KvError, KvRead, query, server_change};
+use holdfast_mail::{Domain, Timestamp};
+
+use crate::domains::state::{DomainState, Kind};
+use crate::{Error, Person};
+pub use colleagues::{NewInvitation, invitation};
+
+/// One person acts on one domain. The caller has checked that the domain is theirs.
+pub struct Act<'a> {
+    cluster: &'a Cluster,
+    person: &'a Person,
+    domain: &'a Domain,
+}
+
+impl<'a> Act<'a> {
+    #[must_use]
+    pub fn new(cluster: &'a Cluster, person: &'a Person, domain: &'a Domain) -> Self {
+        Self {
+            cluster,
+            person,
+            domain,
+        }
+    }
+
+    async fn propose(&self, command: Command) -> Result<(), Error> {
+        self.person.propose(self.cluster, command).await.map(drop)
+    }
+}
+
+/// The reviews whose time has come. The ledger checks each again.
+pub fn due(
+    view: &dyn KvRead,
+    domain: &Domain,
+    state: &DomainState,
+    now: Timestamp,
+) -> Result<Vec<Command>, KvError> {
+    let mut due = Vec::new();
+    // The change comes first, so that the end of a pause sends no mail to the old server.
+    if state.has(|it| matches!(it, Kind::ServerChange { .. }))
+        && let Some(change) = server_change::waiting(view, domain)?
+        && change.is_due(view, domain, now)?
+    {
+        due.push(Command::ReviewServerChange {
+            domain: domain.clone(),
+        });
+    }
+    if state.has(|it| matches!(it, Kind::Paused { .. })) {
+        let policy = query::policy(view, domain)?;
+        let is_bounded = state.has(|it| *it == Kind::BoundReached(Bound::Notices));
+        let is_due = |it: Pause| {
+            let waits = is_bounded && it.announced.is_none() && now < it.until;
+            !waits && it.review_at(policy.notify_after) <= now
+        };
+        if policy.pause().is_some_and(is_due) {
+            due.push(Command::ReviewPause {
+                domain: domain.clone(),
+            });
+        }
+    }
+    Ok(due)
+}

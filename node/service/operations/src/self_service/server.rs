@@ -1,0 +1,70 @@
+//! A customer asks for another primary.
+
+use std::time::Duration;
+
+use holdfast_context::primary::hosts::Host;
+use holdfast_ledger::server_change::{self, MAIL_PORTS};
+use holdfast_ledger::{Command, Primary, Refusal};
+use holdfast_mail::ip_scope::is_public;
+use tokio::time::timeout;
+
+use super::{Act, Error};
+use crate::domains::names::parse_primary;
+
+const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Octets of what a person types: a name with international letters, and a port.
+const SERVER_OCTETS_MAX: usize = 1_100;
+
+impl Act<'_> {
+    /// The server that the person has typed, if the person may send the domain's mail there.
+    pub async fn check_server(&self, text: &str) -> Result<Primary, Error> {
+        let (who, now) = (&self.person.who, self.cluster.time());
+        if let Some(refusal) = server_change::obstacle(&self.cluster.view(), self.domain, who, now)?
+        {
+            return Err(refusal.into());
+        }
+        if text.len() > SERVER_OCTETS_MAX {
+            return Err(Error::wrong("the name of the server is too long"));
+        }
+        let to = parse_primary(text)?;
+        if !MAIL_PORTS.contains(&to.port) {
+            return Err(Refusal::UnsoundServer.into());
+        }
+        self.check_addresses(&to.host).await?;
+        if crate::domain_check::leads_to_us(self.cluster, self.domain, Some(&to)).await {
+            return Err(Refusal::UnsoundServer.into());
+        }
+        Ok(to)
+    }
+
+    /// A name is checked again at each connection. An address is not, because it counts as the operator's choice.
+    async fn check_addresses(&self, host: &str) -> Result<(), Error> {
+        let resolver = self.cluster.resolver();
+        let found = timeout(LOOK_UP_TIME_MAX, Host::named(resolver, host)).await;
+        let addresses = found.map(|it| it.addresses.known).unwrap_or_default();
+        if addresses.is_empty() || !addresses.iter().all(|ip| is_public(*ip)) {
+            // One text for both, so that it tells nothing about the names in the operator's network.
+            return Err(Error::wrong(format!(
+                "no public address of {host} was found, or it has a private one. Check the name and its DNS records"
+            )));
+        }
+        Ok(())
+    }
+
+    /// `to` comes from [`Self::check_server`]. The account must have given a code a moment ago.
+    pub async fn request_server_change(&self, to: Primary) -> Result<(), Error> {
+        self.propose(Command::RequestServerChange {
+            domain: self.domain.clone(),
+            account: self.person.who.clone(),
+            host: to.host,
+            port: to.port.into(),
+        })
+        .await
+    }
+
+    pub async fn cancel_server_change(&self) -> Result<(), Error> {
+        let domain = self.domain.clone();
+        self.propose(Command::CancelServerChange { domain }).await
+    }
+}

@@ -1,0 +1,181 @@
+//! Makes a domain's keys, lists them, and deletes them.
+
+use std::sync::LazyLock;
+use std::time::Duration;
+
+use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::rsa::{KeyPair, KeySize};
+use aws_lc_rs::signature::KeyPair as _;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use holdfast_context::Cluster;
+use holdfast_ledger::signing::Key;
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
+use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::{Domain, Timestamp, dkim_record};
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_system::compute::Pool;
+use parking_lot::Mutex;
+
+use super::Error;
+use crate::Person;
+
+static MAKING: Pool = Pool::new(1, 8);
+
+/// Keys of one domain that this node makes within [`MADE_PERIOD`].
+static MADE: LazyLock<Mutex<RateLimit<Domain>>> = LazyLock::new(Mutex::default);
+const MADE_MAX: u32 = 5;
+const MADE_PERIOD: Duration = Duration::from_secs(3600);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyState {
+    Waiting,
+    Active,
+    Retired,
+}
+
+impl KeyState {
+    /// For programs.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Waiting => "waiting",
+            Self::Active => "active",
+            Self::Retired => "retired",
+        }
+    }
+}
+
+/// A key as people and programs see it.
+#[derive(Clone, Debug)]
+pub struct ShownKey {
+    pub selector: String,
+    pub state: KeyState,
+    pub record: TxtRecord,
+    pub made_at: Timestamp,
+    /// Of a waiting key that the DNS has: the earliest time at which it signs.
+    pub signs_from: Option<Timestamp>,
+    /// Of a retired key: from when its record may be removed.
+    pub remove_from: Option<Timestamp>,
+    /// What the key does, and what to do with its record.
+    pub sentence: String,
+}
+
+/// Whether mail from the domain gets a signature.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn is_signing(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(query::signing_keys(view, domain)?.active.is_some())
+}
+
+/// The domain's keys, the newest first.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn keys(cluster: &Cluster, domain: &Domain) -> Result<Vec<ShownKey>, KvError> {
+    let (keys, now) = (
+        query::signing_keys(&cluster.view(), domain)?,
+        cluster.time(),
+    );
+    let shown = |key: &Key, state| {
+        let signs_from = keys.ready_at().filter(|_| state == KeyState::Waiting);
+        ShownKey {
+            selector: key.selector.clone(),
+            state,
+            record: dkim_record::record(domain, &key.selector, &key.public_key),
+            made_at: key.made_at,
+            signs_from,
+            remove_from: key.needed_until,
+            sentence: sentence(state, signs_from.or(key.needed_until), now),
+        }
+    };
+    let waiting = keys.waiting.iter().map(|key| shown(key, KeyState::Waiting));
+    let active = keys.active.iter().map(|key| shown(key, KeyState::Active));
+    let retired = keys.retired.iter().map(|key| shown(key, KeyState::Retired));
+    Ok(waiting.chain(active).chain(retired).collect())
+}
+
+fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> String {
+    match (state, next) {
+        (KeyState::Waiting, None) => {
+            "Add this record to your DNS. The key signs nothing until the record is found."
+                .to_owned()
+        }
+        (KeyState::Waiting, Some(at)) => format!(
+            "Your DNS has this record. The key takes over after {}, when all name servers know it.",
+            at.minute()
+        ),
+        (KeyState::Active, _) => {
+            "This key signs your mail. Keep its record in your DNS.".to_owned()
+        }
+        (KeyState::Retired, Some(at)) if at > now => format!(
+            "This key signs no more. Keep its record until {}, for mail that is still on its way.",
+            at.minute()
+        ),
+        (KeyState::Retired, _) => "This key signs no more. You may remove its record.".to_owned(),
+    }
+}
+
+/// Makes the domain's first key, or the one that will replace its key.
+///
+/// # Errors
+/// A key waits already, too many were made, or the cluster does not take it.
+pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
+    // The ledger would refuse too, but only after the work is done.
+    if cluster.level() < level::SIGNING {
+        return Err(Refusal::NotFinalized.into());
+    }
+    if query::signing_keys(&cluster.view(), domain)?
+        .waiting
+        .is_some()
+    {
+        return Err(Refusal::KeyWaits.into());
+    }
+    if !RateLimit::within(&MADE, domain.clone(), MADE_PERIOD, MADE_MAX) {
+        return Err(Error::too_often(
+            "too many keys were made for the domain; try again in an hour",
+        ));
+    }
+    let (public_key, private_key) = MAKING
+        .run(generate)
+        .await?
+        .map_err(|_| Error::broken("no key could be made"))?;
+    let command = Command::AddSigningKey {
+        domain: domain.clone(),
+        selector: selector(cluster.time()),
+        public_key,
+        private_key,
+    };
+    person.propose(cluster, command).await.map(drop)
+}
+
+/// Deletes the domain's private keys. Its mail is not signed any more.
+///
+/// # Errors
+/// The cluster does not take the change.
+pub async fn stop(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
+    let domain = domain.clone();
+    person
+        .propose(cluster, Command::StopSigning { domain })
+        .await
+        .map(drop)
+}
+
+/// The public key as the DNS has it, and the private key.
+pub(super) fn generate() -> Result<(String, Vec<u8>), Unspecified> {
+    let pair = KeyPair::generate(KeySize::Rsa2048)?;
+    let public: PublicKeyX509Der<'_> = pair.public_key().as_der()?;
+    let private: Pkcs8V1Der<'_> = pair.as_der()?;
+    Ok((BASE64.encode(public.as_ref()), private.as_ref().to_vec()))
+}
+
+/// A name that no cache knows, and that the customer's own server does not use.
+fn selector(now: Timestamp) -> String {
+    let (day, random) = (now.civil(), u32::from_be_bytes(holdfast_system::random()));
+    format!(
+        "mx{:04}{:02}{:02}-{random:08x}",
+        day.year, day.month, day.day
+    )
+}

@@ -1,0 +1,292 @@
+//! Signs a message of an account, if its one author is in a domain of that account (RFC 6376, relaxed/relaxed).
+
+use aws_lc_rs::error::Unspecified;
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::rsa::KeyPair;
+use aws_lc_rs::signature::RSA_PKCS1_SHA256;
+use bytes::Bytes;
+use holdfast_context::Cluster;
+use holdfast_ledger::account::Account;
+use holdfast_ledger::signing::PrivateKey;
+use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::Domain;
+use holdfast_mail::canonical_body::{CanonicalBody, Form};
+use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
+use holdfast_system::compute::{Busy, Pool};
+use mail_auth::common::crypto::Algorithm;
+use mail_auth::common::headers::HeaderWriter as _;
+use mail_auth::dkim::{Canonicalization, Signature};
+use memchr::memmem;
+use sha2::{Digest as _, Sha256};
+
+static SIGNING: Pool = Pool::new(2, 1_000);
+
+/// The fields that are signed if the message has them (section 5.4.1).
+const FIELDS: [&str; 15] = [
+    "From",
+    "Sender",
+    "Reply-To",
+    "To",
+    "Cc",
+    "Subject",
+    "Date",
+    "Message-ID",
+    "In-Reply-To",
+    "References",
+    "MIME-Version",
+    "Content-Type",
+    "Content-Transfer-Encoding",
+    "List-Unsubscribe",
+    "List-Unsubscribe-Post",
+];
+
+/// A field that a message has more often is not signed. The signature names each one, and is a part of the envelope.
+const REPEATS_MAX: usize = 3;
+
+/// A message should have a signature, and has none. Another attempt may succeed.
+#[derive(Debug, thiserror::Error)]
+pub enum NotSigned {
+    #[error("the message was not signed: {0}")]
+    Busy(#[from] Busy),
+    #[error("the message was not signed: {0}")]
+    Unreadable(#[from] KvError),
+    #[error("the message was not signed: the key of {0} cannot be used")]
+    Key(Domain),
+}
+
+/// The `DKIM-Signature` field, with its line end, for a whole message whose lines end with CRLF. `None`: the author's
+/// domain has no key, or is not the account's.
+///
+/// # Errors
+/// The message should be signed, and cannot be now.
+pub async fn sign(
+    cluster: &Cluster,
+    account: &Account,
+    message: Bytes,
+) -> Result<Option<String>, NotSigned> {
+    let Some(mut signer) = Signer::for_header(&cluster.view(), account, &message)? else {
+        return Ok(None);
+    };
+    let signing = SIGNING.run(move || {
+        signer.read(&message);
+        signer.field()
+    });
+    signing.await?.map(Some)
+}
+
+/// Reads a message in pieces. Only the signed fields stay in memory.
+///
+/// The signer of `mail-auth` hashes lines of blanks at the end of a body, which section 3.4.4 ignores. Other servers
+/// would reject such a message, so the body goes through [`CanonicalBody`].
+pub struct Signer {
+    domain: Domain,
+    key: PrivateKey,
+    /// Names and values, in the order in which they are signed.
+    fields: Vec<(&'static str, Vec<u8>)>,
+    /// Octets of the header section that were not read yet.
+    header_left: usize,
+    body: CanonicalBody,
+    hash: Sha256,
+}
+
+impl Signer {
+    /// `content` has at least the header section. The signer has read nothing yet.
+    pub fn for_header(
+        view: &dyn KvRead,
+        account: &Account,
+        content: &[u8],
+    ) -> Result<Option<Self>, NotSigned> {
+        let Some(author) = author(content) else {
+            return Ok(None);
+        };
+        let Some(domain) = account.domains.iter().find(|it| it.own_name() == author) else {
+            return Ok(None);
+        };
+        Ok(query::private_key(view, domain)?.map(|key| Self::new(author, key, content)))
+    }
+
+    fn new(domain: Domain, key: PrivateKey, content: &[u8]) -> Self {
+        let mut fields = Vec::new();
+        for name in FIELDS {
+            // Fields with one name are signed from the bottom up (section 5.4.2).
+            let values = values(content, name).unwrap_or_default().into_iter().rev();
+            fields.extend(values.map(|value| (name, [value, b"\r\n"].concat())));
+        }
+        Self {
+            domain,
+            key,
+            fields,
+            header_left: memmem::find(content, b"\r\n\r\n").map_or(content.len(), |at| at + 4),
+            body: CanonicalBody::new(Form::Relaxed),
+            hash: Sha256::new(),
+        }
+    }
+
+    pub fn read(&mut self, piece: &[u8]) {
+        let (header, body) = piece.split_at(self.header_left.min(piece.len()));
+        self.header_left -= header.len();
+        self.body.read(body, |part| self.hash.update(part));
+    }
+
+    /// The `DKIM-Signature` field, with its line end.
+    pub async fn finish(self) -> Result<String, NotSigned> {
+        SIGNING.run(move || self.field()).await?
+    }
+
+    fn field(mut self) -> Result<String, NotSigned> {
+        self.body.finish(|part| self.hash.update(part));
+        // With From named once more than the message has it, another From field breaks the signature (section 8.15).
+        let names = self.fields.iter().map(|(name, _)| *name).chain(["From"]);
+        let mut signature = Signature {
+            v: 1,
+            a: Algorithm::RsaSha256,
+            d: self.domain.to_string(),
+            s: self.key.selector,
+            ch: Canonicalization::Relaxed,
+            cb: Canonicalization::Relaxed,
+            h: names.map(str::to_owned).collect(),
+            bh: self.hash.finalize().to_vec(),
+            ..Signature::default()
+        };
+        let mut signed = Vec::new();
+        let fields = self
+            .fields
+            .iter()
+            .map(|(name, value)| (name.as_bytes(), &value[..]));
+        signature.ch.canonicalize_headers(fields, &mut signed);
+        signature.write(&mut signed, false);
+        signature.b = rsa(&self.key.pkcs8, &signed).map_err(|_| NotSigned::Key(self.domain))?;
+        Ok(signature.to_header())
+    }
+}
+
+fn rsa(pkcs8: &[u8], text: &[u8]) -> Result<Vec<u8>, Unspecified> {
+    let key = KeyPair::from_pkcs8(pkcs8)?;
+    let mut signature = vec![0; key.public_modulus_len()];
+    key.sign(
+        &RSA_PKCS1_SHA256,
+        &SystemRandom::new(),
+        text,
+        &mut signature,
+    )?;
+    Ok(signature)
+}
+
+/// The values of the fields with this name, without their line ends. `None`: there are too many, or a name has blanks,
+/// about which verifiers disagree.
+fn values<'a>(content: &'a [u8], name: &'a str) -> Option<Vec<&'a [u8]>> {
+    let fields = header_fields::named(content, name).take(REPEATS_MAX + 1);
+    let value = |field: &'a [u8]| {
+        Some(
+            field
+                .get(name.len()..)?
+                .strip_prefix(b":")?
+                .trim_ascii_end(),
+        )
+    };
+    let values: Vec<_> = fields.map(value).collect::<Option<_>>()?;
+    (values.len() <= REPEATS_MAX).then_some(values)
+}
+
+/// The domain of the only address in the only From field. Mail programs may show any of several.
+fn author(content: &[u8]) -> Option<Domain> {
+    let [value] = values(content, "From")?[..] else {
+        return None;
+    };
+    if value.len() > DECODED_OCTETS_MAX {
+        return None;
+    }
+    holdfast_message::only_address(value)?.domain().cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+    use base64::Engine as _;
+    use base64::engine::general_purpose::STANDARD as BASE64;
+
+    use super::*;
+    use crate::signing::keys::generate;
+
+    #[test]
+    fn only_a_message_with_one_author_has_a_domain_to_sign_for() {
+        let ours = Some("example.org");
+        for (header, domain) in [
+            ("From: joe@example.org", ours),
+            (
+                "To: a@b.example\r\nfrom:\r\n \"Doe, Joe\" <joe@Example.ORG>",
+                ours,
+            ),
+            (
+                "From: \"joe@example.org\" <eve@other.example>",
+                Some("other.example"),
+            ),
+            (
+                "From: <joe@b\u{fc}cher.example>",
+                Some("xn--bcher-kva.example"),
+            ),
+            ("From: joe@example.org, eve@other.example", None),
+            ("From: <eve@other.example> <joe@example.org>", None),
+            ("From: team: joe@example.org;", None),
+            ("From: joe@example.org\r\nFrom: joe@example.org", None),
+            ("From: joe@example.org\r\nFrom : eve@other.example", None),
+            ("From : joe@example.org", None),
+            ("From: Joe", None),
+            ("From: joe@example.org (Joe)", ours),
+            ("From: eve@other.example joe@example.org", None),
+            ("From: <joe@example.org> eve@other.example", None),
+            ("From: Doe, Joe <joe@example.org>", None),
+            ("Subject: a\r\n\r\nFrom: joe@example.org", None),
+        ] {
+            let found = author(format!("{header}\r\n\r\nHello.\r\n").as_bytes());
+            assert_eq!(found.as_ref().map(Domain::as_str), domain, "{header}");
+        }
+    }
+
+    #[test]
+    fn the_signature_holds_wherever_the_message_is_cut() {
+        let (public_key, pkcs8) = generate().unwrap();
+        let public_key = BASE64.decode(public_key).unwrap();
+        let public_key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public_key);
+        let message = "Subject:  a\r\n\tb \r\nCc: 1\r\nCc: 2\r\nCc: 3\r\nCc: 4\r\nFrom: joe@example.org\r\n\r\n \
+                       x \t y \r\n \r\nz\r\n\r\n \r\n"
+            .as_bytes();
+        let body_hash = BASE64.encode(Sha256::digest(" x y\r\n\r\nz\r\n"));
+        for cut in 0..message.len() {
+            let key = PrivateKey {
+                selector: "s".to_owned(),
+                pkcs8: pkcs8.clone(),
+            };
+            let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
+            signer.read(&message[..cut]);
+            signer.read(&message[cut..]);
+            let field = signer.field().unwrap();
+            let value = field.strip_prefix("DKIM-Signature: ").unwrap();
+            let value = value.strip_suffix(";\r\n").unwrap();
+            let value = Vec::from_iter(value.split_whitespace()).join(" ");
+            let (tags, signature) = value.split_once("; b=").unwrap();
+            let bare = tags.replace(' ', "");
+            assert!(bare.contains(";h=From:Subject:From;"), "{field}");
+            assert!(
+                bare.ends_with(&format!(";bh={body_hash}")),
+                "{cut}: {field}"
+            );
+            let signed =
+                format!("from:joe@example.org\r\nsubject:a b\r\ndkim-signature:{tags}; b=;");
+            let signature = BASE64.decode(signature.replace(' ', "")).unwrap();
+            public_key.verify(signed.as_bytes(), &signature).unwrap();
+        }
+    }
+
+    #[test]
+    fn a_damaged_key_is_an_error() {
+        let message = b"From: joe@example.org\r\n\r\n";
+        let key = PrivateKey {
+            selector: "s".to_owned(),
+            pkcs8: vec![1],
+        };
+        let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
+        signer.read(message);
+        assert!(matches!(signer.field(), Err(NotSigned::Key(_))));
+    }
+}

@@ -1,0 +1,152 @@
+//! Watches over all domains, so that people hear of a problem before it costs mail.
+//!
+//! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`](holdfast_context::service::Service).
+//! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
+//! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
+//!   It finds the pauses and the changes of a primary whose time has come, too.
+//! - The nodes share the reading of the customers' zones (`zones.rs`).
+
+mod changes;
+mod news;
+mod survey;
+pub mod zones;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use holdfast_context::Cluster;
+use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
+use holdfast_ledger::{Command, KvError, level, query};
+use holdfast_system::rounds::Rounds;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+pub use changes::{Change, changes};
+use news::News;
+pub use survey::{StateFilter, Survey, Surveyed};
+
+/// How often the other nodes are asked.
+const ASK_EVERY: Duration = Duration::from_secs(3);
+
+/// The delay between two surveys is so many times as long as a survey, within limits. Events wait for it.
+const SURVEY_SHARE: u32 = 25;
+const SURVEY_DELAY_MIN: Duration = Duration::from_secs(2);
+const SURVEY_DELAY_MAX: Duration = Duration::from_secs(30);
+
+/// If a survey takes no longer, `status` makes one of its own.
+const QUICK: Duration = Duration::from_millis(10);
+
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The last survey of this node.
+#[derive(Default)]
+pub struct Surveys(ArcSwapOption<Survey>);
+
+/// Returns when `stop` is cancelled.
+pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToken) {
+    let asking = async {
+        let mut rounds = Rounds::of("reports");
+        loop {
+            cluster.note_reports(&cluster.reports().await);
+            rounds.after(sleep(ASK_EVERY)).await;
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = asking => {}
+        () = keep_surveying(&cluster, &surveys) => {}
+    }
+}
+
+async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
+    let (mut news, mut delay) = (None, SURVEY_DELAY_MIN);
+    let mut rounds = Rounds::of("survey");
+    loop {
+        rounds.after(sleep(delay)).await;
+        let announces = cluster.is_acting_leader()
+            && cluster.level() >= level::EVENTS
+            && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
+        match survey(
+            cluster,
+            surveys,
+            announces.then(|| news.take().unwrap_or_default()),
+        )
+        .await
+        {
+            Ok((survey, found)) => {
+                delay = (survey.took * SURVEY_SHARE).clamp(SURVEY_DELAY_MIN, SURVEY_DELAY_MAX);
+                news = found;
+            }
+            Err(error) => tracing::error!(%error, "the states of the domains cannot be read"),
+        }
+        if let Some(news) = &mut news {
+            announce(cluster, news).await;
+            review(cluster, std::mem::take(&mut news.due)).await;
+        }
+    }
+}
+
+async fn survey(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    mut news: Option<News>,
+) -> Result<(Arc<Survey>, Option<News>), KvError> {
+    let (service, now) = (cluster.service(), cluster.time());
+    let read =
+        cluster.read_long(move |view| Ok((Survey::of(view, &service, now, news.as_mut())?, news)));
+    let (survey, news) = read.await?;
+    let survey = Arc::new(survey);
+    surveys.0.store(Some(Arc::clone(&survey)));
+    Ok((survey, news))
+}
+
+/// What is not committed, the next survey finds again.
+async fn announce(cluster: &Cluster, news: &mut News) {
+    for part in news.take().chunks(DOMAINS_PER_COMMAND_MAX) {
+        let announcements = part.to_vec();
+        let deadline = Instant::now() + PROPOSAL_TIME_MAX;
+        if let Err(error) = cluster
+            .propose(Command::Announce { announcements }, deadline)
+            .await
+        {
+            return tracing::debug!(%error, "events were not announced");
+        }
+        for new in part {
+            for event in &new.events {
+                tracing::info!(domain = %new.domain, event = crate::notices::event_type(event), "an event was announced");
+            }
+        }
+    }
+}
+
+/// What is not committed, the next survey finds again.
+async fn review(cluster: &Cluster, due: Vec<Command>) {
+    for command in due {
+        if let Err(error) = cluster
+            .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
+            .await
+        {
+            return tracing::debug!(%error, "a pause or a change of a primary was not reviewed");
+        }
+    }
+}
+
+impl Surveys {
+    /// `None`: this node has just started.
+    pub fn last(&self) -> Option<Arc<Survey>> {
+        self.0.load_full()
+    }
+
+    /// A new survey if the domains are few, and else the last one.
+    pub async fn recent(&self, cluster: &Cluster) -> Result<Option<Arc<Survey>>, KvError> {
+        let is_quick = match self.last() {
+            Some(last) => last.took <= QUICK,
+            None => survey::is_small(&cluster.view())?,
+        };
+        if is_quick {
+            survey(cluster, self, None).await?;
+        }
+        Ok(self.last())
+    }
+}

@@ -1,0 +1,306 @@
+//! Reads the DNS of every domain: once a day, after the nodes' names have changed, and more often while it is wrong.
+//!
+//! The first node in rank checks a domain. If it does not report in time, the next one does.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt as _, stream};
+use holdfast_context::Cluster;
+use holdfast_context::rank::rank;
+use holdfast_context::service::members_hash;
+use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
+use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, level, query};
+use holdfast_mail::checkup::protection;
+use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_net::dns::Resolver;
+use holdfast_system::rounds::Rounds;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::PROPOSAL_TIME_MAX;
+use crate::domains::restored;
+use crate::{domain_check, domains};
+
+const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
+
+/// A zone that is wrong or silent is checked again after a quarter of the time that it has been as it is, within
+/// these limits. A new customer is probably editing it.
+const RECHECK_MIN: Duration = Duration::from_secs(60);
+const RECHECK_MAX: Duration = Duration::from_secs(6 * 3600);
+
+/// The time between the beginnings of two checks. Three nodes read 100,000 zones in half an hour.
+const CHECK_EVERY: Duration = Duration::from_millis(50);
+const CHECKS_MAX: usize = 64;
+const CHECK_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Checks between two searches.
+const ROUND_MAX: usize = 1_000;
+
+/// How much longer each rank waits.
+const RANK_DELAY: Duration = Duration::from_secs(60);
+
+/// A search reads all domains. The delay after an idle one is so many times longer, within limits.
+const SEARCH_SHARE: u32 = 50;
+const SEARCH_DELAY_MIN: Duration = Duration::from_secs(2);
+const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
+
+/// A node whose name servers are silent for so long leaves the checks to the others, and waits.
+const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
+const RESOLVER_DELAY: Duration = Duration::from_secs(15);
+
+/// The nodes' names, and since when this node knows them.
+#[derive(Clone, Copy, Debug)]
+struct Names {
+    hash: u64,
+    since: Timestamp,
+}
+
+/// Returns when `stop` is cancelled.
+pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
+    let watching = async {
+        let mut known: Option<Names> = None;
+        let mut rounds = Rounds::of("zones");
+        loop {
+            let (hash, since) = (members_hash(&cluster.members()), cluster.time());
+            let names = known
+                .filter(|it| it.hash == hash)
+                .unwrap_or(Names { hash, since });
+            known = Some(names);
+            let delay = round(&cluster, &resolver, names).await;
+            let delay = delay.clamp(SEARCH_DELAY_MIN, SEARCH_DELAY_MAX);
+            rounds.after(sleep(delay)).await;
+        }
+    };
+    stop.run_until_cancelled(watching).await;
+}
+
+/// Checks the domain now, because a person has asked.
+pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) {
+    let is_judged = || -> Result<bool, KvError> {
+        let view = cluster.view();
+        match query::domain(&view, domain)? {
+            Some(record) => Ok(!restored::leaves_zone_alone(
+                &view,
+                &record,
+                cluster.time(),
+            )?),
+            None => Ok(false),
+        }
+    };
+    if can_record(cluster)
+        && matches!(is_judged(), Ok(true))
+        && cluster.resolver().answers(RESOLVER_TIME_MAX).await
+    {
+        record(
+            cluster,
+            vec![check(cluster, cluster.resolver(), domain.clone()).await],
+        )
+        .await;
+    }
+}
+
+fn can_record(cluster: &Cluster) -> bool {
+    cluster.has_quorum() && cluster.is_current() && cluster.level() >= level::EVENTS
+}
+
+/// Returns the delay until the next round.
+async fn round(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration {
+    if !can_record(cluster) {
+        return Duration::ZERO;
+    }
+    let (began, me, members, now) = (
+        Instant::now(),
+        cluster.me().id,
+        cluster.on_duty(),
+        cluster.time(),
+    );
+    let due = cluster
+        .read_long(move |view| due(view, (me, &members), names, now))
+        .await;
+    let due = due.unwrap_or_else(|error| {
+        tracing::error!(%error, "the zones that are due for a check cannot be read");
+        Vec::new()
+    });
+    if due.is_empty() {
+        return began.elapsed() * SEARCH_SHARE;
+    }
+    if !cluster.resolver().answers(RESOLVER_TIME_MAX).await {
+        tracing::debug!("no zone is checked, because the name servers do not answer");
+        return RESOLVER_DELAY;
+    }
+    let paced = stream::iter(due).then(|domain| async {
+        sleep(CHECK_EVERY).await;
+        domain
+    });
+    let checks = paced.map(|domain| check(cluster, resolver, domain));
+    let mut checks = Box::pin(checks.buffer_unordered(CHECKS_MAX));
+    let mut is_done = false;
+    while !is_done && can_record(cluster) {
+        // Results share a command, and none waits long for the others.
+        let mut part = Vec::new();
+        let collecting = async {
+            while part.len() < DOMAINS_PER_COMMAND_MAX {
+                let Some(check) = checks.next().await else {
+                    return true;
+                };
+                part.push(check);
+            }
+            false
+        };
+        is_done = timeout(SEARCH_DELAY_MIN, collecting).await.unwrap_or(false);
+        record(cluster, part).await;
+    }
+    Duration::ZERO
+}
+
+async fn check(cluster: &Cluster, resolver: &Resolver, domain: Domain) -> ZoneCheck {
+    let members = members_hash(&cluster.members());
+    let evidence = timeout(
+        CHECK_TIME_MAX,
+        domain_check::zone_evidence(cluster, resolver, &domain),
+    )
+    .await;
+    let evidence = evidence.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()));
+    let zone = evidence.and_then(|it| protection(&it)).map(|found| {
+        let (fault, fix) = found.fault.map(|it| (it.what, it.fix)).unwrap_or_default();
+        Zone {
+            nodes: found.nodes,
+            fault,
+            fix,
+        }
+    });
+    ZoneCheck {
+        domain,
+        zone,
+        members,
+    }
+}
+
+async fn record(cluster: &Cluster, checks: Vec<ZoneCheck>) {
+    if checks.is_empty() {
+        return;
+    }
+    let deadline = Instant::now() + PROPOSAL_TIME_MAX;
+    match cluster
+        .propose(Command::RecordZones { checks }, deadline)
+        .await
+    {
+        Ok(_) => drop(cluster.read_barrier().await),
+        Err(error) => tracing::debug!(%error, "the checks of zones were not recorded"),
+    }
+}
+
+/// The first domains that the node `me` checks now: its own before those of other nodes.
+fn due(
+    view: &dyn KvRead,
+    (me, members): (NodeId, &[NodeId]),
+    names: Names,
+    now: Timestamp,
+) -> Result<Vec<Domain>, KvError> {
+    let mut found = Vec::new();
+    for record in domains::all(view) {
+        let record = record?;
+        if restored::leaves_zone_alone(view, &record, now)? {
+            continue;
+        }
+        let zone = query::zone(view, &record.name)?;
+        let at = zone.map_or(record.created_at, |zone| next_check(&zone, names));
+        if at > now || record.name.as_str() == DRILL_DOMAIN {
+            continue;
+        }
+        let rank = rank(&record.name, me, members).and_then(|it| u32::try_from(it).ok());
+        if let Some(rank) = rank.filter(|rank| at.plus(RANK_DELAY * *rank) <= now) {
+            // A new domain does not wait for all others.
+            found.push((rank, at != record.created_at, at, record.name));
+        }
+    }
+    found.sort_unstable();
+    Ok(found.into_iter().take(ROUND_MAX).map(|it| it.3).collect())
+}
+
+fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
+    let is_good = record
+        .zone
+        .as_ref()
+        .is_some_and(|zone| zone.fault.is_empty());
+    let delay = if is_good && record.error.is_none() {
+        CHECK_GOOD_EVERY
+    } else {
+        let since = if is_good {
+            record.read_at
+        } else {
+            record.since
+        };
+        (record.checked_at.since(since) / 4).clamp(RECHECK_MIN, RECHECK_MAX)
+    };
+    let regular = record.checked_at.plus(delay);
+    if record.members == names.hash || record.error.is_some() {
+        regular
+    } else {
+        regular.min(names.since)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_fixtures::ledger::{TestState, domain};
+
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+
+    #[test]
+    fn a_zone_is_checked_daily_after_a_change_of_names_and_often_while_it_is_wrong() {
+        let mut state = TestState::at_level(level::NEWEST);
+        let start = state.now;
+        let due_after = |state: &TestState, minutes: u64, hash| {
+            let names = Names { hash, since: start };
+            let now = start.plus(Duration::from_secs(minutes * 60));
+            let due = due(&state.kv, (ME, &[ME]), names, now).unwrap();
+            due.iter()
+                .map(Domain::to_string)
+                .collect::<Vec<_>>()
+                .join(" ")
+        };
+        let wrong = Zone {
+            fault: "no node".to_owned(),
+            ..Zone::default()
+        };
+        for (name, zone) in [
+            ("good", Ok(Zone::default())),
+            ("silent", Err("timeout".to_owned())),
+            ("wrong", Ok(wrong)),
+        ] {
+            state.add(name);
+            assert_eq!(due_after(&state, 0, 7), name);
+            let checks = vec![ZoneCheck {
+                domain: domain(name),
+                zone,
+                members: 7,
+            }];
+            state.enter(Command::RecordZones { checks });
+        }
+        assert_eq!(due_after(&state, 1, 7), "silent wrong");
+        assert_eq!(due_after(&state, 24 * 60, 7), "silent wrong good");
+        assert_eq!(due_after(&state, 0, 8), "good wrong");
+    }
+
+    #[test]
+    fn a_node_checks_its_own_domains_first_and_those_of_a_silent_node_a_minute_later() {
+        let mut state = TestState::at_level(level::NEWEST);
+        (0..600).for_each(|number| state.add(&format!("d{number}.example")));
+        let (members, names) = (
+            [ME, NodeId(2)],
+            Names {
+                hash: 0,
+                since: state.now,
+            },
+        );
+        let due_at = |now| due(&state.kv, (ME, &members), names, now).unwrap();
+        let (own, all) = (due_at(state.now), due_at(state.now.plus(RANK_DELAY)));
+        assert!((200..400).contains(&own.len()));
+        assert!(all.len() == 600 && all.starts_with(&own));
+    }
+}
