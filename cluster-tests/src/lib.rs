@@ -15,13 +15,11 @@
 //! This crate does not link the product. It tests only what comes out of its sockets.
 
 pub mod books;
+pub mod faults;
 pub mod figures;
 pub mod harness;
 pub mod history;
 pub mod invariants;
-pub mod nemesis;
 pub mod office;
-pub mod partition;
 pub mod random;
-pub mod storm;
 pub mod story;

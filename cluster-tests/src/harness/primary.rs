@@ -21,7 +21,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::Mutex;
 
 use self::visit::Visit;
-use super::ports;
+use super::network::ports;
 use crate::history::{Event, Recorder};
 
 /// The domain of the senders. Its server accepts notifications.

@@ -15,12 +15,11 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::command::ask;
-use super::disk::Disk;
-use super::machines::{self, Machine, Size};
-use super::memory::{self, Memory};
-use super::network::{Network, level_setting};
+use super::machine::disk::Disk;
+use super::machine::memory::{self, Memory};
+use super::machine::{self, Machine, Size};
+use super::network::{Network, level_setting, ports};
 use super::newcomer::Newcomer;
-use super::ports;
 use super::world::{attempt, must};
 use super::{PATIENCE, wait_for, wait_while_moving, wait_without_failing};
 use crate::random::Random;
@@ -84,7 +83,7 @@ impl Node {
     }
 
     pub(crate) fn turn_clock(&self, ahead_ms: i64) {
-        let file = machines::clock_file(&self.config);
+        let file = machine::clock_file(&self.config);
         // The file is replaced at once, so that the node never reads half of it.
         let fresh = file.with_extension("new");
         fs::write(&fresh, ahead_ms.to_string())
@@ -257,7 +256,7 @@ impl Sandbox {
         relay_via: SocketAddr,
     ) -> Self {
         let folder = new_folder();
-        machines::prepare(folder.path());
+        machine::prepare(folder.path());
         let mut sandbox = Self {
             folder: Some(folder),
             dev: None,
@@ -337,7 +336,7 @@ impl Sandbox {
         let folder = self.folder().expect("the sandbox's folder").to_owned();
         let settings = network.settings();
         let relay_via = self.relay_via.expect("a sandbox of machines");
-        let node = machines::new(&folder, number, &settings, disk_bytes, relay_via);
+        let node = machine::new(&folder, number, &settings, disk_bytes, relay_via);
         let name = node.name.clone();
         self.nodes.push(node);
         if self.memory_bytes.is_some() {
@@ -572,7 +571,7 @@ impl Sandbox {
 
     pub(super) fn move_to(&mut self, name: &str, machine: u8) {
         let node = self.nodes.iter_mut().find(|node| node.name == name);
-        machines::move_to(node.expect("a node of the sandbox"), machine);
+        machine::move_to(node.expect("a node of the sandbox"), machine);
     }
 
     /// Removes a node from the list of members: the test no longer asks or compares it.

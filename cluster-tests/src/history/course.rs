@@ -273,7 +273,7 @@ impl History {
     }
 
     /// The recipients that ended without a delivery. The rule
-    /// [`books_do_not_balance`](crate::invariants::books_do_not_balance) judges whether that was right.
+    /// [`books_do_not_balance`](crate::invariants::reporting::books_do_not_balance) judges whether that was right.
     #[must_use]
     pub fn failed(&self) -> HashSet<(AttemptId, &str)> {
         let courses = self.courses();

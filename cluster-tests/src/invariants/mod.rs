@@ -29,37 +29,30 @@
 //! | [`too_many_duplicates`] | one crash, and hundreds of messages came twice |
 //! | [`duplicates`] | the mail came twice |
 
-pub mod acknowledged_before_the_sync;
-pub mod acknowledged_by_a_minority;
-pub mod acknowledged_mail_lost;
-pub mod books_do_not_balance;
-pub mod bytes_changed;
-pub mod command_not_obeyed;
-pub mod copies_missing;
-pub mod delivered_although_refused;
-pub mod delivered_to_someone_else;
-pub mod duplicates;
-pub mod duplicates_without_cause;
-pub mod early_or_missing_bounce;
-pub mod envelope_changed;
-pub mod green_while_mail_stands;
-pub mod green_while_unprotected;
-pub mod mail_waits_for_a_fit_node;
-pub mod out_of_order;
-pub mod outage_not_announced_once;
-pub mod quota_not_exact;
-pub mod refused_for_good;
-pub mod repeat_not_recognised;
-pub mod replicas_disagree;
-pub mod too_many_duplicates;
-pub mod two_lease_holders;
-pub mod unexpected_mail;
-pub mod verdict_cache;
+pub mod acceptance;
+pub mod delivery;
+pub mod replication;
+pub mod reporting;
 
 use std::fmt;
 use std::ops::Range;
 
 use crate::history::{Event, History, Limits};
+use acceptance::{
+    acknowledged_before_the_sync, acknowledged_by_a_minority, quota_not_exact, refused_for_good,
+    repeat_not_recognised, verdict_cache,
+};
+use delivery::{
+    acknowledged_mail_lost, bytes_changed, command_not_obeyed, delivered_although_refused,
+    delivered_to_someone_else, duplicates, duplicates_without_cause, early_or_missing_bounce,
+    envelope_changed, mail_waits_for_a_fit_node, out_of_order, too_many_duplicates,
+    unexpected_mail,
+};
+use replication::{copies_missing, replicas_disagree, two_lease_holders};
+use reporting::{
+    books_do_not_balance, green_while_mail_stands, green_while_unprotected,
+    outage_not_announced_once,
+};
 
 /// The result of a rule for a history.
 #[derive(Clone, Debug, PartialEq, Eq)]

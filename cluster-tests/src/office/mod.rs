@@ -27,7 +27,8 @@ use crate::harness::{
     wait_without_failing,
 };
 use crate::history::{Event, Fault};
-use crate::invariants::{Verdict, books_do_not_balance};
+use crate::invariants::Verdict;
+use crate::invariants::reporting::books_do_not_balance;
 use crate::story::{Web, Zone};
 
 pub const HOUR: Duration = Duration::from_secs(3600);

@@ -8,7 +8,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use super::Web;
-use super::debian::{cache, folder};
+use super::programs::debian::{cache, folder};
 
 pub struct ApiTools {
     folder: TempDir,

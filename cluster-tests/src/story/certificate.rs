@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::debian::must;
+use super::programs::debian::must;
 
 /// The paths of its files, as PEM.
 pub struct Certificate {

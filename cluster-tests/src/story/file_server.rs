@@ -7,7 +7,7 @@ use std::process::Command;
 use tempfile::TempDir;
 
 use super::Certificate;
-use super::debian::{Running, folder};
+use super::programs::debian::{Running, folder};
 use crate::harness::free_port;
 
 pub struct FileServer {

@@ -1,49 +1,11 @@
 //! Tests with real nodes that are killed. Each test has three nodes of its own. `.config/nextest.toml` says
 //! how many run at a time.
 
-mod acme;
-mod bounces;
-mod catching_up;
-mod certificates;
-mod clocks;
-mod copies;
-mod disks;
-mod drills;
-mod erasure;
-mod failpoints;
-mod floods;
-mod full_node;
-mod game_day;
-mod half_well;
-mod install_page;
-mod kills;
-mod links;
-mod maintenance;
-mod members;
-mod metrics;
-mod missing;
-mod neighbour;
-mod order;
-mod package;
-mod partitions;
-mod power;
-mod primaries;
-mod quorum;
-mod quotas;
-mod recovery;
-mod repeats;
-mod restored;
-mod rot;
-mod runbooks;
-mod snapshots;
-mod stalled_log;
-mod stops;
-mod stored_data;
-mod storm;
-mod strangers;
-mod syncs;
-mod upgrade;
-mod verdicts;
+mod delivery;
+mod disk;
+mod faults;
+mod operator;
+mod release;
 
 use std::time::Duration;
 

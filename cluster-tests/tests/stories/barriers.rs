@@ -3,7 +3,7 @@
 use holdfast_cluster_tests::story::Browser;
 
 use crate::apart;
-use crate::portal::{LAPTOP, PHONE};
+use crate::customer::portal::{LAPTOP, PHONE};
 
 #[test]
 fn closed_details_count_as_beyond_the_screen_only_if_their_content_is() {

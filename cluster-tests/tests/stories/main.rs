@@ -1,57 +1,12 @@
 //! What customers bought, from their side. Each story has a cluster of three nodes of its own. The stories mostly
 //! wait, so they run in parallel.
 
-mod allow_list;
 mod barriers;
-mod billing;
-mod billing_system;
-mod brand;
-mod broken_line;
-mod cancellation;
-mod console;
-mod customers_mail;
-mod dial_up;
-mod dns_help;
-mod endless_lifetime;
-mod fast_clock;
-mod finished_mail;
-mod first_run;
-mod inbound;
-mod inbox;
-mod international;
-mod late;
-mod link_limits;
-mod long_lifetime;
-mod mail_exchangers;
-mod mail_list;
-mod mistreated;
-mod mx_names;
-mod new_primary;
-mod nightly_list;
-mod notices;
-mod on_demand;
-mod openapi;
-mod orders;
-mod own_names;
-mod portal;
-mod programs;
-mod protection;
-mod provider;
-mod purity;
-mod recipient_sources;
-mod second_factor;
-mod self_service;
-mod signed_in_delivery;
-mod signing;
-mod slips;
-mod slow_host;
-mod small_server;
-mod smart_host;
-mod tour;
-mod tracing;
-mod two_days;
-mod while_up;
-mod workers;
+mod customer;
+mod delivery;
+mod operator;
+mod people;
+mod services;
 
 use std::fs;
 

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use super::block::{Point, TARPIT};
 use super::{Behaviour, Block, End, Reply, SENDERS, Script, Shared, Transaction, say, stall_while};
-use crate::harness::letter::{FULL, GHOST, answered, is_spam, opened, reported, traced_id};
 use crate::harness::network::node_at;
+use crate::harness::sender::letter::{FULL, GHOST, answered, is_spam, opened, reported, traced_id};
 use crate::history::{Answer, Digest, Event, Framing};
 use crate::random::Random;
 

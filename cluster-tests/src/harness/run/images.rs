@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::Run;
 use crate::harness::sandbox::binary;
 use crate::harness::world::must;
-use crate::harness::{Node, machines, wait_for, wait_while_moving};
+use crate::harness::{Node, machine, wait_for, wait_while_moving};
 use crate::history::{Event, Fault};
 
 /// The data of a node at one moment, as in a snapshot of its machine.
@@ -107,7 +107,7 @@ impl Run {
         let image = self.take_image(name);
         let network = self.network.as_mut().expect("machines of their own");
         let number = network.add_machine();
-        let node = machines::cloned(self.sandbox.node(name), number, image.data_dir());
+        let node = machine::cloned(self.sandbox.node(name), number, image.data_dir());
         self.began(Fault::Cloned, &[name.to_owned()]);
         ClonedNode {
             process: node.serve(&binary(), &[]),
@@ -136,8 +136,8 @@ impl Run {
         assert_eq!(ended, None, "the clone of {name} has ended by itself");
         drop(clone);
         let mut events = self.recorder.history().events.into_iter();
-        let sent = events
-            .find(|event| matches!(event, Event::Arrived { by, .. } if by == machines::CLONE));
+        let sent =
+            events.find(|event| matches!(event, Event::Arrived { by, .. } if by == machine::CLONE));
         assert_eq!(sent, None, "the clone of {name} has sent mail");
         self.ended(Fault::Cloned, &[name]);
     }

@@ -10,7 +10,7 @@
 //! lets a node behave as an older version, to try both together.
 //!
 //! A level says nothing about how an older binary reads what this one writes. `ops/upgrade-from` tests that
-//! (`cluster-tests/tests/it/upgrade.rs`).
+//! (`cluster-tests/tests/it/release/upgrade.rs`).
 
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Authentication, Envelope, Proof};

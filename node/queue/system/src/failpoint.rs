@@ -2,7 +2,7 @@
 //!
 //! With the feature `failpoints`, the environment variable `HOLDFAST_FAILPOINT` names a step and how often the
 //! process passes it before, for example `entry-written*20`. Without the feature, [`reach`] does nothing.
-//! `cluster-tests/tests/it/failpoints.rs` lists the steps.
+//! `cluster-tests/tests/it/faults/failpoints.rs` lists the steps.
 
 /// Called when the process reaches `step`.
 #[cfg(not(feature = "failpoints"))]

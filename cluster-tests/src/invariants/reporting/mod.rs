@@ -1,0 +1,6 @@
+//! Rules about what the cluster tells people.
+
+pub mod books_do_not_balance;
+pub mod green_while_mail_stands;
+pub mod green_while_unprotected;
+pub mod outage_not_announced_once;

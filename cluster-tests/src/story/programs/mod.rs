@@ -1,0 +1,9 @@
+//! Other people's servers, as Debian ships them.
+
+pub(crate) mod debian;
+pub(crate) mod directory;
+pub(crate) mod exim;
+pub(crate) mod haproxy;
+pub(crate) mod postfix;
+pub(crate) mod rspamd;
+pub(crate) mod signed_zone;

@@ -1,0 +1,6 @@
+//! A release is installed and upgraded.
+
+mod install_page;
+pub(crate) mod package;
+mod stored_data;
+pub(crate) mod upgrade;

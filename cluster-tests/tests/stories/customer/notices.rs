@@ -1,0 +1,210 @@
+//! A customer and an operator hear of an outage, by mail and by webhook.
+
+use std::net::Ipv4Addr;
+
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::story::{Browser, Hook, Mailbox, Received, send};
+use serde_json::json;
+
+use super::portal::{Api, LAPTOP, PHONE};
+use crate::{BOB, DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, sign_in, subjects};
+
+/// The text behind `label` in a mail.
+pub(crate) fn behind(mail: &Received, label: &str) -> String {
+    let text = mail
+        .text
+        .replace("=\r\n", "")
+        .replace("=\n", "")
+        .replace("=3D", "=");
+    let (_, rest) = text
+        .split_once(label)
+        .unwrap_or_else(|| panic!("{label}: {text}"));
+    rest.split_whitespace().next().expect("a word").to_owned()
+}
+
+/// An operator's webhook.
+fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str) {
+    let add = [
+        "notify",
+        "add",
+        &hook.url(path),
+        "--format",
+        format,
+        "--private-addresses",
+        "allow",
+    ];
+    hook.trust(
+        sandbox.must("n1", &add)["secret"]
+            .as_str()
+            .expect("a secret"),
+    );
+}
+
+#[test]
+fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_its_end() {
+    apart(|| {
+        let (mut primary, mut elsewhere) = (Mailbox::new(), Mailbox::new());
+        primary.come_up();
+        elsewhere.come_up();
+        let relay = ["--relay", &elsewhere.address().to_string()];
+        let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &relay);
+        add_account(&sandbox);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
+
+        let (api, browser) = (Api::of(&sandbox), Browser::start());
+        for (address, why) in [(JOE, "elsewhere"), ("http://127.0.0.1:8080/", "private")] {
+            let said = api.refuses("/targets", &json!({"address": address}));
+            assert!(said.contains(why), "{said}");
+        }
+        let page = browser.open(LAPTOP, true);
+        sign_in(&page, &portal(&sandbox, "n1"));
+        page.go(&format!("{}/d/{DOMAIN}/notices", portal(&sandbox, "n1")));
+        page.expect("Who is told");
+        page.fill("input[name=address]", "ann@home.test");
+        page.press("Add");
+        page.expect("Waits for confirmation");
+        api.post("/targets", &json!({"address": "stranger@home.test"}));
+        page.picture("notices-1-added");
+
+        // The link needs no account, and opening it changes nothing.
+        let asked = elsewhere.wait_for(2);
+        let asked = asked
+            .iter()
+            .find(|it| it.to == ["ann@home.test"])
+            .expect("her mail");
+        let phone = browser.open(PHONE, true);
+        phone.go(&behind(asked, "To confirm: "));
+        phone.expect("Should ann@home.test be told");
+        phone.picture("notices-2-confirm");
+        assert!(!api.get("/targets").to_string().contains("true"));
+        phone.press("Yes, send notices");
+        phone.expect("ann@home.test is told");
+
+        primary.go_away();
+        for subject in ["one", "two"] {
+            assert_eq!(send(sandbox.node("n2").smtp, BOB, JOE, subject).code, 250);
+        }
+        let down = elsewhere.wait_for(3).remove(2);
+        primary.come_up();
+        let all = elsewhere.wait_for(5);
+        assert_eq!(
+            subjects(&all[2..]),
+            [
+                "The mail server of example.test is down",
+                "The mail server of example.test is back",
+                "The queued mail of example.test is delivered"
+            ]
+        );
+        assert!(
+            all[2..]
+                .iter()
+                .all(|it| it.to == ["ann@home.test"] && it.from.is_empty()),
+            "{all:?}"
+        );
+
+        // The link leads to its page, also after a wrong password.
+        phone.go(&format!("https://{}", behind(&all[4], "https://")));
+        for password in ["a wrong one", PASSWORD] {
+            phone.expect("Password");
+            phone.fill("input[name=name]", NAME);
+            phone.fill("input[name=password]", password);
+            phone.click("form.card button");
+            phone.expect(if password == PASSWORD {
+                "When your server was down"
+            } else {
+                "Sign-in failed"
+            });
+        }
+        phone.picture("notices-3-outages");
+        let outages = api.get("/outages");
+        assert_eq!(
+            (&outages["outages"][0]["delivered"], &outages["outages"][1]),
+            (&json!(2), &json!(null))
+        );
+        assert_eq!(
+            sandbox.must("n3", &["domain", "outages", DOMAIN])["delivered"],
+            2
+        );
+        page.go(&format!("{}/d/{DOMAIN}/notices", portal(&sandbox, "n1")));
+        page.expect("Send a test");
+        page.press("Send a test");
+        page.expect("ann@home.test has accepted it");
+        page.expect("The mail server of example.test is back");
+        page.picture("notices-4-sent");
+        phone.go(&phone.url().replace("/outages", "/notices"));
+        phone.expect("What was sent");
+        phone.picture("notices-5-phone");
+
+        phone.go(&behind(&down, "To stop these notices: "));
+        phone.expect("Stop these notices");
+        phone.press("Stop these notices");
+        phone.expect("gets no more notices");
+        assert_eq!(page.complaints(), [""; 0]);
+    });
+}
+
+#[test]
+fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same_id() {
+    apart(|| {
+        let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
+        let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
+        for (path, format) in [
+            ("/hangs", "json"),
+            ("/moved", "json"),
+            ("/chat", "chat"),
+            ("/push", "text"),
+        ] {
+            add_hook(&sandbox, &hook, path, format);
+        }
+        // A name can have a private address, so it is checked at each attempt.
+        let named = hook.url("/private").replace("127.0.0.1", "localhost");
+        let added = sandbox.must("n1", &["notify", "add", &named, "--domain", DOMAIN]);
+        let test = sandbox.ask(
+            "n1",
+            &[
+                "notify",
+                "test",
+                added["id"].as_str().expect("an id"),
+                "--domain",
+                DOMAIN,
+            ],
+        );
+        assert_eq!(test.status.code(), Some(3));
+        assert!(
+            String::from_utf8_lossy(&test.stdout).contains("has no public address"),
+            "{test:?}"
+        );
+
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "1s"]);
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
+        let hanging = hook.wait_for("/hangs", "server.down");
+        let moved = hook.wait_for("/new", "server.down");
+        let chat = hook.wait_for("/chat", "is down");
+        let push = hook.wait_for("/push", "is down");
+        assert_eq!(
+            hook.requests("/hangs").len(),
+            1,
+            "the others have waited for its next attempt"
+        );
+        for request in [&hanging, &moved, &chat, &push] {
+            assert!(request.is_signed && request.id == moved.id, "{request:?}");
+        }
+        assert_eq!(moved.json()["data"]["domain"], DOMAIN);
+        assert!(chat.json()["text"].is_string() && push.body.starts_with("The mail server of"));
+
+        let sender = wait_for("the node that sends", || {
+            sandbox
+                .names()
+                .into_iter()
+                .find(|node| sandbox.log(node).contains("a notice was tried"))
+        });
+        sandbox.kill(&sender);
+        primary.come_up();
+        hook.wait_for("/new", "backlog.delivered");
+        let again = wait_for("another attempt", || {
+            hook.requests("/hangs").get(1).cloned()
+        });
+        assert_eq!((&again.id, again.is_signed), (&hanging.id, true));
+        assert!(hook.requests("/private").is_empty());
+    });
+}

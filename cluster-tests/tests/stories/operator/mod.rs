@@ -1,0 +1,14 @@
+//! What a provider and its operators do.
+
+mod billing;
+mod billing_system;
+mod brand;
+mod cancellation;
+pub(crate) mod console;
+mod mx_names;
+mod openapi;
+mod orders;
+mod own_names;
+mod provider;
+mod tour;
+mod tracing;

@@ -1,0 +1,126 @@
+//! A customer gives a hundred mailboxes one stranger's address, and has their links mailed.
+
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::story::{Mailbox, Reply, Web, pass_midnight};
+
+use super::inbox::{between, web};
+use crate::{DOMAIN, NAME, PASSWORD, add_account, apart};
+
+const INBOXES: &str = "/d/example.test/inboxes";
+const PEOPLE: &str = "/d/example.test/inboxes/people";
+
+const COLLEAGUES: usize = 400;
+const BAITS: usize = 100;
+const PER_ADDRESS: usize = 5;
+
+fn press(admin: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
+    let page = admin.get(path).body;
+    let key = between(&page, "name=\"key\" value=\"", '"');
+    admin.send_form(path, &[&[("key", key)], fields].concat())
+}
+
+fn save_private_addresses(admin: &Web, lines: &str) {
+    let page = admin.get(PEOPLE).body;
+    let version = between(&page, "name=\"version\" value=\"", '"');
+    let fields = [("version", version), ("private", lines), ("do", "save")];
+    let saved = press(admin, PEOPLE, &fields);
+    assert_eq!(saved.code, 303, "{saved:?}");
+}
+
+/// A hundred mailboxes, each with another spelling of the stranger's address.
+fn baits(name: &str) -> String {
+    let line = |number| format!("{name}-{number}: Vic+{number}@Stranger.test\n");
+    (0..BAITS).map(line).collect()
+}
+
+fn mail_links(admin: &Web) -> Reply {
+    press(admin, INBOXES, &[("do", "mail"), ("hours", "0")])
+}
+
+#[track_caller]
+fn says(reply: &Reply, text: &str) {
+    assert!(reply.body.contains(text), "no {text:?} in {reply:?}");
+}
+
+fn ask_for_link(sandbox: &Sandbox, mailbox: &str) {
+    let address = format!("{mailbox}@{DOMAIN}");
+    let asked = web(sandbox, "n1").send_form("/inbox/link", &[("address", &address)]);
+    assert_eq!(asked.code, 303);
+}
+
+/// `last_node`: where the customer tries again with new mailboxes.
+fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
+    let mut world = Mailbox::new();
+    world.come_up();
+    let relay = world.address().to_string();
+    let options = [&["--relay", &relay], options].concat();
+    let sandbox = Sandbox::start_with(3, DOMAIN, Mailbox::new().address(), &options);
+    pass_midnight(&sandbox);
+    add_account(&sandbox);
+    let admin = web(&sandbox, "n1").sign_in(NAME, PASSWORD);
+    assert_eq!(press(&admin, INBOXES, &[("do", "on")]).code, 303);
+    let colleagues = (0..COLLEAGUES).map(|number| format!("p{number}: p{number}@home.test\n"));
+    save_private_addresses(&admin, &(baits("prize") + &String::from_iter(colleagues)));
+    // In a pause, people can ask for links as in an outage.
+    sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);
+
+    // Nothing goes out for a suspended domain.
+    sandbox.must("n1", &["domain", "suspend", DOMAIN]);
+    let refused = mail_links(&admin);
+    assert_eq!(refused.code, 422);
+    says(&refused, "and 495 more: the domain is suspended");
+    ask_for_link(&sandbox, "prize-0");
+    wait_for("the refusal of the request", || {
+        let log = sandbox.log("n1");
+        log.contains("was not mailed").then_some(())
+    });
+    let notify = ["notify", "add", "vic@stranger.test", "--domain", DOMAIN];
+    let refused = sandbox.ask("n1", &notify);
+    assert!(
+        String::from_utf8_lossy(&refused.stderr).contains("suspended"),
+        "{refused:?}"
+    );
+
+    // Afterwards the company gets all its links at once, and the stranger a few. The page names the others.
+    sandbox.must("n1", &["domain", "resume", DOMAIN]);
+    let mailed = mail_links(&admin);
+    says(&mailed, "405 links are on the way");
+    says(&mailed, "and 90 more: one address gets at most 5");
+    assert_eq!(
+        mailed.body.matches("\nprize-").count() + 1,
+        BAITS - PER_ADDRESS
+    );
+    world.wait_for(COLLEAGUES + PER_ADDRESS);
+
+    // New mailboxes bring no new links, also after all the old ones have gone.
+    for verb in ["off", "on"] {
+        assert_eq!(press(&admin, INBOXES, &[("do", verb)]).code, 303);
+    }
+    save_private_addresses(&admin, &baits("bonus"));
+    sandbox.settle();
+    let refused = mail_links(&web(&sandbox, last_node).sign_in(NAME, PASSWORD));
+    says(&refused, "and 95 more: one address gets at most 5");
+
+    // The owner of the address can still ask for one.
+    ask_for_link(&sandbox, "bonus-0");
+    world.wait_for(COLLEAGUES + PER_ADDRESS + 1);
+    sandbox.wait_until_empty();
+    let received = world.received();
+    assert_eq!(received.len(), COLLEAGUES + PER_ADDRESS + 1);
+    for mail in &received {
+        assert_eq!(
+            mail.subject(),
+            "Your inbox for when your mail server is down"
+        );
+    }
+}
+
+#[test]
+fn a_stranger_gets_a_few_links_and_none_from_a_suspended_customer() {
+    apart(|| mail_links_to_a_stranger(&[], "n2"));
+}
+
+#[test]
+fn before_the_upgrade_is_finalized_each_node_keeps_the_bounds() {
+    apart(|| mail_links_to_a_stranger(&["--level", "7"], "n1"));
+}

@@ -1,0 +1,8 @@
+//! A domain's people read and write mail through the cluster.
+
+mod customers_mail;
+mod decoders;
+pub(crate) mod inbox;
+mod link_limits;
+mod signing;
+mod two_days;
