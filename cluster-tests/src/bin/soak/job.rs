@@ -15,7 +15,7 @@ const FAULT_SECONDS: (u64, u64) = (20, 90);
 /// Simulated clusters in one run, which takes a minute or two.
 const SIMULATED_SEEDS: u64 = 16;
 /// The modules of tests that have a group of their own, because most rules about real seconds are tried there.
-const STORMS: [&str; 2] = ["faults::storm::", "faults::half_well::"];
+const STORMS: [&str; 2] = ["storm::", "half_well::"];
 /// The simulation of all 729 states. It is too long for one run, so each of its parts is a job.
 const LINK_STATES: &str = "simulation::links::every_state_of_the_links_of_three_nodes";
 const LINK_PARTS: u8 = 27;
@@ -114,7 +114,7 @@ impl Job {
     pub(crate) fn group(&self) -> Group {
         match self {
             Self::Once(_) | Self::Mutant(_) => Group::Once,
-            Self::Test(name) if STORMS.iter().any(|it| name.starts_with(it)) => Group::Storms,
+            Self::Test(name) if STORMS.iter().any(|it| name.contains(it)) => Group::Storms,
             Self::Test(_) => Group::Alone,
             _ => Group::Together,
         }
