@@ -44,7 +44,7 @@ pub(crate) fn old_binary() -> PathBuf {
 }
 
 /// The binary of each node.
-struct Fleet {
+pub(super) struct Fleet {
     old: PathBuf,
     new: PathBuf,
     runs: BTreeMap<String, PathBuf>,
@@ -52,7 +52,7 @@ struct Fleet {
 
 impl Fleet {
     /// All nodes run the old version.
-    fn of(old: PathBuf, sandbox: &Sandbox) -> Self {
+    pub(super) fn of(old: PathBuf, sandbox: &Sandbox) -> Self {
         let names = sandbox.names().into_iter();
         Self {
             runs: names.map(|name| (name, old.clone())).collect(),
@@ -87,7 +87,7 @@ impl Fleet {
         });
     }
 
-    fn upgrade(&mut self, sandbox: &mut Sandbox, name: &str) {
+    pub(super) fn upgrade(&mut self, sandbox: &mut Sandbox, name: &str) {
         let new = self.new.clone();
         self.exchange(sandbox, name, &new);
     }
@@ -99,7 +99,7 @@ impl Fleet {
 }
 
 /// Transfers leadership to a node.
-fn lead(sandbox: &Sandbox, name: &str) {
+pub(super) fn lead(sandbox: &Sandbox, name: &str) {
     wait_for(&format!("{name} to lead"), || {
         let leader = sandbox.leader()?;
         if leader == name {
@@ -113,7 +113,7 @@ fn lead(sandbox: &Sandbox, name: &str) {
 }
 
 /// Finalizes the upgrade: all nodes know the new level, and the cluster uses the old one.
-fn finalize(sandbox: &Sandbox, by: &str) {
+pub(super) fn finalize(sandbox: &Sandbox, by: &str) {
     let done = sandbox.must(by, &["cluster", "finalize-upgrade"]);
     let (before, level) = (done["before"].as_u64(), done["level"].as_u64());
     assert!(before.is_some() && before < level, "{done}");
@@ -138,7 +138,8 @@ fn a_cluster_of_the_version_before_is_upgraded_without_a_failed_transaction() {
         let stop = Arc::new(AtomicBool::new(false));
         let senders: Vec<_> = (0..3)
             .map(|at| {
-                let (exchangers, stop) = (exchangers.clone(), stop.clone());
+                let exchangers = exchangers.clone();
+                let stop = stop.clone();
                 thread::spawn(move || send_over_kept_lines(at, &exchangers, &stop))
             })
             .collect();
