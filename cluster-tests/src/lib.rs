@@ -6,13 +6,15 @@
 //! - [`invariants`] has the rules, one file each, which use only a history;
 //! - [`nemesis`] decides from a seed which node is killed, and for how long;
 //! - [`storm`] plans many overlapping faults from a seed;
-//! - [`office`] has the operators and customers who change settings, make slips and read the books;
+//! - [`office`] has the operators and customers who change settings, make mistakes and read the books;
 //! - [`partition`] lists the ways to cut a network;
 //! - [`figures`] has the numbers of a run, for the report;
 //! - [`story`] has a mailbox, a sender and a browser for the customers' stories;
 //! - [`harness`] starts the `holdfast` binary, sends mail to it, and receives what it delivers.
 //!
 //! This crate does not link the product. It tests only what comes out of its sockets.
+//!
+//! A function here panics if it cannot do what its name says, and so fails the test.
 
 pub mod books;
 pub mod faults;

@@ -5,9 +5,6 @@ pub const SEED_VARIABLE: &str = "HOLDFAST_TEST_SEED";
 const SEED_DEFAULT: u64 = 20_240_229;
 
 /// The seed of this run.
-///
-/// # Panics
-/// The variable is not a number.
 #[must_use]
 pub fn seed() -> u64 {
     match std::env::var(SEED_VARIABLE) {
@@ -44,8 +41,6 @@ impl Random {
         low + (self.draw() >> 11) % (high - low + 1)
     }
 
-    /// # Panics
-    /// The list is empty.
     pub fn pick<T: Copy>(&mut self, from: &[T]) -> T {
         from[self.between(0, from.len() as u64 - 1) as usize]
     }

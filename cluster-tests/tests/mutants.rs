@@ -60,11 +60,13 @@ fn is_in_its_module(here: &Path, arguments: &str) -> bool {
     let named = arguments.strip_prefix("-p holdfast-").expect(arguments);
     let (name, path) = named.split_once(" --lib ").expect(arguments);
     let (module, test) = path.rsplit_once("::").unwrap_or((path, ""));
-    let folder = if name == "node" { "." } else { name };
-    let module = here.join(format!(
-        "../node/{folder}/src/{}",
-        module.replace("::", "/")
-    ));
+    let mut folders = ["queue", "service", "interfaces"]
+        .iter()
+        .map(|part| here.join("../node").join(part).join(name));
+    let folder = folders
+        .find(|folder| folder.is_dir())
+        .unwrap_or(here.join("../node"));
+    let module = folder.join("src").join(module.replace("::", "/"));
     let files = [module.with_extension("rs"), module.join("mod.rs")];
     files
         .iter()

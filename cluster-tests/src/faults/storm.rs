@@ -306,7 +306,8 @@ impl Sea {
                 let fits = |shape: &&Shape| shape.machines == self.machines;
                 let shapes: Vec<&Shape> = SHAPES.iter().filter(fits).collect();
                 let shape = one_of(&shapes, random);
-                let (name, links) = (shape.name, shape.links(machine));
+                let name = shape.name;
+                let links = shape.links(machine);
                 (What::Cut { name, links }, 7_000)
             }
             Kind::OneWayCut => {
@@ -549,7 +550,8 @@ mod tests {
 
     #[test]
     fn blows_overlap_but_few_at_a_time_and_all_end() {
-        let (mut together, mut all) = (0, 0);
+        let mut together = 0;
+        let mut all = 0;
         for (_, storm) in storms() {
             assert!(storm.is_sorted_by_key(|blow| blow.begins));
             for blow in &storm {

@@ -16,27 +16,18 @@ const NOT_POSSIBLE: [i32; 3] = [2, 5, NOT_FOUND];
 
 impl Sandbox {
     /// Runs a client command against one node.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
     #[must_use]
     pub fn ask(&self, node: &str, command: &[&str]) -> Output {
         ask(self.node(node), command)
     }
 
     /// Runs a client command against one node while the test continues.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
     #[must_use]
     pub fn begin_asking(&self, node: &str, command: &[&str]) -> Child {
         begin_asking(self.node(node), command)
     }
 
     /// Runs a client command that must succeed at its first attempt, and returns its output.
-    ///
-    /// # Panics
-    /// The command fails.
     pub fn must(&self, node: &str, command: &[&str]) -> Value {
         let ran = self.ask(node, command);
         assert!(
@@ -48,9 +39,6 @@ impl Sandbox {
     }
 
     /// Repeats a command until one line of its output has all these texts.
-    ///
-    /// # Panics
-    /// No such line comes.
     pub fn wait_until_it_says(&self, node: &str, command: &str, texts: &[&str]) {
         let mut said = String::new();
         let found = wait_without_failing(|| {
@@ -65,17 +53,11 @@ impl Sandbox {
     }
 
     /// Runs a step of a test's set-up until it is done. It also succeeds if an earlier attempt has done it.
-    ///
-    /// # Panics
-    /// The step is not possible, or the node does not answer.
     pub fn set_up(&self, node: &str, command: &[&str]) {
         set_up(command, |command| self.ask(node, command));
     }
 
     /// Sets up an operator's token, and returns its secret. `options` are those of `access token add`.
-    ///
-    /// # Panics
-    /// See [`Self::set_up`].
     #[must_use]
     pub fn operator_token(&self, node: &str, name: &str, options: &[&str]) -> String {
         operator_token(name, options, |command| self.ask(node, command))

@@ -27,7 +27,8 @@ impl Newcomer {
             may_leave: Arc::default(),
             ended: Arc::default(),
         };
-        let (may_leave, ended) = (newcomer.may_leave.clone(), newcomer.ended.clone());
+        let may_leave = newcomer.may_leave.clone();
+        let ended = newcomer.ended.clone();
         thread::spawn(move || {
             let steps: [&dyn Fn() -> bool; 3] = [
                 &|| let_in(&node, &members),

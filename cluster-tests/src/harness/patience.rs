@@ -29,9 +29,6 @@ pub fn wait_for<T>(what: &str, done: impl FnMut() -> Option<T>) -> T {
 
 /// Waits for what a node does only after `timer`, which moving its clock does not shorten. The patience begins when
 /// the timer is over.
-///
-/// # Panics
-/// The wait fails.
 #[track_caller]
 pub fn wait_for_timer<T>(what: &str, timer: Duration, mut done: impl FnMut() -> Option<T>) -> T {
     let limits = Limits {
@@ -55,9 +52,6 @@ pub fn wait_for_many(count: usize, what: &str, mut so_far: impl FnMut() -> usize
 }
 
 /// Waits until `look` returns a value. Until then it returns how far things are, and each change of that is movement.
-///
-/// # Panics
-/// The wait fails.
 #[track_caller]
 pub fn wait_while_moving<T, S: PartialEq + Debug>(
     what: &str,
@@ -121,7 +115,8 @@ impl Limits {
                 moved = looked;
             }
             // Both end where the last look began, so that a slow look is followed by another one.
-            let (waited, unmoved) = (looked - begun, looked - moved);
+            let waited = looked - begun;
+            let unmoved = looked - moved;
             if unmoved > self.standstill || waited > self.total {
                 return Err(Failure {
                     waited,

@@ -161,8 +161,6 @@ impl Primary {
         self.shared.address
     }
 
-    /// # Panics
-    /// Another program has taken the port.
     pub fn come_up(&mut self) {
         if self.server.is_none() {
             self.record(true);

@@ -159,7 +159,8 @@ impl Run {
         name_servers.zone.says(&run.mx_records());
         run.name_servers = Some(name_servers);
         for primary in &run.primaries {
-            let (domain, name) = (primary.domain(), name_of(primary));
+            let domain = primary.domain();
+            let name = name_of(primary);
             let allow = ["domain", "route", domain, "--private-addresses", "allow"];
             run.sandbox.set_up("n1", &allow);
             run.sandbox
@@ -252,7 +253,8 @@ impl Run {
     /// # Panics
     /// No message is acknowledged, or the test is alone and the wait was too long.
     pub fn wait_for_recovery(&self, from: Fault) {
-        let (begun, next) = (Instant::now(), self.load.next_attempt());
+        let begun = Instant::now();
+        let next = self.load.next_attempt();
         let is_acknowledged = || (self.recorder.newest_acknowledged() >= next).then_some(());
         within(RECOVERY_TIME_MAX, || {
             wait_for(&format!("mail after {from:?}"), is_acknowledged)
@@ -308,9 +310,6 @@ impl Run {
     }
 
     /// From now on the primary decides which recipients a domain has. Its answers are cached for this many seconds.
-    ///
-    /// # Panics
-    /// A node does not get the new policy.
     pub fn verify(&self, domain: &'static str, keep_yes: u32, keep_no: u32) {
         let (yes, no) = (format!("{keep_yes}s"), format!("{keep_no}s"));
         let policy = [
@@ -357,7 +356,8 @@ impl Run {
     /// The cluster has more or fewer than three nodes.
     #[must_use]
     pub fn leader_and_followers(&self) -> [String; 3] {
-        let (leader, mut names) = (self.leader(), self.sandbox.names());
+        let leader = self.leader();
+        let mut names = self.sandbox.names();
         names.sort_by_key(|name| *name != leader);
         names.try_into().expect("three nodes")
     }
@@ -379,9 +379,6 @@ impl Run {
 
     /// Removes a node whose data is no longer usable from the cluster. It joins again on the same machine, with an
     /// empty directory.
-    ///
-    /// # Panics
-    /// The node does not join.
     pub fn rejoin(&mut self, name: &str) {
         self.began(Fault::Replaced, &[name.to_owned()]);
         self.sandbox.kill(name);
@@ -408,9 +405,6 @@ impl Run {
     }
 
     /// Waits until no mail is queued for `domain`.
-    ///
-    /// # Panics
-    /// Some mail stays queued.
     pub fn wait_until_delivered(&self, domain: &str) {
         wait_while_moving(&format!("the mail of {domain}"), || {
             let shown = self.sandbox.ask("n1", &["domain", "show", domain]).stdout;

@@ -62,27 +62,18 @@ pub struct Sandbox {
 
 impl Sandbox {
     /// Starts a cluster of `count` nodes for `domain`.
-    ///
-    /// # Panics
-    /// The cluster does not start.
     #[must_use]
     pub fn start(count: u16, domain: &str, primary: SocketAddr) -> Self {
         Self::start_with(count, domain, primary, &[])
     }
 
     /// Starts a cluster with more options for `holdfast dev`.
-    ///
-    /// # Panics
-    /// The cluster does not start.
     #[must_use]
     pub fn start_with(count: u16, domain: &str, primary: SocketAddr, options: &[&str]) -> Self {
         Self::start_by(&binary(), count, domain, primary, options)
     }
 
     /// Starts a cluster of another binary, which also writes the configurations.
-    ///
-    /// # Panics
-    /// The cluster does not start.
     #[must_use]
     pub fn start_by(
         binary: &Path,
@@ -92,15 +83,13 @@ impl Sandbox {
         options: &[&str],
     ) -> Self {
         let folder = new_folder();
-        let (nodes, port) = (count.to_string(), ports::free(count).to_string());
+        let nodes = count.to_string();
+        let port = ports::free(count).to_string();
         let options = [&["--nodes", &nodes, "--smtp-port", &port], options].concat();
         Self::start_in(folder, binary, domain, primary, &options)
     }
 
     /// Starts the sandbox that `tar` has packed into `archive`, with the ports that it had.
-    ///
-    /// # Panics
-    /// The cluster does not start.
     #[must_use]
     pub fn unpack(archive: &Path, domain: &str, primary: SocketAddr) -> Self {
         let folder = new_folder();
@@ -184,9 +173,6 @@ impl Sandbox {
 
     /// Starts a cluster with each node on a machine of its own in `network`. The nodes send notifications to
     /// `relay_via`. This needs separate namespaces.
-    ///
-    /// # Panics
-    /// The cluster does not start.
     #[must_use]
     pub fn on_machines(
         binary: &Path,
@@ -219,9 +205,6 @@ impl Sandbox {
     }
 
     /// Adds a machine with an empty disk. Its node joins the cluster, or founds it.
-    ///
-    /// # Panics
-    /// The node does not join.
     pub fn add_machine(&mut self, number: u8, network: &Network, disk_bytes: u64) {
         let name = self.start_machine(number, network, disk_bytes);
         if self.nodes.len() > 1 {
@@ -233,9 +216,6 @@ impl Sandbox {
     }
 
     /// Starts a dead node that is no longer a member, with an empty data directory, and lets it join.
-    ///
-    /// # Panics
-    /// The node does not join.
     pub fn reset(&mut self, name: &str) {
         self.restore_power(name);
         fs::remove_dir_all(&self.node(name).data_dir).expect("the old data goes");
@@ -244,9 +224,6 @@ impl Sandbox {
     }
 
     /// Waits until a node that was started answers commands.
-    ///
-    /// # Panics
-    /// The node does not answer in time.
     pub fn wait_for_answer(&self, name: &str) {
         let what = format!("the first answer of {name}");
         wait_for(&what, || self.status_of(name).map(drop));
@@ -307,9 +284,6 @@ impl Sandbox {
     }
 
     /// Does what [`Self::add_beside`] does, with another binary.
-    ///
-    /// # Panics
-    /// See [`Self::add_beside`].
     pub fn add_beside_as(&mut self, name: &str, model: &str, binary: &Path) {
         let model = self.node(model).clone();
         let folder = self.folder().expect("the sandbox's folder").to_owned();
@@ -345,9 +319,6 @@ impl Sandbox {
     }
 
     /// Lets a node without a cluster join, with an invitation from `member`.
-    ///
-    /// # Panics
-    /// The node does not join.
     pub fn join(&self, name: &str, member: &str) {
         let invited = self.must(member, &["cluster", "invite"]);
         let token = invited["token"].as_str().expect("a token");
@@ -372,8 +343,6 @@ impl Sandbox {
         &self.nodes
     }
 
-    /// # Panics
-    /// There is no node with that name.
     #[must_use]
     pub fn node(&self, name: &str) -> &Node {
         self.nodes
@@ -434,9 +403,6 @@ impl Sandbox {
     }
 
     /// Waits until no mail is open. A primary has a message some time before the cluster has recorded that.
-    ///
-    /// # Panics
-    /// Some mail stays open.
     pub fn wait_until_empty(&self) {
         wait_while_moving("an empty queue", || {
             match self
@@ -594,9 +560,6 @@ fn state_of(process: &Path) -> Option<String> {
 }
 
 /// The binary under test. It is in the folder above that of this test's executable.
-///
-/// # Panics
-/// The binary does not exist.
 #[must_use]
 pub fn binary() -> PathBuf {
     if let Some(path) = std::env::var_os(BINARY_VARIABLE) {

@@ -42,7 +42,8 @@ impl Watch {
         let ended = Arc::new(AtomicBool::new(false));
         for node in nodes {
             let node = node.clone();
-            let (ended, recorder) = (ended.clone(), recorder.clone());
+            let ended = ended.clone();
+            let recorder = recorder.clone();
             thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
                     look_at(&node, &recorder);

@@ -26,9 +26,6 @@ pub fn in_its_own_world(body: impl FnOnce()) {
 
 /// Runs the `body` of a test that only needs ports of its own. If namespaces are not possible, it runs without
 /// them.
-///
-/// # Panics
-/// The body panics.
 pub fn apart(body: impl FnOnce()) {
     if is_inside() || obstacle().is_none() {
         in_a_world(body, "--include-ignored");
@@ -84,9 +81,6 @@ fn is_inside() -> bool {
 }
 
 /// Prepares the new namespaces. Must be called once, inside them.
-///
-/// # Panics
-/// The preparation fails.
 fn enter() {
     let proof = std::env::var_os(INSIDE_VARIABLE).expect("inside a world");
     std::fs::write(proof, []).expect("the proof of having entered");
@@ -138,9 +132,6 @@ fn runs(program: &str, arguments: &[&str]) -> bool {
 }
 
 /// Runs a system command that must succeed.
-///
-/// # Panics
-/// The command fails.
 pub(crate) fn must<S: AsRef<OsStr>>(program: &str, arguments: &[S]) {
     if let Err(why) = attempt(program, arguments) {
         panic!("{why}");

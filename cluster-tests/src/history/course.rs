@@ -72,7 +72,9 @@ impl Lifetimes<'_> {
     pub fn earliest_end(&self, to: &str, course: &Course<'_>) -> f64 {
         let changes = self.0.get(domain_of(to)).into_iter().flatten();
         let received = course.received;
-        let (mut lifetime, mut since, mut grace) = (LIFETIME_DEFAULT, received, received);
+        let mut lifetime = LIFETIME_DEFAULT;
+        let mut since = received;
+        let mut grace = received;
         for (at, logged, next) in changes {
             let end = (received + lifetime).max(since).max(grace);
             if end <= *at {
@@ -249,7 +251,8 @@ impl History {
     /// lists no finished mail, and notifies only proven senders.
     #[must_use]
     pub fn ended_by_older_rules<'a>(&self, courses: &Courses<'a>) -> HashSet<(AttemptId, &'a str)> {
-        let (finalized, lifetimes) = (self.finalized(), self.lifetimes());
+        let finalized = self.finalized();
+        let lifetimes = self.lifetimes();
         let has_ended = |to: &str, course: &Course<'_>| {
             let is_silent = Sender::of(course.reverse_path) != Sender::Proven;
             let has_failed = course.is_refused || lifetimes.earliest_end(to, course) <= finalized;

@@ -20,7 +20,8 @@ impl History {
     #[must_use]
     pub fn waits(&self) -> Vec<Wait<'_>> {
         let (mut acknowledged, mut delivered) = (HashMap::new(), HashMap::new());
-        let (mut ids, mut set_aside) = (HashMap::new(), HashSet::new());
+        let mut ids = HashMap::new();
+        let mut set_aside = HashSet::new();
         for (at, event) in self.timed() {
             match event {
                 Event::Named { attempt, id } => drop(ids.insert(*attempt, id.as_str())),
@@ -43,7 +44,8 @@ impl History {
                 _ => {}
             }
         }
-        let (failed, mut waits) = (self.failed(), Vec::new());
+        let failed = self.failed();
+        let mut waits = Vec::new();
         for a_try in self.tries() {
             let Some(&from) = acknowledged.get(&a_try.attempt) else {
                 continue;

@@ -315,7 +315,8 @@ mod tests {
     #[test]
     fn beside_other_tests_only_a_long_delay_breaks_a_simulated_rule() {
         let arrives = |second| {
-            let (domain, of) = ("example.test".to_owned(), Stopped::Delivery);
+            let domain = "example.test".to_owned();
+            let of = Stopped::Delivery;
             let arrived = Event::Arrived {
                 primary: domain.clone(),
                 port: 25,

@@ -25,10 +25,8 @@ pub(super) fn write(desk: &Desk) {
 
 /// The session, and the key of its forms.
 fn enter(web: Web, address: &str) -> Result<(String, String), String> {
-    let (admin, path) = (
-        customer::try_sign_in(web.clone())?,
-        format!("/d/{LISTED}/inboxes"),
-    );
+    let admin = customer::try_sign_in(web.clone())?;
+    let path = format!("/d/{LISTED}/inboxes");
     let page = get(&admin, &path)?.body;
     let key = value_of(&page, "key").ok_or("the page has no form")?;
     let fields = [
@@ -57,7 +55,8 @@ fn enter(web: Web, address: &str) -> Result<(String, String), String> {
 /// Presses Send at one node after the other, until a page says that it was sent.
 fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
     let (recorder, number) = (&desk.recorder, FIRST_NUMBER + desk.recorder.next_delivery());
-    let (attempt, stage) = (AttemptId(number), Stage::AfterTheDot);
+    let attempt = AttemptId(number);
+    let stage = Stage::AfterTheDot;
     let to = format!("customer{number}@{}", Sender::Proven.domain());
     let cc = format!("reader1+{number}@{LISTED}");
     let recipients = vec![to.clone(), cc.clone(), from.to_owned()];
@@ -79,7 +78,8 @@ fn send(desk: &Desk, from: &str, cookie: &str, key: &str) {
     let mut first = Some(recipients);
     wait_for("an answer to be sent", || {
         let at = desk.next_node();
-        let (web, node) = (Web::new(at.portal?).with_cookie(cookie), at.name.clone());
+        let web = Web::new(at.portal?).with_cookie(cookie);
+        let node = at.name.clone();
         recorder.record(match first.take() {
             Some(recipients) => Event::Attempt {
                 attempt,

@@ -38,7 +38,8 @@ impl Customer {
 
     /// Ticks a row in the portal, and presses a button.
     pub(super) fn press(&self, desk: &Desk, row: &Row, button: &str) {
-        let (path, state) = (format!("/d/{}/mail", row.domain), row.status.word());
+        let path = format!("/d/{}/mail", row.domain);
+        let state = row.status.word();
         insist(desk, button, |web| {
             // Sessions end while days pass.
             let web = try_sign_in(web)?;
@@ -77,7 +78,8 @@ impl Customer {
     /// The messages on all pages of a list of the API.
     pub(super) fn count_in_api(&self, desk: &Desk, domain: &str, state: State) -> Option<u64> {
         let first = format!("/api/v1/domains/{domain}/mail?state={}", state.word());
-        let (mut path, mut count) = (first.clone(), 0);
+        let mut path = first.clone();
+        let mut count = 0;
         loop {
             let page = self.api(desk, &path)?;
             count += page["mail"].as_array()?.len() as u64;
@@ -127,7 +129,8 @@ pub(super) fn read<'a>(desk: &Desk, domain: &str, rows: impl Iterator<Item = &'a
 /// The rows on all pages of a list in the portal.
 pub(super) fn count_in_portal(web: &Web, domain: &str, state: State) -> Option<u64> {
     let first = format!("/d/{domain}/mail?state={}", state.word());
-    let (mut path, mut count) = (first.clone(), 0);
+    let mut path = first.clone();
+    let mut count = 0;
     loop {
         let page = get(web, &path).ok().filter(|page| page.code == 200)?.body;
         count += page.matches("<td class=\"from\"").count() as u64;

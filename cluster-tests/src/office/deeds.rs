@@ -250,7 +250,8 @@ impl Office {
     }
 
     pub(super) fn announce(&self, act: Act, row: &Row) {
-        let (id, recipients) = (row.id.clone(), row.to.clone());
+        let id = row.id.clone();
+        let recipients = row.to.clone();
         self.desk.recorder.record(Event::Acted {
             act,
             id,

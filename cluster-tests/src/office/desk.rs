@@ -33,9 +33,6 @@ impl Desk {
 
     /// The lines of JSON that a command prints. `None`: it is not possible, and the record says why. An older program
     /// lacks commands, and the rules judge what follows from that.
-    ///
-    /// # Panics
-    /// No node answers.
     pub fn ask(&self, command: &[&str]) -> Option<Vec<Value>> {
         let ran = insist(command, |command| self.attempt(command));
         let lines = serde_json::Deserializer::from_slice(&ran.stdout).into_iter();
@@ -43,9 +40,6 @@ impl Desk {
     }
 
     /// Does what [`Sandbox::set_up`](crate::harness::Sandbox::set_up) does, at any node. Returns the first line.
-    ///
-    /// # Panics
-    /// The step is not possible, or no node answers.
     pub fn set_up(&self, command: &[&str]) -> Value {
         set_up(command, |command| self.attempt(command))
     }
@@ -60,9 +54,6 @@ impl Desk {
     }
 
     /// The first line of a command that must succeed.
-    ///
-    /// # Panics
-    /// The command fails.
     pub fn must(&self, command: &[&str]) -> Value {
         let lines = self
             .ask(command)

@@ -1,5 +1,5 @@
 //! The people around a cluster: an operator at the command line, and a customer in the portal. They set the domains
-//! up, make slips, let days pass, and read the books. The office also has the DNS of the senders.
+//! up, make mistakes, let days pass, and read the books. The office also has the DNS of the senders.
 //!
 //! It needs a run that [`Run::in_public`] has started.
 
@@ -197,10 +197,8 @@ impl Office {
         self.look();
         self.note_the_month();
         let recorder = &self.desk.recorder;
-        let (fault, nodes) = (
-            Fault::ClockJump,
-            Vec::from_iter(self.desk.nodes.iter().map(|node| node.name.clone())),
-        );
+        let fault = Fault::ClockJump;
+        let nodes = Vec::from_iter(self.desk.nodes.iter().map(|node| node.name.clone()));
         recorder.record(Event::FaultBegan {
             fault,
             nodes: nodes.clone(),

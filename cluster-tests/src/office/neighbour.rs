@@ -41,8 +41,6 @@ fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Result<String, Str
 }
 
 impl Neighbour {
-    /// # Panics
-    /// The cluster does not take the customer.
     #[must_use]
     pub fn move_in(desk: &Desk, quota: &str) -> Self {
         let file = desk.nodes[0].config.with_file_name("nick.password");
@@ -76,10 +74,8 @@ impl Neighbour {
     /// One round of large and idle requests at the next node. It leaves no mail.
     pub fn ask_for_too_much(&self, desk: &Desk) {
         let node = desk.next_node();
-        let (program, admin) = (
-            web(node).with_token(&self.token),
-            web(node).try_sign_in(NAME, PASSWORD),
-        );
+        let program = web(node).with_token(&self.token);
+        let admin = web(node).try_sign_in(NAME, PASSWORD);
         let announce =
             |admin: &Web| [(); 4].map(|()| admin.announce(&page("/recipients"), 30 << 20));
         let _idle = admin.as_ref().map(announce);
@@ -98,15 +94,10 @@ impl Neighbour {
     }
 
     /// Colleagues come, make changes, and go. Returns the number of their changes.
-    ///
-    /// # Panics
-    /// A node does not answer.
     #[must_use]
     pub fn fill_the_audit(&self, desk: &Desk, colleagues: usize) -> usize {
-        let (admin, people) = (
-            insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD)),
-            page("/people"),
-        );
+        let admin = insist(desk, "a session", |web| web.try_sign_in(NAME, PASSWORD));
+        let people = page("/people");
         let of_colleague = |number| {
             let invite = [
                 ("do", "invite"),
@@ -145,12 +136,10 @@ impl Neighbour {
     }
 
     /// The browser of a person with a link.
-    ///
-    /// # Panics
-    /// The link does not work.
     #[must_use]
     pub fn link(&self, node: &Node) -> Web {
-        let (admin, inboxes) = (web(node).sign_in(NAME, PASSWORD), page("/inboxes"));
+        let admin = web(node).sign_in(NAME, PASSWORD);
+        let inboxes = page("/inboxes");
         fill_in(&admin, &inboxes, &[("do", "on")]).expect("reading");
         let sheet = fill_in(
             &admin,
@@ -178,10 +167,8 @@ impl Neighbour {
                 drop(get(link, &format!("/inbox/mail/{id}{part}")));
             }
         }
-        let (to, references) = (
-            format!("({}){}", "n".repeat(50_000), " a@b.cd".repeat(7_000)),
-            "a ".repeat(500_000),
-        );
+        let to = format!("({}){}", "n".repeat(50_000), " a@b.cd".repeat(7_000));
+        let references = "a ".repeat(500_000);
         drop(fill_in(
             link,
             "/inbox/write",
@@ -238,9 +225,6 @@ impl Neighbour {
     }
 
     /// The customer sends one to its own server, which is down. Returns the last reply.
-    ///
-    /// # Panics
-    /// The node takes no submissions.
     #[must_use]
     pub fn send_mail(node: &Node, octets: usize) -> String {
         let mut session = Secure::connect(node.submission.expect("a port"));

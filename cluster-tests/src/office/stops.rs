@@ -12,8 +12,6 @@ impl Desk {
         self.stop(&command, stop(domain, Stopped::Delivery))
     }
 
-    /// # Panics
-    /// The command fails.
     pub fn end_pause(&self, domain: &str) {
         let pause = stop(domain, Stopped::Delivery);
         self.recorder.record(Event::Undone(pause));

@@ -17,9 +17,6 @@ pub struct ApiTools {
 
 impl ApiTools {
     /// With the document that this node serves.
-    ///
-    /// # Panics
-    /// The node serves none.
     #[must_use]
     pub fn at(portal: SocketAddr) -> Self {
         let folder = folder("api");
@@ -39,9 +36,6 @@ impl ApiTools {
     }
 
     /// Runs a script that has the generated client, and returns what it prints. Its first argument is the API's URL.
-    ///
-    /// # Panics
-    /// The script fails.
     pub fn python(&self, script: &str, arguments: &[&str]) -> Value {
         let said = self.run("python", &[&["-c", script, &self.url], arguments].concat());
         serde_json::from_str(&said).unwrap_or_else(|_| panic!("no JSON: {said}"))

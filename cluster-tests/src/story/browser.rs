@@ -41,8 +41,6 @@ pub struct Page<'a> {
 }
 
 impl Browser {
-    /// # Panics
-    /// chromedriver is not installed.
     #[must_use]
     pub fn start() -> Self {
         let port = free_port();
@@ -61,9 +59,6 @@ impl Browser {
     }
 
     /// Opens a new window, with width and height in pixels.
-    ///
-    /// # Panics
-    /// Chromium does not start.
     #[must_use]
     pub fn open(&self, (width, height): (u32, u32), scripts: bool) -> Page<'_> {
         let mut options = json!({"args": [
@@ -218,18 +213,12 @@ impl Page<'_> {
     }
 
     /// Follows the first link whose text has this part.
-    ///
-    /// # Panics
-    /// There is none.
     pub fn follow(&self, text: &str) {
         let element = self.find_by("partial link text", text);
         self.post(&format!("element/{element}/click"), &json!({}));
     }
 
     /// Follows a link to a file. Returns the name and the content that the browser saves.
-    ///
-    /// # Panics
-    /// It saves no file.
     #[must_use]
     pub fn download(&self, link: &str) -> (String, Vec<u8>) {
         let folder = tempfile::tempdir().expect("a folder");
@@ -282,10 +271,8 @@ impl Page<'_> {
 
     /// Waits for the element, because the page may still be loading.
     fn find_by(&self, using: &str, value: &str) -> String {
-        let (path, wanted) = (
-            format!("/session/{}/element", self.session),
-            json!({"using": using, "value": value}),
-        );
+        let path = format!("/session/{}/element", self.session);
+        let wanted = json!({"using": using, "value": value});
         wait_for(value, || {
             id(&self.browser.try_ask("POST", &path, &wanted)).map(str::to_owned)
         })
@@ -332,17 +319,11 @@ impl Page<'_> {
     }
 
     /// Writes a picture of the page.
-    ///
-    /// # Panics
-    /// The picture cannot be written.
     pub fn picture(&self, name: &str) {
         write_picture(name, &self.get("screenshot"));
     }
 
     /// Writes a picture of the page from its top to its end.
-    ///
-    /// # Panics
-    /// The picture cannot be written.
     pub fn whole_picture(&self, name: &str) {
         let whole = json!({"captureBeyondViewport": true});
         write_picture(
@@ -362,9 +343,6 @@ impl Page<'_> {
     }
 
     /// The findings of axe-core, and elements that are wider than the screen. The window must allow scripts.
-    ///
-    /// # Panics
-    /// axe-core is not installed.
     #[must_use]
     pub fn barriers(&self) -> Vec<String> {
         if self.run("return window.axe === undefined") == true {

@@ -15,9 +15,6 @@ pub struct Certificate {
 
 impl Certificate {
     /// A certificate for `host`. Without an authority it signs itself, and can be an authority.
-    ///
-    /// # Panics
-    /// OpenSSL fails.
     #[must_use]
     pub fn make(folder: &Path, host: &str, authority: Option<&Self>) -> Self {
         let [file, key, all] =
@@ -55,9 +52,6 @@ impl Certificate {
     }
 
     /// The same key in a certificate of X.509 version 1 that signs itself, as old scripts make them.
-    ///
-    /// # Panics
-    /// OpenSSL fails.
     #[must_use]
     pub fn in_version_1(&self) -> Self {
         let [file, all] = [&self.file, &self.all].map(|it| format!("{it}.1"));
@@ -69,18 +63,12 @@ impl Certificate {
     }
 
     /// The last fields of a TLSA record: the SHA-256 of the public key.
-    ///
-    /// # Panics
-    /// OpenSSL fails.
     #[must_use]
     pub fn tlsa(&self) -> String {
         format!("1 1 {}", self.pin())
     }
 
     /// The SHA-256 of the public key.
-    ///
-    /// # Panics
-    /// OpenSSL fails.
     #[must_use]
     pub fn pin(&self) -> String {
         let script = r#"openssl pkey -in "$0" -pubout -outform DER | openssl dgst -sha256 -r"#;

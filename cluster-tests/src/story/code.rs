@@ -8,9 +8,6 @@ use std::process::{Command, Stdio};
 const STEP: u64 = 30;
 
 /// The code for a key in letters and digits (RFC 4648 section 6), at this many seconds of Unix time.
-///
-/// # Panics
-/// The key is not valid, or openssl is missing.
 #[must_use]
 pub fn code(key: &str, seconds: u64) -> String {
     let key = bytes(key);
@@ -42,7 +39,9 @@ pub fn code(key: &str, seconds: u64) -> String {
 }
 
 fn bytes(key: &str) -> Vec<u8> {
-    let (mut bits, mut count, mut bytes) = (0_u32, 0, Vec::new());
+    let mut bits = 0_u32;
+    let mut count = 0;
+    let mut bytes = Vec::new();
     for letter in key.chars().filter(|letter| letter.is_ascii_alphanumeric()) {
         let value = "ABCDEFGHIJKLMNOPQRSTUVWXYZ234567".find(letter.to_ascii_uppercase());
         let value = value.expect("a letter of a key");

@@ -47,9 +47,6 @@ impl FileServer {
     }
 
     /// Sets the answer for a file's name. `head` is the status, and more lines if need be.
-    ///
-    /// # Panics
-    /// The answer cannot be stored.
     pub fn answers(&self, name: &str, head: &str, body: &str) {
         let answer = format!(
             "HTTP/1.0 {head}\r\nContent-Length: {}\r\n\r\n{body}",

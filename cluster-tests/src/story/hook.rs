@@ -50,13 +50,12 @@ pub struct Hook {
 }
 
 impl Hook {
-    /// # Panics
-    /// The machine does not have this address.
     #[must_use]
     pub fn at(address: IpAddr) -> Self {
         let listener = TcpListener::bind((address, 0)).expect("a port");
         listener.set_nonblocking(true).expect("a socket");
-        let (address, inside) = (listener.local_addr().expect("an address"), Arc::default());
+        let address = listener.local_addr().expect("an address");
+        let inside = Arc::default();
         let alive: Weak<Mutex<Inside>> = Arc::downgrade(&inside);
         thread::spawn(move || {
             while let Some(inside) = alive.upgrade() {
@@ -75,8 +74,6 @@ impl Hook {
         format!("http://{}{path}", self.address)
     }
 
-    /// # Panics
-    /// It is no secret of Standard Webhooks.
     pub fn trust(&self, secret: &str) {
         self.inside
             .lock()
@@ -91,9 +88,6 @@ impl Hook {
     }
 
     /// The first request to this path that has this text.
-    ///
-    /// # Panics
-    /// None comes in time.
     pub fn wait_for(&self, path: &str, text: &str) -> Request {
         wait_for(&format!("{text:?} at {path}"), || {
             self.requests(path)
@@ -148,7 +142,8 @@ fn read(from: &mut impl BufRead) -> io::Result<(String, HeaderMap, String)> {
     let mut lines = from.lines();
     let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
     let path = first.split(' ').nth(1).unwrap_or_default().to_owned();
-    let (mut headers, mut length) = (HeaderMap::new(), None);
+    let mut headers = HeaderMap::new();
+    let mut length = None;
     for line in lines {
         let line = line?;
         let Some((name, value)) = line.split_once(": ") else {

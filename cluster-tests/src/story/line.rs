@@ -8,8 +8,6 @@ use std::process::Command;
 pub struct Lent(IpAddr);
 
 impl Lent {
-    /// # Panics
-    /// The address cannot be added.
     #[must_use]
     pub fn new(address: IpAddr) -> Self {
         must("ip", &["addr", "add", &address.to_string(), "dev", "lo"]);
@@ -30,11 +28,10 @@ impl Drop for Lent {
 }
 
 /// Drops all packets from an address to a server from now on.
-///
-/// # Panics
-/// The rule cannot be added.
 pub fn cut(from: IpAddr, to: SocketAddr) {
-    let (from, host, port) = (from.to_string(), to.ip().to_string(), to.port().to_string());
+    let from = from.to_string();
+    let host = to.ip().to_string();
+    let port = to.port().to_string();
     let chain = ["-w", "-t", "raw", "-A", "PREROUTING"];
     let rule = ["-s", &from, "-d", &host, "-p", "tcp", "--dport", &port];
     must(

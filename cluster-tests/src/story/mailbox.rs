@@ -57,9 +57,6 @@ pub struct Call {
 
 impl Call {
     /// Waits until the node has closed the connection.
-    ///
-    /// # Panics
-    /// The node does not close it in time.
     pub fn wait_for_its_end(&mut self) {
         wait_for("the call to end", || {
             self.client.0.try_wait().expect("a process").map(drop)
@@ -93,8 +90,6 @@ impl Mailbox {
         self.address
     }
 
-    /// # Panics
-    /// Another program has taken the port.
     pub fn come_up(&mut self) {
         let inside = Arc::clone(&self.inside);
         self.server = Some(SmtpServer::start(self.address, move |_| inside.clone()));
@@ -146,9 +141,6 @@ impl Mailbox {
     }
 
     /// Waits until a client waits in the middle of a message.
-    ///
-    /// # Panics
-    /// No client does so in time.
     pub fn wait_until_stalled(&self) {
         wait_for("a client in the middle of a message", || {
             (*self.inside.stalled.lock() > 0).then_some(())
@@ -179,9 +171,6 @@ impl Mailbox {
     }
 
     /// Waits until this many messages have arrived.
-    ///
-    /// # Panics
-    /// The messages do not arrive in time.
     pub fn wait_for(&self, count: usize) -> Vec<Received> {
         wait_for_many(count, "messages", || self.inside.received.lock().len());
         self.received()

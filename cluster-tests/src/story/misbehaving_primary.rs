@@ -76,9 +76,6 @@ impl MisbehavingPrimary {
     }
 
     /// The server stays up until it is dropped.
-    ///
-    /// # Panics
-    /// If its port was taken meanwhile.
     pub fn come_up(&self) {
         let inside = Arc::clone(&self.inside);
         let start = || SmtpServer::start(self.address, move |_| inside.clone());
@@ -157,7 +154,8 @@ impl Script for Arc<Inside> {
         let text = String::from_utf8_lossy(&mail.text);
         let subject = text.lines().find_map(|line| line.strip_prefix("Subject: "));
         let subject = subject.unwrap_or_default().to_owned();
-        let (at, is_answered) = (Instant::now(), manner != "hangs-up");
+        let at = Instant::now();
+        let is_answered = manner != "hangs-up";
         self.took.lock().insert(recipient.clone(), at);
         let arrival = Arrival { at, is_answered };
         self.arrivals

@@ -44,9 +44,6 @@ use std::time::UNIX_EPOCH;
 use crate::harness::{Sandbox, node_binary};
 
 /// Moves the time of the whole cluster forward: `5d`, `12h`.
-///
-/// # Panics
-/// The sandbox refuses.
 pub fn pass(sandbox: &Sandbox, time: &str) {
     let folder = sandbox.folder().expect("a folder");
     let advanced = Command::new(node_binary())
@@ -60,9 +57,6 @@ pub fn pass(sandbox: &Sandbox, time: &str) {
 
 /// Moves a cluster that has the machine's time to the next midnight (UTC), so that no count of an hour, a day or a
 /// month begins anew during a story.
-///
-/// # Panics
-/// The sandbox refuses.
 pub fn pass_midnight(sandbox: &Sandbox) {
     const DAY: u64 = 86_400;
     let now = UNIX_EPOCH.elapsed().expect("a time after 1970").as_secs();

@@ -13,9 +13,6 @@ pub struct Answer {
 }
 
 /// Sends one message from `from` to `to` through the node at `address`.
-///
-/// # Panics
-/// The node does not answer.
 #[must_use]
 pub fn send(address: SocketAddr, from: &str, to: &str, subject: &str) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
@@ -23,18 +20,12 @@ pub fn send(address: SocketAddr, from: &str, to: &str, subject: &str) -> Answer 
 }
 
 /// Sends one message over an open connection.
-///
-/// # Panics
-/// The node does not answer.
 #[must_use]
 pub fn send_over(stream: &TcpStream, from: &str, to: &str, subject: &str) -> Answer {
     converse(stream, from, &[to], subject)
 }
 
 /// Sends one message to several recipients. Its header names only the first one.
-///
-/// # Panics
-/// The node does not answer.
 #[must_use]
 pub fn send_to_all(address: SocketAddr, from: &str, to: &[&str], subject: &str) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");
@@ -79,9 +70,6 @@ fn converse(stream: &TcpStream, from: &str, to: &[&str], subject: &str) -> Answe
 
 /// Announces a message of `size` octets in MAIL, and does not send it. Returns the answer to RCPT, or an earlier
 /// refusal.
-///
-/// # Panics
-/// The node does not answer.
 #[must_use]
 pub fn offer(address: SocketAddr, from: &str, to: &str, size: u64) -> Answer {
     let stream = TcpStream::connect(address).expect("a node listens");

@@ -26,17 +26,12 @@ impl Drop for Ended {
 }
 
 impl Secure {
-    /// # Panics
-    /// openssl is missing.
     #[must_use]
     pub fn connect(to: SocketAddr) -> Self {
         Self::connect_with(to, &[])
     }
 
     /// Connects from an address of this machine.
-    ///
-    /// # Panics
-    /// openssl is missing.
     #[must_use]
     pub fn connect_from(from: IpAddr, to: SocketAddr) -> Self {
         Self::connect_with(to, &["-bind", &SocketAddr::new(from, 0).to_string()])
@@ -60,9 +55,6 @@ impl Secure {
     }
 
     /// Sends a command, and returns the last line of the answer.
-    ///
-    /// # Panics
-    /// The session ends.
     pub fn ask(&mut self, command: &str) -> String {
         let line = format!("{command}\r\n");
         self.out.write_all(line.as_bytes()).expect("a session");
@@ -78,18 +70,12 @@ impl Secure {
     }
 
     /// Returns the answer to AUTH PLAIN.
-    ///
-    /// # Panics
-    /// The session ends.
     pub fn log_in(&mut self, (user, secret): (&str, &str)) -> String {
         let word = BASE64.encode(format!("\0{user}\0{secret}"));
         self.ask(&format!("AUTH PLAIN {word}"))
     }
 
     /// The answer to AUTH CRAM-MD5, which shows that the client knows the secret without sending it.
-    ///
-    /// # Panics
-    /// If the session ends, or there is no openssl.
     pub fn prove(&mut self, (user, secret): (&str, &str)) -> String {
         let asked = self.ask("AUTH CRAM-MD5");
         let challenge = asked.strip_prefix("334 ").expect("a challenge");

@@ -16,8 +16,6 @@ pub struct Tour {
 }
 
 impl Tour {
-    /// # Panics
-    /// The binary does not start.
     #[must_use]
     pub fn start(folder: &Path) -> Self {
         let mut dev = Command::new(node_binary())
@@ -38,9 +36,6 @@ impl Tour {
     }
 
     /// The next line, which must be of this kind.
-    ///
-    /// # Panics
-    /// Another line comes, or none.
     #[must_use]
     pub fn next(&self, kind: &str) -> Value {
         let line = self.said.recv_timeout(PATIENCE).expect(kind);

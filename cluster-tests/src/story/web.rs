@@ -37,8 +37,6 @@ impl Reply {
         })
     }
 
-    /// # Panics
-    /// The answer is not JSON.
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
@@ -106,9 +104,6 @@ impl Web {
     }
 
     /// Signs in, as a browser does.
-    ///
-    /// # Panics
-    /// The node refuses.
     #[must_use]
     pub fn sign_in(self, name: &str, password: &str) -> Self {
         self.try_sign_in(name, password)
@@ -121,40 +116,28 @@ impl Web {
         Ok(self.with_cookie(cookie.ok_or_else(|| format!("no session: {reply:?}"))?))
     }
 
-    /// # Panics
-    /// The node does not answer.
     #[must_use]
     pub fn get(&self, path: &str) -> Reply {
         self.send("GET", path, "", "")
     }
 
-    /// # Panics
-    /// The node does not answer.
     #[must_use]
     pub fn post(&self, path: &str, body: &Value) -> Reply {
         self.send("POST", path, "application/json", &body.to_string())
     }
 
     /// A request with any method.
-    ///
-    /// # Panics
-    /// The node does not answer.
     #[must_use]
     pub fn call(&self, method: &str, path: &str, body: &Value) -> Reply {
         self.send(method, path, "application/json", &body.to_string())
     }
 
-    /// # Panics
-    /// The node does not answer.
     #[must_use]
     pub fn send_form(&self, path: &str, fields: &[(&str, &str)]) -> Reply {
         self.send("POST", path, FORM, &encoded(fields))
     }
 
     /// Presses a button on the page at `page`, and keeps the answer from `path` open.
-    ///
-    /// # Panics
-    /// The page has no form.
     #[must_use]
     pub fn press_and_stay(&self, page: &str, path: &str) -> OpenPage {
         let form = self.get(page).body;
@@ -224,7 +207,9 @@ impl Web {
 
     /// Uses HTTP/1.0, where the end of the connection is the end of the answer.
     fn request(&self, method: &str, path: &str, kind: &str, body: &str) -> String {
-        let (to, who, length) = (self.to, &self.who, body.len());
+        let to = self.to;
+        let who = &self.who;
+        let length = body.len();
         format!(
             "{method} {path} HTTP/1.0\r\nHost: {to}\r\n{who}Content-Type: {kind}\r\n\
              Content-Length: {length}\r\n\r\n{body}"

@@ -47,9 +47,6 @@ impl Zone {
     }
 
     /// A server with this address, which a machine can have in its `resolv.conf`.
-    ///
-    /// # Panics
-    /// The port is not free.
     #[must_use]
     pub fn at(address: SocketAddr, ttl: Duration) -> Self {
         Self::start(address, ttl, Arc::default())
@@ -66,7 +63,9 @@ impl Zone {
         let address = socket.local_addr().expect("an address");
         let failures = Arc::<Failures>::default();
         let going = Arc::new(AtomicBool::new(true));
-        let (known, failing, on) = (says.clone(), failures.clone(), going.clone());
+        let known = says.clone();
+        let failing = failures.clone();
+        let on = going.clone();
         let serving = thread::spawn(move || {
             while on.load(Ordering::Relaxed) {
                 // No question has arrived, or an invalid one.
@@ -90,9 +89,6 @@ impl Zone {
 
     /// Sets the records: one a line, as in a zone file without TTL and class. `SERVFAIL` instead of the data means
     /// that the question fails.
-    ///
-    /// # Panics
-    /// A line is not valid.
     pub fn says(&self, text: &str) {
         let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
         let (fails, records): (Vec<&str>, _) = lines.partition(|line| line.ends_with(" SERVFAIL"));

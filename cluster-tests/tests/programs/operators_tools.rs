@@ -45,7 +45,8 @@ fn alerts_page_only_for_the_clusters_trouble() {
 }
 
 fn write_inventory(folder: &Path) {
-    let (at, program) = (folder.display(), node_binary().display().to_string());
+    let at = folder.display();
+    let program = node_binary().display().to_string();
     let step = |verb| format!("sh {at}/machine {verb} {{{{ holdfast_folder }}}} {program}");
     let hosts = HOSTS.map(|name| {
         (

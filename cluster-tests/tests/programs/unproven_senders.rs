@@ -51,10 +51,8 @@ impl World {
 
     /// Returns the message's id.
     fn send(&self, client: IpAddr, from: &str, to: &str, subject: &str) -> String {
-        let (node, mail) = (
-            self.sandbox.node("n1").smtp,
-            message(from, subject, "Hello."),
-        );
+        let node = self.sandbox.node("n1").smtp;
+        let mail = message(from, subject, "Hello.");
         let reply = send_from(client, node, from, to, &mail);
         assert!(reply.starts_with("250"), "{reply}");
         reply.split_whitespace().nth(3).expect("an id").to_owned()

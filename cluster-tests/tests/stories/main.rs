@@ -102,10 +102,10 @@ fn kill_in_the_middle(sandbox: &mut Sandbox, mailbox: &mut Mailbox, waiting: u64
     mailbox.wait_until_stalled();
     let asked = sandbox.alive()[0].clone();
     wait_until_queued(sandbox, &asked, waiting - 1);
-    let worker = deliverer(sandbox);
-    sandbox.kill(&worker);
+    let delivering = deliverer(sandbox);
+    sandbox.kill(&delivering);
     mailbox.go_on();
-    worker
+    delivering
 }
 
 fn subjects(received: &[Received]) -> Vec<&str> {

@@ -14,7 +14,8 @@ pub(crate) fn draw(ratios: &[(&str, f64)]) -> String {
     let largest = ratios.iter().map(|(_, ratio)| *ratio).fold(1.0, f64::max);
     let unit = BAR_WIDTH_MAX / largest;
     let bottom = TOP + ROW_HEIGHT * ratios.len() as f64;
-    let (height, level) = (bottom + 12.0, LABEL_WIDTH + unit);
+    let height = bottom + 12.0;
+    let level = LABEL_WIDTH + unit;
     let mut lines = vec![
         format!(
             r#"<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {WIDTH} {height}" width="{WIDTH}" font-family="sans-serif" font-size="13" role="img">"#
@@ -24,19 +25,19 @@ pub(crate) fn draw(ratios: &[(&str, f64)]) -> String {
         format!(r#"<text x="12" y="26" font-size="15" font-weight="bold">{TITLE}</text>"#),
     ];
     for (row, (label, ratio)) in ratios.iter().enumerate() {
-        let (y, width) = (TOP + ROW_HEIGHT * row as f64, ratio * unit);
-        let (left, right, line) = (
-            LABEL_WIDTH - 8.0,
-            LABEL_WIDTH + width.max(unit) + 6.0,
-            y + 14.0,
-        );
+        let y = TOP + ROW_HEIGHT * row as f64;
+        let width = ratio * unit;
+        let left = LABEL_WIDTH - 8.0;
+        let right = LABEL_WIDTH + width.max(unit) + 6.0;
+        let line = y + 14.0;
         lines.extend([
             format!(r#"<text x="{left}" y="{line}" text-anchor="end">{label}</text>"#),
             format!(r#"<rect x="{LABEL_WIDTH}" y="{y}" width="{width:.0}" height="18" fill="steelblue"/>"#),
             format!(r#"<text x="{right:.0}" y="{line}">{ratio:.1} ×</text>"#),
         ]);
     }
-    let (top, name) = (TOP - 6.0, TOP - 10.0);
+    let top = TOP - 6.0;
+    let name = TOP - 10.0;
     lines.extend([
         format!(r#"<path d="M{level:.0} {top}V{bottom}" stroke="black" stroke-dasharray="3"/>"#),
         format!(r#"<text x="{level:.0}" y="{name}" text-anchor="middle">Postfix</text>"#),

@@ -62,7 +62,8 @@ fn checked(
     sandbox.set_domain(&["--sender-check", "mark", "--filter", filter])?;
     let before = sandbox.good_results()?;
     let rate = send(sandbox, messages)?;
-    let (found, expected) = (sandbox.good_results()? - before, results * messages.len());
+    let found = sandbox.good_results()? - before;
+    let expected = results * messages.len();
     if found != expected as f64 {
         return Err(io::Error::other(format!(
             "{found} good results instead of {expected}"
@@ -75,7 +76,8 @@ fn checked(
 fn send(server: &dyn Server, messages: &[Signed]) -> io::Result<f64> {
     // The work of the last load ends, and no answer of the DNS stays in a cache.
     thread::sleep(Duration::from_secs(name_server::TTL.into()));
-    let (addresses, mailbox) = (&server.addresses(), &format!("user@{DOMAIN}"));
+    let addresses = &server.addresses();
+    let mailbox = &format!("user@{DOMAIN}");
     let sessions = (0..SESSIONS).map(|first| {
         move || {
             let mut session = Session::begin(connect(addresses[first % addresses.len()])?)?;

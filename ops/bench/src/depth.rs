@@ -143,7 +143,8 @@ impl Outage {
     }
 
     fn accept(&self, messages: usize) -> io::Result<Cost> {
-        let (cpu, begin) = (self.sandbox.cpu_time()?, Instant::now());
+        let cpu = self.sandbox.cpu_time()?;
+        let begin = Instant::now();
         self.send(messages)?;
         Ok(Cost::of(
             messages,

@@ -75,7 +75,8 @@ impl Senders<'_> {
             .elapsed()
             .unwrap_or_default()
             .as_nanos();
-        let (mut open, mut waits) = (None, Vec::new());
+        let mut open = None;
+        let mut waits = Vec::new();
         for number in (first..self.messages).step_by(self.sessions) {
             thread::sleep(
                 self.pause_max

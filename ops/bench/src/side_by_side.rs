@@ -53,9 +53,11 @@ pub(crate) fn flow(
 ) -> io::Result<()> {
     let mut costs = Vec::new();
     for connections in [Connections::OneEach, Connections::Reused] {
-        let (work, counters) = (Work::so_far()?, server.counters()?);
+        let work = Work::so_far()?;
+        let counters = server.counters()?;
         let took = load::send(&server.addresses(), messages, MESSAGE_BYTES, connections)?;
-        let (now, count) = (Work::so_far()?, messages as f64);
+        let now = Work::so_far()?;
+        let count = messages as f64;
         let key = format!("accept 10 KiB, {connections}, 1/s");
         to.add(&key, Better::More, name, rate(messages, took));
         if connections == Connections::Reused {
@@ -102,7 +104,8 @@ pub(crate) fn sizes(
     messages: usize,
     to: &mut Report,
 ) -> io::Result<()> {
-    let (addresses, connections) = (server.addresses(), Connections::OneEach);
+    let addresses = server.addresses();
+    let connections = Connections::OneEach;
     let mut queued = 0;
     for (size, bytes, messages) in [
         ("1 KiB", 1 << 10, messages / 2),

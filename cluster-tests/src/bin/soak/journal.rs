@@ -189,7 +189,8 @@ pub(crate) mod tests {
 
     #[test]
     fn only_a_pass_with_the_same_seed_on_another_commit_mends_a_failure() {
-        let (mut journal, job) = (Journal::default(), test("kills::a"));
+        let mut journal = Journal::default();
+        let job = test("kills::a");
         journal.begin("aaa");
         journal.ran(&job, 7, false);
         let failed = [journal.runs[0].trial.clone()];
@@ -216,10 +217,8 @@ pub(crate) mod tests {
         let mut played = Journal::default();
         played.begin("aaa");
         played.ran(&Job::Fuzz, 7, true);
-        let (part, run) = (
-            Line::Part(played.parts.remove(0)),
-            Line::Run(played.runs.remove(0)),
-        );
+        let part = Line::Part(played.parts.remove(0));
+        let run = Line::Run(played.runs.remove(0));
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("journal");
 

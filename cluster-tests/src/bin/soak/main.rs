@@ -139,7 +139,8 @@ impl Soak {
             }
             let run = process.finish(how.success(), self.begun)?;
             let verdict = if run.passed { "ok" } else { "FAILED" };
-            let (name, seed) = (run.trial.job.name(), run.trial.seed);
+            let name = run.trial.job.name();
+            let seed = run.trial.seed;
             eprintln!("{name}: {verdict}, seed {seed}, {:.0} s", run.seconds);
             self.record(Line::Run(run))?;
         }

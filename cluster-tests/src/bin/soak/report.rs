@@ -133,7 +133,8 @@ fn failures(journal: &Journal) -> String {
         };
         list += &format!("- {state}: {}", label(&trial.job));
         if !trial.job.is_mutant() {
-            let (seed, seconds) = (trial.seed, trial.fault_seconds);
+            let seed = trial.seed;
+            let seconds = trial.fault_seconds;
             let company = trial.company();
             list += &format!(
                 ", `{SEED_VARIABLE}={seed} HOLDFAST_TEST_SECONDS={seconds} {company}=yes`"
@@ -164,7 +165,8 @@ fn tests(journal: &Journal) -> String {
         "| test | runs | alone | failed | messages | s a run |\n|---|---|---|---|---|---|\n",
     );
     for (job, runs) in by_job {
-        let (name, sum) = (job.name().replace('_', " "), Sum::of(runs));
+        let name = job.name().replace('_', " ");
+        let sum = Sum::of(runs);
         let each = sum.seconds / sum.runs as f64;
         table += &format!("| {name} | {} | {each:.0} |\n", sum.cells());
     }

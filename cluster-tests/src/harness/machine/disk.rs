@@ -46,9 +46,6 @@ pub struct Disk {
 
 impl Disk {
     /// Creates an empty disk of `bytes` in the file `image`, and mounts it at `at`.
-    ///
-    /// # Panics
-    /// The disk cannot be created.
     #[must_use]
     pub fn new(image: PathBuf, at: PathBuf, bytes: u64) -> Self {
         File::create(&image)
@@ -87,9 +84,6 @@ impl Disk {
     }
 
     /// Cuts the power. From now on no more data reaches the disk, and every write and sync fails.
-    ///
-    /// # Panics
-    /// The file system refuses the call.
     pub fn cut_power(&self) {
         must(
             "perl",
@@ -147,7 +141,8 @@ impl Disk {
                 random.between(first, last) * PAGE_BYTES
             };
             if kept > synced && kept < length {
-                let (from, to) = (synced as usize, kept as usize);
+                let from = synced as usize;
+                let to = kept as usize;
                 file.write_all_at(&content[from..to], synced)
                     .expect("the pages that were written");
             }
@@ -158,9 +153,6 @@ impl Disk {
     }
 
     /// Fills the disk except for `left` bytes, even while a node writes to it.
-    ///
-    /// # Panics
-    /// The space cannot be filled.
     pub fn fill(&self, left: u64) {
         let ballast = self.at.join(BALLAST);
         fs::create_dir_all(&ballast).expect("a folder for ballast");
@@ -183,9 +175,6 @@ impl Disk {
     }
 
     /// Frees the space again, also beyond a power cut.
-    ///
-    /// # Panics
-    /// The disk fails.
     pub fn make_room(&self) {
         // The disk may not have been filled.
         if fs::remove_dir_all(self.at.join(BALLAST)).is_ok() {
@@ -195,9 +184,6 @@ impl Disk {
     }
 
     /// The free space, bytes.
-    ///
-    /// # Panics
-    /// The file system does not report it.
     #[must_use]
     pub fn free(&self) -> u64 {
         let said = std::process::Command::new("df")
@@ -281,9 +267,6 @@ pub struct Quota {
 impl Quota {
     /// Moves the contents of `folder` to a new file system in the file `image`, with a quota of `bytes`. No process
     /// may have open files in the folder.
-    ///
-    /// # Panics
-    /// The file system cannot be created.
     #[must_use]
     pub fn over(folder: &Path, image: &Path, bytes: u64) -> Self {
         File::create(image)
@@ -339,8 +322,6 @@ impl Quota {
         fs::remove_file(self.at.join(BALLAST)).expect("the ballast goes");
     }
 
-    /// # Panics
-    /// The file system refuses the quota.
     pub fn set(&self, bytes: u64) {
         let bytes = bytes.to_string();
         must(

@@ -39,9 +39,6 @@ pub struct FaultyDisk {
 
 impl FaultyDisk {
     /// Compiles the library into `folder`.
-    ///
-    /// # Panics
-    /// The library cannot be compiled.
     #[must_use]
     pub fn new(folder: &Path) -> Self {
         let disk = Self {

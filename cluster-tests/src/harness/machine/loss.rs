@@ -33,9 +33,6 @@ impl Loss {
     ];
 
     /// Returns whether the node has such a file.
-    ///
-    /// # Panics
-    /// The file cannot be changed.
     #[must_use]
     pub fn strike(self, data_dir: &Path) -> bool {
         let extension = match self {
@@ -75,9 +72,6 @@ impl Run {
     }
 
     /// Waits until `status` says that all is well. Then has every node read all its bodies, and records the results.
-    ///
-    /// # Panics
-    /// The cluster does not become healthy, or a node does not answer.
     pub fn compare_bodies(&self) {
         self.sandbox.wait_until_healthy();
         for node in self.sandbox.alive() {

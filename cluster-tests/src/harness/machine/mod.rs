@@ -65,9 +65,6 @@ impl Machine {
 
 /// Makes a file system in memory for the disks of all machines. The disks' own file systems have the page cache
 /// that a power cut empties. The layer below never loses data, so it need not be a real disk.
-///
-/// # Panics
-/// The file system cannot be created.
 pub(crate) fn prepare(folder: &Path) {
     let disks = folder.join("disks");
     fs::create_dir_all(&disks).expect("a folder for disks");
@@ -83,9 +80,6 @@ pub(crate) fn prepare(folder: &Path) {
 }
 
 /// A machine with an empty disk of `disk_bytes`, configured for a node called `nN`.
-///
-/// # Panics
-/// The machine cannot be created.
 pub(crate) fn new(
     folder: &Path,
     number: u8,
@@ -132,7 +126,8 @@ pub(crate) fn new(
 
 /// Puts a stopped node on the machine with this number. It keeps its disk.
 pub(super) fn move_to(node: &mut Node, number: u8) {
-    let (old, new) = (node.smtp.ip(), smtp_address(number).ip());
+    let old = node.smtp.ip();
+    let new = smtp_address(number).ip();
     let text = fs::read_to_string(&node.config).expect("a configuration");
     let text = text.replace(&format!("\"{old}:"), &format!("\"{new}:"));
     fs::write(&node.config, text).expect("a configuration");

@@ -72,9 +72,6 @@ pub struct Server {
 
 impl Server {
     /// Starts the machine. It needs separate namespaces.
-    ///
-    /// # Panics
-    /// The machine does not start.
     #[must_use]
     pub fn boot() -> Self {
         Self::boot_by(Command::new("sh"), Ipv4Addr::LOCALHOST.into())
@@ -136,9 +133,6 @@ impl Server {
     }
 
     /// Copies a file to this path on the machine.
-    ///
-    /// # Panics
-    /// The file cannot be written.
     pub fn put(&self, from: &Path, to: &str, mode: u32) {
         let to = PathBuf::from(format!("/proc/{}/root{to}", self.first));
         fs::create_dir_all(to.parent().expect("a folder")).expect("a folder");
@@ -147,9 +141,6 @@ impl Server {
     }
 
     /// Runs a line in a shell as root.
-    ///
-    /// # Panics
-    /// The shell cannot be started.
     #[must_use]
     pub fn run(&self, line: &str) -> Output {
         Command::new("nsenter")
@@ -161,9 +152,6 @@ impl Server {
     }
 
     /// Runs a line that must succeed. Returns its output.
-    ///
-    /// # Panics
-    /// The line fails.
     pub fn must(&self, line: &str) -> String {
         let ran = self.run(line);
         let said = String::from_utf8_lossy(&ran.stdout).into_owned();

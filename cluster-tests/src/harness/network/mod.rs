@@ -84,9 +84,6 @@ impl Network {
     }
 
     /// A network whose links can be made slow or lossy. They are good at first. The nodes use `wan_profile`.
-    ///
-    /// # Panics
-    /// The network cannot be created.
     #[must_use]
     pub fn with_relays(machines: u8, wan_profile: &'static str, seed: u64) -> Self {
         let mut network = Self::new(machines);
@@ -150,15 +147,14 @@ impl Network {
     }
 
     /// Adds a machine and returns its number.
-    ///
-    /// # Panics
-    /// The machine cannot be created.
     pub fn add_machine(&mut self) -> u8 {
         self.machines += 1;
         let machine = self.machines;
-        let (space, line) = (namespace(machine), line(machine));
+        let space = namespace(machine);
+        let line = line(machine);
         let gateway = Ipv4Addr::new(10, 77, machine, 1).to_string();
-        let (ours, theirs) = (format!("{gateway}/30"), format!("{}/30", address(machine)));
+        let ours = format!("{gateway}/30");
+        let theirs = format!("{}/30", address(machine));
         must("ip", &["netns", "add", &space]);
         must(
             "ip",
@@ -202,9 +198,6 @@ impl Network {
 
     /// Gives the senders a public address, so that nodes check them. New nodes ask [`DNS`], and have a portal
     /// and a port for submission.
-    ///
-    /// # Panics
-    /// The rule cannot be created.
     pub fn make_public(&mut self) {
         let (address, port) = (SENDERS_ADDRESS.to_string(), SMTP_PORT.to_string());
         must("ip", &["address", "add", &address, "dev", "lo"]);
@@ -237,7 +230,8 @@ impl Network {
 
     /// Whether a machine's new connections to the servers of the test are refused from now on.
     pub(super) fn set_closed(&self, machine: u8, is_closed: bool) {
-        let (change, from) = (if is_closed { "-A" } else { "-D" }, address(machine));
+        let change = if is_closed { "-A" } else { "-D" };
+        let from = address(machine);
         let rule = format!(
             "-w -t nat {change} PREROUTING -s {from} -d {HOME} -p tcp -j REDIRECT --to-ports {CLOSED_PORT}"
         );
@@ -265,9 +259,6 @@ impl Network {
     }
 
     /// From now on, clients of the flood port come from many addresses.
-    ///
-    /// # Panics
-    /// The rule cannot be created.
     pub fn disguise_floods(&self) {
         let host = |last| Ipv4Addr::new(10, 77, 0, last);
         for last in FLOOD_HOSTS {
@@ -303,9 +294,6 @@ impl Network {
     }
 
     /// Drops packets on exactly these links from now on.
-    ///
-    /// # Panics
-    /// The rules cannot be changed.
     pub fn cut(&mut self, links: &BTreeSet<Link>) {
         if let Some(relays) = &self.relays {
             relays.cut(|link| links.contains(link));

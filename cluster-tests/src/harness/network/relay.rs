@@ -67,11 +67,13 @@ impl Relays {
         for (from, to) in links {
             let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, 0))?;
             ports.insert((*from, *to), listener.local_addr()?.port());
-            let (out, back) = (lines[&(*from, *to)].clone(), lines[&(*to, *from)].clone());
+            let out = lines[&(*from, *to)].clone();
+            let back = lines[&(*to, *from)].clone();
             let target = address(*to);
             thread::spawn(move || {
                 for (count, stream) in (seed..).zip(listener.incoming()) {
-                    let (out, back) = (out.clone(), back.clone());
+                    let out = out.clone();
+                    let back = back.clone();
                     thread::spawn(move || {
                         // An error means that one of the two connections has ended.
                         drop(stream.and_then(|stream| lead(stream, target, &out, &back, count)));

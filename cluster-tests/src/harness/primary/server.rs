@@ -37,9 +37,6 @@ struct Sessions {
 
 impl SmtpServer {
     /// `script_for` gets the address of each client, in the order of the connections.
-    ///
-    /// # Panics
-    /// Another program has taken the port.
     #[must_use]
     pub fn start<S: Script>(
         address: SocketAddr,

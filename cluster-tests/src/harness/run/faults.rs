@@ -191,9 +191,6 @@ impl Run {
     }
 
     /// Adds a machine whose node joins while a member is killed. The killed node comes back after that.
-    ///
-    /// # Panics
-    /// See [`Self::add_next_machine`].
     pub fn add_machine_while_killing(&mut self, victim: &str) {
         self.began(Fault::Kill, &[victim.to_owned()]);
         let pid = self.sandbox.pid(victim);

@@ -67,7 +67,8 @@ impl Run {
     /// # Panics
     /// No senders run, or another member stays behind.
     pub fn set_back(&mut self, image: &Image) {
-        let (name, nodes) = (&image.node, [image.node.clone()]);
+        let name = &image.node;
+        let nodes = [image.node.clone()];
         self.began(Fault::SetBack, &nodes);
         self.kill(name);
         self.wait_until_complete_without(name);

@@ -63,9 +63,6 @@ impl Run {
     }
 
     /// Gives a domain of [`Self::with_names`] a new primary, which is down at first. Returns the former one.
-    ///
-    /// # Panics
-    /// The run does not have the domain.
     pub fn change_primary(&mut self, domain: &str, desk: &Desk) -> Primary {
         let primary = self.primaries.iter_mut().find(|it| it.domain() == domain);
         let primary = primary.expect("a domain of the run");

@@ -15,9 +15,6 @@ use crate::random::Random;
 impl Sandbox {
     /// Sets the error of a node's clock, in milliseconds, and waits until the node has noticed it. Only for nodes
     /// on separate machines.
-    ///
-    /// # Panics
-    /// The file cannot be written, or the node does not answer.
     pub fn set_clock(&self, name: &str, ahead_ms: i64) {
         self.turn_clock(name, ahead_ms);
         // A round begins with a look at the clock.
@@ -29,17 +26,11 @@ impl Sandbox {
     }
 
     /// Sets the error of a node's clock without waiting.
-    ///
-    /// # Panics
-    /// The file cannot be written.
     pub fn turn_clock(&self, name: &str, ahead_ms: i64) {
         self.node(name).turn_clock(ahead_ms);
     }
 
     /// Sends SIGKILL, and waits until the process has ended.
-    ///
-    /// # Panics
-    /// The process does not end.
     pub fn kill(&mut self, name: &str) {
         let was_dead = !self.dead.insert(name.to_owned());
         self.paused.remove(name);
@@ -65,9 +56,6 @@ impl Sandbox {
     }
 
     /// Sends SIGTERM, and waits until the node has stopped cleanly.
-    ///
-    /// # Panics
-    /// The node does not stop.
     pub fn terminate(&mut self, name: &str) {
         let pid = self.pid(name);
         signal("TERM", pid);
@@ -203,17 +191,11 @@ impl Sandbox {
     }
 
     /// Starts a node with the current contents of its data directory.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
     pub fn restart(&mut self, name: &str) {
         self.restart_as(name, &binary(), &[]);
     }
 
     /// Starts a node with another binary or environment.
-    ///
-    /// # Panics
-    /// The binary cannot be started.
     pub fn restart_as(&mut self, name: &str, binary: &Path, environment: &[(&str, String)]) {
         self.restore_power(name);
         let child = self
@@ -228,9 +210,6 @@ impl Sandbox {
     }
 
     /// Sets the feature level that a stopped node supports after its next start. `None`: the newest.
-    ///
-    /// # Panics
-    /// The configuration cannot be written.
     pub fn set_level(&self, name: &str, level: Option<u32>) {
         let file = &self.node(name).config;
         let text = fs::read_to_string(file).expect("a configuration");

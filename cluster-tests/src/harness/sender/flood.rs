@@ -61,9 +61,6 @@ struct State {
 impl Flood {
     /// Starts `silent` connections that stay as long as the node allows, and `of_each` clients of every other kind.
     /// They come back whenever the node disconnects them.
-    ///
-    /// # Panics
-    /// This machine cannot start more threads.
     #[must_use]
     pub fn start(node: SocketAddr, domain: &str, silent: usize, of_each: usize) -> Self {
         let state = Arc::new(State::default());
@@ -73,7 +70,8 @@ impl Flood {
         let threads = pests
             .into_iter()
             .map(|(pest, count)| {
-                let (state, domain) = (Arc::clone(&state), domain.to_owned());
+                let state = Arc::clone(&state);
+                let domain = domain.to_owned();
                 thread::Builder::new()
                     .stack_size(PEST_STACK_BYTES * 4)
                     .spawn(move || {
@@ -137,15 +135,16 @@ impl State {
 
     /// Keeps `count` connections open. Replaces those that were closed.
     fn sit(&self, node: SocketAddr, count: usize) {
-        let mut seats: Vec<TcpStream> = Vec::new();
+        let mut connections: Vec<TcpStream> = Vec::new();
         while !self.is_over() {
-            seats.retain(|seat| {
+            connections.retain(|connection| {
                 let mut bytes = [0; 512];
-                seat.set_nonblocking(true).is_ok() && !matches!((&*seat).read(&mut bytes), Ok(0))
+                connection.set_nonblocking(true).is_ok()
+                    && !matches!((&*connection).read(&mut bytes), Ok(0))
             });
-            while seats.len() < count && !self.is_over() {
+            while connections.len() < count && !self.is_over() {
                 match self.connect(node) {
-                    Ok(seat) => seats.push(seat),
+                    Ok(connection) => connections.push(connection),
                     Err(_) => break,
                 }
             }

@@ -89,7 +89,8 @@ impl Letter {
     /// Makes it a letter from any kind of sender to any kind of mailbox. Some are spam.
     pub(crate) fn vary(&mut self) {
         use Sender::{Forged, Proven, Shaky, Unknown};
-        let (mut random, number) = (Random::new(self.seed ^ !self.number), self.number);
+        let mut random = Random::new(self.seed ^ !self.number);
+        let number = self.number;
         if !self.reverse_path.is_empty() {
             let sender = random.pick(&[Proven, Shaky, Unknown, Forged]);
             self.reverse_path = format!("author{number}@{}", sender.domain());
@@ -114,7 +115,8 @@ impl Letter {
     /// The message as one attempt sends it.
     #[must_use]
     pub fn bytes(&self, attempt: AttemptId) -> Vec<u8> {
-        let (number, subject) = (self.number, if self.is_spam { SPAM } else { "Letter" });
+        let number = self.number;
+        let subject = if self.is_spam { SPAM } else { "Letter" };
         let mut text = format!(
             "{ATTEMPT_HEADER}{}\r\nFrom: author{number}@sender.test\r\nSubject: {subject} {number}\r\n\
              Message-ID: <letter{number}@sender.test>\r\n\r\n",

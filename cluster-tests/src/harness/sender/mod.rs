@@ -116,7 +116,8 @@ impl Load {
         let mut sessions: Vec<Option<Session>> = self.nodes.iter().map(|_| None).collect();
         while !self.is_stopped() {
             thread::sleep(PACE);
-            let (mut letter, is_varied) = (self.letter(), self.is_varied.load(Ordering::Relaxed));
+            let mut letter = self.letter();
+            let is_varied = self.is_varied.load(Ordering::Relaxed);
             if random.one_in(SERIES_ONE_IN) {
                 letter.continue_series(at);
             } else if is_varied {
@@ -255,7 +256,9 @@ impl Session {
         } else {
             record_attempt(&load.recorder, attempt, &errand.letter, &self.node, &text);
         }
-        let (node, letters, chunking) = (self.node.clone(), self.letters, self.chunking);
+        let node = self.node.clone();
+        let letters = self.letters;
+        let chunking = self.chunking;
         let (wire, code) = self.transact(&load.recorder, attempt, errand, &text, cut)?;
         Some((
             code,

@@ -45,7 +45,8 @@ pub fn check(history: &History) -> Verdict {
     let mut domains: BTreeMap<&str, Stored> = BTreeMap::new();
     let mut delivered: BTreeMap<u64, (f64, &str, AttemptId, &[String])> = BTreeMap::new();
     let mut heard: VecDeque<(f64, &str, AttemptId, Vec<&String>)> = VecDeque::new();
-    let (begun, courses) = (history.begun(), history.courses());
+    let begun = history.begun();
+    let courses = history.courses();
     // Such a message may leave the queue at any time.
     let may_fail = |attempt: &AttemptId| {
         tries
@@ -62,7 +63,8 @@ pub fn check(history: &History) -> Verdict {
     let unheard = history.limits().room_after;
     let mut repeated: BTreeSet<AttemptId> = BTreeSet::new();
     let mut over_quota: BTreeSet<AttemptId> = BTreeSet::new();
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         while let Some((_, domain, attempt, recipients)) =
             heard.pop_front_if(|(since, ..)| at >= *since + unheard)

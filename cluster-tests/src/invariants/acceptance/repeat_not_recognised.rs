@@ -14,9 +14,11 @@ const MUCH_MAIL: usize = 1000;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let (finalized, passed) = (history.finalized(), history.passed());
+    let finalized = history.finalized();
+    let passed = history.passed();
     let mut begun: BTreeMap<AttemptId, (f64, usize)> = BTreeMap::new();
-    let (mut accepted, mut late) = (0, BTreeSet::new());
+    let mut accepted = 0;
+    let mut late = BTreeSet::new();
     // The ids of the repeated attempts.
     let mut repeated: BTreeMap<AttemptId, BTreeSet<&str>> = BTreeMap::new();
     let mut excused = passed;
@@ -62,7 +64,8 @@ fn are_a_day_apart(ids: &BTreeSet<&str>) -> bool {
         });
         Some(ms? as f64 / 1000.0)
     };
-    let (first, last) = (ids.first().and_then(seconds), ids.last().and_then(seconds));
+    let first = ids.first().and_then(seconds);
+    let last = ids.last().and_then(seconds);
     first
         .zip(last)
         .is_some_and(|(first, last)| last - first >= DAY)

@@ -43,7 +43,8 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
 }
 
 fn bans(history: &History, under_way: f64) -> Vec<Ban<'_>> {
-    let (promises_from, mut bans) = (history.promises_from(), Vec::new());
+    let promises_from = history.promises_from();
+    let mut bans = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Commanded(stop) if at > promises_from => bans.push(Ban {
@@ -74,7 +75,8 @@ impl Ban<'_> {
     }
 
     fn breach(&self, history: &History) -> Option<String> {
-        let (mut freezes, mut late) = (self.freezes(history), Vec::new());
+        let mut freezes = self.freezes(history);
+        let mut late = Vec::new();
         for (at, event) in history.timed() {
             if let Event::Arrived {
                 primary,
@@ -217,7 +219,8 @@ mod tests {
     #[test]
     fn a_node_that_wakes_may_end_one_message_on_each_connection() {
         let wakes = |frozen, second, count| {
-            let (fault, nodes) = (Fault::Pause, vec!["n1".into()]);
+            let fault = Fault::Pause;
+            let nodes = vec!["n1".into()];
             let woken = Event::FaultEnded { fault, nodes };
             let mut events = vec![(frozen, began(fault)), (30.0, woken)];
             events.extend(vec![(second, arrived("M1", 25)); count]);

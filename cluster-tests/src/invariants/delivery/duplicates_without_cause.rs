@@ -12,7 +12,8 @@ use crate::invariants::Verdict;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let (disturbances, finalized) = (history.disturbances(), history.promises_from());
+    let disturbances = history.disturbances();
+    let finalized = history.promises_from();
     let struck: HashSet<&String> = (history.events.iter())
         .flat_map(|event| match event {
             Event::FaultBegan { nodes, .. } => &nodes[..],

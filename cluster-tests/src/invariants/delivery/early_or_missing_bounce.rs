@@ -19,7 +19,8 @@ const AHEAD: f64 = 2.0;
 pub fn check(history: &History) -> Verdict {
     let tries = history.tries();
     let tries: BTreeMap<AttemptId, &Try<'_>> = tries.iter().map(|t| (t.attempt, t)).collect();
-    let (begun, lifetimes) = (history.begun(), history.first_lifetimes());
+    let begun = history.begun();
+    let lifetimes = history.first_lifetimes();
     let disturbances = history.disturbances();
     let recorded = history.limits().no_bounce_after;
     let days_pass = history
@@ -31,7 +32,8 @@ pub fn check(history: &History) -> Verdict {
     let mut delivered: BTreeSet<(AttemptId, &str)> = BTreeSet::new();
     // The first delivery whose 250 a node has read.
     let mut heard: BTreeMap<(AttemptId, &str), f64> = BTreeMap::new();
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Delivered {
@@ -184,7 +186,8 @@ mod tests {
 
     #[test]
     fn mail_whose_250_was_lost_may_bounce_until_a_node_has_read_one() {
-        let (lost, reported) = (delivered(1, &[TO]), bounced(Some(1), "s@sender.test"));
+        let lost = delivered(1, &[TO]);
+        let reported = bounced(Some(1), "s@sender.test");
         let ending = [later(), vec![reported]].concat();
         let in_doubt = [std::slice::from_ref(&lost), &ending].concat();
         assert_eq!(check(&run(110, &in_doubt)), Verdict::Holds { tried: 1 });

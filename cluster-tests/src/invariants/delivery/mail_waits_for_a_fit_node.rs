@@ -67,10 +67,13 @@ pub fn check(history: &History) -> Verdict {
 
 fn check_within(history: &History, limits: &Limits) -> Verdict {
     let bound = limits.good_seconds;
-    let (waits, promises_from) = (history.waits(), history.promises_from());
+    let waits = history.waits();
+    let promises_from = history.promises_from();
     let (mut flows, mut faults) = (BTreeMap::<&str, Flow>::new(), Faults::default());
-    let (mut attempts, mut last_good) = (HashMap::new(), None);
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut attempts = HashMap::new();
+    let mut last_good = None;
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         let mut is_good = false;
         match event {
@@ -185,7 +188,8 @@ mod tests {
     fn verdict(node: &str, latency: f64, moved: f64, more: &[(f64, Event)]) -> Verdict {
         let mut events = vec![(0.0, serves(25, true)), (2.0, began(Fault::AddressRefused))];
         for number in 1..60 {
-            let (at, from) = (number as f64, if number == 1 { 0.0 } else { moved });
+            let at = number as f64;
+            let from = if number == 1 { 0.0 } else { moved };
             events.extend([
                 (at, attempt_at(node, number, TO)),
                 (at + latency, replied(number, 250)),
@@ -221,7 +225,8 @@ mod tests {
             is_up: true,
             is_reliable: false,
         };
-        let (fault, nodes) = (Fault::Kill, vec!["n3".to_owned()]);
+        let fault = Fault::Kill;
+        let nodes = vec!["n3".to_owned()];
         let second_node = Event::FaultBegan { fault, nodes };
         for reason in [
             serves(25, false),

@@ -13,7 +13,8 @@ use crate::invariants::Verdict;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let (courses, finalized) = (history.courses(), history.finalized());
+    let courses = history.courses();
+    let finalized = history.finalized();
     let mut series: BTreeMap<(&str, &str), Vec<(AttemptId, &Course<'_>)>> = BTreeMap::new();
     for ((attempt, to), course) in &courses {
         let has_its_place =
@@ -27,7 +28,8 @@ pub fn check(history: &History) -> Verdict {
         }
     }
     let lapses = lapses(history);
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for ((from, to), letters) in series.iter().filter(|(_, letters)| letters.len() > 1) {
         let mut hindrances = hindrances(history, from, domain_of(to));
         let mut overtaken = Vec::new();
@@ -83,7 +85,8 @@ fn hindrances(history: &History, from: &str, domain: &str) -> Vec<f64> {
 /// The times in which any message may lose its place.
 fn lapses(history: &History) -> Vec<(f64, f64)> {
     let hangs = history.limits().hangs;
-    let (mut lapses, mut paused) = (Vec::new(), BTreeMap::new());
+    let mut lapses = Vec::new();
+    let mut paused = BTreeMap::new();
     for ((at, event), real) in history.dated().zip(&history.times) {
         match event {
             Event::FaultBegan {

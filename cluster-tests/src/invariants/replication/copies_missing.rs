@@ -7,7 +7,8 @@ use crate::invariants::Verdict;
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     let mut first_at = BTreeMap::new();
     for event in &history.events {
         match event {

@@ -27,13 +27,15 @@ pub fn check(history: &History) -> Verdict {
             _ => None,
         })
         .collect();
-    let (courses, lifetimes) = (history.courses(), history.lifetimes());
+    let courses = history.courses();
+    let lifetimes = history.lifetimes();
     let by_older_rules = history.ended_by_older_rules(&courses);
     let had_full_disk = history.faults().contains_key(&Fault::DiskFull);
     let had_bit_rot = history.faults().contains_key(&Fault::BitRot);
     let finalized = history.finalized();
     let mut kinds: BTreeMap<String, usize> = BTreeMap::new();
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for ((attempt, to), course) in &courses {
         let Some(acknowledged) = course.acknowledged else {
             continue;
@@ -464,7 +466,8 @@ mod tests {
                 ..row(State::OnHold, None, None)
             }])
         };
-        let (rot, damaged) = (began(Fault::BitRot), on_hold("damaged: no good copy"));
+        let rot = began(Fault::BitRot);
+        let damaged = on_hold("damaged: no good copy");
         assert_eq!(faults(PROVEN, &[rot.clone(), damaged.clone()]), "");
         assert!(faults(PROVEN, &[damaged]).contains("no person"));
         assert!(faults(PROVEN, &[rot, on_hold("")]).contains("no person"));

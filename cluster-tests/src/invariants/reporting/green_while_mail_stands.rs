@@ -18,7 +18,9 @@ pub fn check(history: &History) -> Verdict {
 
 fn check_within(history: &History, limits: &Limits) -> Verdict {
     let noticed = limits.stall_shown;
-    let (mut open, mut waits, mut accepted) = (BTreeMap::new(), rejections(history), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut waits = rejections(history);
+    let mut accepted = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Attempt { attempt, node, .. } | Event::Repeated { attempt, node } => {
@@ -39,7 +41,8 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
             accepted.push(at);
         }
     }
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         let Event::Health {
             node,
@@ -49,7 +52,8 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
         else {
             continue;
         };
-        let (from, until) = (at - noticed, at + RECOVERED);
+        let from = at - noticed;
+        let until = at + RECOVERED;
         let is_waiting = |it: &(&String, f64, f64)| it.0 == node && it.1 <= from && until <= it.2;
         if waits.iter().any(is_waiting) && !accepted.iter().any(|at| (from..until).contains(at)) {
             tried += 1;
@@ -61,7 +65,8 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
 
 /// The times in which a node has answered nothing but 451. An answer about a recipient says nothing about the node.
 fn rejections(history: &History) -> Vec<(&String, f64, f64)> {
-    let (mut attempts, mut unverified) = (BTreeMap::new(), BTreeSet::new());
+    let mut attempts = BTreeMap::new();
+    let mut unverified = BTreeSet::new();
     let (mut open, mut ended) = (BTreeMap::<&String, (&String, f64, f64)>::new(), Vec::new());
     for (at, event) in history.timed() {
         match event {
@@ -118,9 +123,11 @@ mod tests {
     fn verdict_on_retries(code: u16, every: usize) -> Verdict {
         let mut events = Vec::new();
         for second in (0..=30).step_by(every) {
-            let (at, begun) = (second as f64, attempt(second, 1, &["a@example.test"]));
+            let at = second as f64;
+            let begun = attempt(second, 1, &["a@example.test"]);
             if let (20, Event::Attempt { node, .. }) = (second, begun.clone()) {
-                let (view, is_green) = ("/readyz", true);
+                let view = "/readyz";
+                let is_green = true;
                 events.push((
                     at,
                     Event::Health {

@@ -48,7 +48,8 @@ pub fn check(history: &History) -> Verdict {
     }
     let finders = [without_quorum, held_up, turned_away, left_to_a_person];
     let troubles: Vec<Trouble<'_>> = finders.iter().flat_map(|find| find(history)).collect();
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         let Event::Colour {
             node,
@@ -83,7 +84,8 @@ fn without_quorum(history: &History) -> Vec<Trouble<'_>> {
     for (at, event) in history.timed() {
         if let Event::Minority { nodes } = event {
             for (node, from) in since.extract_if(.., |node, _| !nodes.iter().any(|it| it == node)) {
-                let (what, node) = ("the node had no quorum", Some(node));
+                let what = "the node had no quorum";
+                let node = Some(node);
                 troubles.push(Trouble {
                     what,
                     domain: None,
@@ -116,8 +118,11 @@ fn acknowledged(history: &History) -> BTreeMap<AttemptId, f64> {
 /// A primary got nothing for long, and then a message that had waited. Neither it nor a person had set that aside.
 fn held_up(history: &History) -> Vec<Trouble<'_>> {
     let moving = history.limits().moving;
-    let (acknowledged, mut set_aside) = (acknowledged(history), BTreeSet::new());
-    let (mut last, mut seen, mut troubles) = (BTreeMap::new(), BTreeSet::new(), Vec::new());
+    let acknowledged = acknowledged(history);
+    let mut set_aside = BTreeSet::new();
+    let mut last = BTreeMap::new();
+    let mut seen = BTreeSet::new();
+    let mut troubles = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Acted { id, .. } => drop(set_aside.insert(id)),
@@ -162,8 +167,9 @@ fn turned_away(history: &History) -> Vec<Trouble<'_>> {
             .iter()
             .map(|it| domain_of(it))
     };
-    let (mut limited, mut full_since, mut troubles) =
-        (BTreeSet::new(), BTreeMap::new(), Vec::new());
+    let mut limited = BTreeSet::new();
+    let mut full_since = BTreeMap::new();
+    let mut troubles = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Quota { domain, .. } => drop(limited.insert(domain.as_str())),
@@ -201,7 +207,8 @@ fn turned_away(history: &History) -> Vec<Trouble<'_>> {
 /// The books list mail that is on hold or has expired. That lasts until a person acts, or days pass.
 fn left_to_a_person(history: &History) -> Vec<Trouble<'_>> {
     let noticed = history.limits().trouble_shown;
-    let (mut open, mut troubles) = (BTreeMap::new(), Vec::new());
+    let mut open = BTreeMap::new();
+    let mut troubles = Vec::new();
     let mut acted_on = BTreeSet::new();
     for (at, event) in history.timed() {
         match event {
@@ -240,7 +247,8 @@ mod tests {
 
     /// The domain is green at second 50.
     fn verdict(mut events: Vec<(f64, Event)>) -> Verdict {
-        let (node, domain) = ("n1".to_owned(), "example.test".to_owned());
+        let node = "n1".to_owned();
+        let domain = "example.test".to_owned();
         events.push((
             50.0,
             Event::Colour {
@@ -271,7 +279,8 @@ mod tests {
                 ]
             },
             |end| {
-                let (domain, messages) = ("example.test".to_owned(), 1);
+                let domain = "example.test".to_owned();
+                let messages = 1;
                 let over = || Event::OverQuota {
                     attempt: AttemptId(1),
                 };

@@ -17,7 +17,8 @@ const BACK: &str = "server.back";
 
 #[must_use]
 pub fn check(history: &History) -> Verdict {
-    let (mut tried, mut broken) = (0, Vec::new());
+    let mut tried = 0;
+    let mut broken = Vec::new();
     for (at, event) in history.timed() {
         if let Event::Notifies { domain, seconds } = event {
             let outages = outages(history, domain, at);
@@ -39,7 +40,8 @@ pub fn check(history: &History) -> Verdict {
 
 /// From when to when the primary was down, since `first`.
 fn outages(history: &History, of: &str, first: f64) -> Vec<(f64, f64)> {
-    let (mut since, mut outages) = (Some(first), Vec::new());
+    let mut since = Some(first);
+    let mut outages = Vec::new();
     for (at, event) in history.timed() {
         match event {
             Event::Primary {
@@ -62,7 +64,8 @@ fn certain(outages: &[(f64, f64)], threshold: f64, noticed: f64) -> usize {
 
 /// The number of outages that were told completely.
 fn notices_about(history: &History, of: &str) -> Result<usize, String> {
-    let (mut by_id, mut in_order) = (BTreeMap::new(), Vec::new());
+    let mut by_id = BTreeMap::new();
+    let mut in_order = Vec::new();
     for event in &history.events {
         let Event::Notice {
             id,
@@ -119,11 +122,9 @@ mod tests {
         ];
         events.extend(requests.split_terminator(", ").map(|request| {
             let words: Vec<&str> = request.split(' ').collect();
-            let (id, kind, outage) = (
-                words[0].to_owned(),
-                format!("server.{}", words[1]),
-                words[2].to_owned(),
-            );
+            let id = words[0].to_owned();
+            let kind = format!("server.{}", words[1]);
+            let outage = words[2].to_owned();
             Event::Notice {
                 id,
                 domain: domain(),

@@ -24,9 +24,6 @@ const ACCOUNTS: [&str; 4] = ["postfix", "postdrop", "Debian-exim", "_rspamd"];
 const FIRST_ID: u32 = 59_900;
 
 /// Shows Debian's packages to this test. It needs separate namespaces.
-///
-/// # Panics
-/// One of the programs is missing.
 pub fn need_programs(programs: &[&str]) {
     if let Err(why) = show_packages() {
         panic!("{why}");
@@ -46,7 +43,8 @@ fn show_packages() -> Result<(), String> {
         return Ok(());
     }
     for folder in ["usr", "etc"] {
-        let (ours, whole) = (packages.join(folder), format!("/{folder}"));
+        let ours = packages.join(folder);
+        let whole = format!("/{folder}");
         let layers = format!("lowerdir={}:{whole}", ours.display());
         run("mount", &["-t", "overlay", "none", "-o", &layers, &whole])?;
     }
@@ -109,9 +107,6 @@ pub(crate) fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> Result<Str
 }
 
 /// Runs a command that must succeed.
-///
-/// # Panics
-/// The command fails.
 pub(crate) fn must<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> String {
     run(program, arguments).unwrap_or_else(|why| panic!("{why}"))
 }
@@ -131,9 +126,6 @@ pub(crate) struct Running(Child);
 
 impl Running {
     /// Starts a program, and waits until it listens at all these addresses.
-    ///
-    /// # Panics
-    /// The program does not start.
     pub(crate) fn start(command: &mut Command, listens: &[SocketAddr]) -> Self {
         let name = command.get_program().to_string_lossy().into_owned();
         let running = command

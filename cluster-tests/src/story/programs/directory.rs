@@ -23,9 +23,6 @@ impl Directory {
     pub const LOGIN: (&str, &str) = ("cn=backup,dc=example,dc=test", "directory secret");
 
     /// A running directory with these entries below `dc=example,dc=test`, as LDIF.
-    ///
-    /// # Panics
-    /// OpenLDAP refuses them.
     #[must_use]
     pub fn start(entries: &str) -> Self {
         let folder = folder("slapd");
@@ -58,9 +55,6 @@ impl Directory {
     }
 
     /// Starts it again with more entries.
-    ///
-    /// # Panics
-    /// OpenLDAP refuses them.
     pub fn add(&mut self, entries: &str) {
         self.stop();
         let [settings, file] = ["slapd.conf", "new.ldif"]

@@ -19,9 +19,6 @@ pub struct Exim {
 
 impl Exim {
     /// A server that refuses all recipients except `user`.
-    ///
-    /// # Panics
-    /// The files cannot be written.
     #[must_use]
     pub fn with_mailbox(user: &str) -> Self {
         let folder = folder("exim");
@@ -70,9 +67,6 @@ maildir:
 
     /// It listens on port 465 instead, with TLS at once, and accepts mail only after a login with this password. To be
     /// called before its start.
-    ///
-    /// # Panics
-    /// The files cannot be written.
     pub fn want_login(&mut self, certificate: &Certificate, password: &str) {
         self.address.set_port(465);
         let [file, pem] = ["exim.conf", "tls.pem"].map(|name| self.folder.path().join(name));
@@ -101,8 +95,6 @@ plain:
         self.address
     }
 
-    /// # Panics
-    /// The server does not start.
     pub fn start(&mut self) {
         let mut command = Command::new("exim4");
         command
@@ -125,9 +117,6 @@ plain:
     }
 
     /// Waits until the mailbox has this many messages.
-    ///
-    /// # Panics
-    /// The messages do not arrive in time.
     pub fn wait_for(&self, count: usize) -> Vec<Delivered> {
         wait_for_many(count, "messages in Exim", || self.messages().len());
         self.messages()

@@ -43,9 +43,6 @@ pub struct Postfix {
 
 impl Postfix {
     /// A server with more lines for main.cf.
-    ///
-    /// # Panics
-    /// The files cannot be written.
     #[must_use]
     pub fn new(settings: &str) -> Self {
         let folder = folder("postfix");
@@ -77,9 +74,6 @@ impl Postfix {
     }
 
     /// A customer's server with one mailbox, and more lines for main.cf.
-    ///
-    /// # Panics
-    /// See [`Self::new`].
     #[must_use]
     pub fn with_mailbox(user: &str, settings: &str) -> Self {
         let (_, domain) = user.split_once('@').expect("an address");
@@ -100,18 +94,12 @@ impl Postfix {
     }
 
     /// It also listens at this address, with these options for `smtpd`. To be called before its start.
-    ///
-    /// # Panics
-    /// The file cannot be written.
     pub fn listen(&self, address: SocketAddr, options: &str) {
         self.add_service(&format!("{address} inet n - n - - smtpd {options}"));
     }
 
     /// It has Debian's policyd-spf, as shipped, check each client. That asks the machine's name server, so 127.0.0.1
     /// becomes that for this test. To be called before its start.
-    ///
-    /// # Panics
-    /// The files cannot be changed.
     pub fn check_spf(&self) {
         self.add_service("spf unix - n n - 0 spawn user=nobody argv=/usr/bin/policyd-spf");
         let restrictions = "smtpd_recipient_restrictions = check_policy_service unix:private/spf";
@@ -133,22 +121,15 @@ impl Postfix {
         self.folder.path().join("etc")
     }
 
-    /// # Panics
-    /// The server does not start.
     pub fn start(&self) {
         self.command("postfix", &["start"]);
     }
 
-    /// # Panics
-    /// The server does not stop.
     pub fn stop(&self) {
         self.command("postfix", &["stop"]);
     }
 
     /// Runs one of Postfix's commands for this server. Returns its output.
-    ///
-    /// # Panics
-    /// The command fails.
     pub fn command(&self, program: &str, arguments: &[&str]) -> String {
         let etc = self.etc();
         let this = ["-c", etc.to_str().expect("a path")];
@@ -156,9 +137,6 @@ impl Postfix {
     }
 
     /// Writes a table beside main.cf, and compiles it.
-    ///
-    /// # Panics
-    /// The table is not valid.
     pub fn write_table(&self, name: &str, text: &str) {
         let file = self.etc().join(name);
         fs::write(&file, text).expect("a table");
@@ -177,9 +155,6 @@ impl Postfix {
     }
 
     /// Waits until the mailbox has this many messages.
-    ///
-    /// # Panics
-    /// The messages do not arrive in time.
     pub fn wait_for(&self, count: usize) -> Vec<Delivered> {
         wait_for_many(count, "messages in Postfix", || self.messages().len());
         self.messages()

@@ -41,9 +41,6 @@ pub struct Rspamd {
 impl Rspamd {
     /// Starts rspamd as Debian configures it, behind a backup MX: it takes a message's client from the `Received` field
     /// of a node, and refuses what the owner of the sender's domain asks to reject.
-    ///
-    /// # Panics
-    /// rspamd does not start.
     #[must_use]
     pub fn start(dns: SocketAddr) -> Self {
         let folder = folder("rspamd");
@@ -99,9 +96,6 @@ impl Rspamd {
 
     /// What rspamd finds in a message that a server has received from 203.0.113.7: `R_DKIM_ALLOW`, `R_DKIM_NA`,
     /// `R_DKIM_REJECT`, `DMARC_POLICY_ALLOW`, `DMARC_POLICY_REJECT` and others.
-    ///
-    /// # Panics
-    /// rspamd gives no result.
     #[must_use]
     pub fn symbols(&self, message: &Received) -> BTreeSet<String> {
         let Received { from, text, .. } = message;

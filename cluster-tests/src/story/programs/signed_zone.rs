@@ -23,9 +23,6 @@ pub struct SignedZone {
 
 impl SignedZone {
     /// `records` are lines of a zone file. Each pair in `forged` replaces a text after the zone was signed.
-    ///
-    /// # Panics
-    /// The zone is not valid, or the server does not start.
     #[must_use]
     pub fn start(records: &str, forged: &[(&str, &str)]) -> Self {
         let folder = folder("unbound");

@@ -40,7 +40,9 @@ fn a_node_stops_at_the_first_call_that_fails_and_goes_on_by_itself_where_that_pa
         let mut random = Random::new(run.seed);
         run.send(6);
         run.wait_for_acknowledged(20);
-        let (mut poisoned, mut went_on, mut not_started) = (0, 0, 0);
+        let mut poisoned = 0;
+        let mut went_on = 0;
+        let mut not_started = 0;
         for at in 0..if is_soak() { 10 * CASES } else { CASES } {
             let mut case = Case::draw(at, run.sandbox.names(), &mut random);
             if at % CASES >= COMBINATIONS {

@@ -121,7 +121,8 @@ fn a_node_that_dies_at_any_step_is_done_without() {
         run.primaries_come_up();
         run.send(6);
         run.wait_for_acknowledged(10);
-        let (mut cases, mut steps) = (draw(&mut random), BTreeSet::new());
+        let mut cases = draw(&mut random);
+        let mut steps = BTreeSet::new();
         // Most cases take two to ten seconds. Only the soak plays each step with both faults.
         cases.retain(|case| steps.insert(case.step) || is_soak());
         for case in cases {

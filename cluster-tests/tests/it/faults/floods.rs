@@ -64,7 +64,8 @@ fn a_flood_at_one_node_takes_little_from_anybody_else() {
                 Flood::start(node, DOMAINS[0], silent, OF_EACH)
             })
             .collect();
-        let (begun, before) = (Instant::now(), run.recorder.acknowledged());
+        let begun = Instant::now();
+        let before = run.recorder.acknowledged();
         let flooded_since = run.recorder.now();
         let from = run.load.next_attempt();
         run.wait_for_recovery(Fault::Flood);

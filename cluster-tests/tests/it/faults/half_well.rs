@@ -99,7 +99,8 @@ fn a_node_that_is_deferred_in_random_words_comes_back_and_then_lets_another_try(
 #[ignore = "needs root"]
 fn bounces_and_notices_leave_through_the_one_node_that_gets_out() {
     in_its_own_world(|| {
-        let (run, domain) = (Run::on_machines(3, DISK_BYTES), DOMAINS[0]);
+        let run = Run::on_machines(3, DISK_BYTES);
+        let domain = DOMAINS[0];
         let must = |command: &[&str]| run.sandbox.must("n1", command);
         // A new mailbox gets a notice with its code.
         must(&["notify", "add", "first@sender.test"]);

@@ -33,25 +33,27 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
         run.primaries_are_picky(false);
         run.primaries_behave(Behaviour::Reliable);
         run.primaries_come_up();
-        let (desk, nodes) = (&office.desk, run.sandbox.nodes());
+        let desk = &office.desk;
+        let nodes = run.sandbox.nodes();
         let audit = || {
             desk.ask(&["audit", "--domain", PASSING])
                 .expect("the audit")
         };
-        let (neighbour, before) = (Neighbour::move_in(desk, "5MB"), audit());
+        let neighbour = Neighbour::move_in(desk, "5MB");
+        let before = audit();
         let browsers = Vec::from_iter(nodes.iter().map(|node| office.browser(node)));
-        let (link, costly) = (
-            neighbour.link(&nodes[0]),
-            Neighbour::get_costly_mail(&nodes[0]),
-        );
-        let (is_over, load) = (AtomicBool::new(false), &run.load);
+        let link = neighbour.link(&nodes[0]);
+        let costly = Neighbour::get_costly_mail(&nodes[0]);
+        let is_over = AtomicBool::new(false);
+        let load = &run.load;
         let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
 
         let (changes, rounds) = thread::scope(|scope| {
             let end = End(&is_over);
             let honest = scope.spawn(|| {
                 let rounds = (0..).take_while(goes_on).map(|turn: usize| {
-                    let (node, browser) = (&nodes[turn % 3], &browsers[turn % 3]);
+                    let node = &nodes[turn % 3];
+                    let browser = &browsers[turn % 3];
                     let mut letter = load.letter();
                     (letter.recipients, letter.size) =
                         (vec![format!("reader+{turn}@{PASSING}")], 2_000);

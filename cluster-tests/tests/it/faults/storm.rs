@@ -1,4 +1,4 @@
-//! Many faults at the same time, and no acknowledged mail is lost. With people who make slips, none ends unseen.
+//! Many faults at the same time, and no acknowledged mail is lost. With people who make mistakes, none ends unseen.
 
 mod player;
 
@@ -93,8 +93,10 @@ fn survive_with_people(machines: u8) {
     run.wait_for_acknowledged(30);
     office.pass(HOUR);
 
-    let (length, seed) = (test_time(40), run.seed);
-    let (mut random, begun) = (Random::new(seed), Instant::now());
+    let length = test_time(40);
+    let seed = run.seed;
+    let mut random = Random::new(seed);
+    let begun = Instant::now();
     let mut run = thread::scope(|scope| {
         let people = scope.spawn(|| {
             while begun.elapsed() < length {
@@ -177,7 +179,8 @@ const PHASE: Duration = Duration::from_secs(45);
 fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
     in_its_own_world(|| {
         let mut run = Run::in_public(&node_binary(), 3);
-        let (zone, hook) = (Zone::at(DNS, Duration::from_secs(1)), Hook::at(DNS.ip()));
+        let zone = Zone::at(DNS, Duration::from_secs(1));
+        let hook = Hook::at(DNS.ip());
         zone.says(&run.mx_records());
         let add = [
             "notify",
@@ -194,7 +197,8 @@ fn each_outage_is_told_once_and_is_never_green_while_nodes_fail() {
         for domain in DOMAINS {
             run.sandbox
                 .must("n1", &["domain", "set", domain, "--notify-after", "1s"]);
-            let (domain, seconds) = (domain.to_owned(), 1.0);
+            let domain = domain.to_owned();
+            let seconds = 1.0;
             run.recorder.record(Event::Notifies { domain, seconds });
         }
         run.limit(DOMAINS[1], QUOTA);
@@ -340,7 +344,8 @@ fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
             Block::NoContent,
             Block::Port,
         ] {
-            let (blocked, begun) = (holder, Instant::now());
+            let blocked = holder;
+            let begun = Instant::now();
             run.afflict(&blocked, Ailment::Blocked(block));
             holder = next_deliverer(&run, moved, &blocked);
             eprintln!(
@@ -406,7 +411,8 @@ const STANDSTILL: Duration = Duration::from_secs(STANDSTILL_MAX as u64);
 /// Waits until another node than `not` delivers for the domain, and returns its name. If mail waits too long, it
 /// returns the holder, and the judgement says the rest.
 fn next_deliverer(run: &Run, domain: &str, not: &str) -> String {
-    let (since, begun) = (run.recorder.now(), Instant::now());
+    let since = run.recorder.now();
+    let begun = Instant::now();
     wait_for(&format!("mail for {domain}"), || {
         let history = run.recorder.history();
         let found = history.timed().find_map(|(at, event)| match event {
@@ -444,7 +450,8 @@ fn people_stop_mail_while_nodes_stay_half_well_for_long() {
         // Mail may wait for long after a primary has misbehaved.
         blows.retain(|blow| !matches!(blow.what, What::PrimaryBad { .. }));
         let desk = Desk::new(run.sandbox.nodes().to_vec(), &run.recorder);
-        let (domain, begun) = (DOMAINS[0], Instant::now());
+        let domain = DOMAINS[0];
+        let begun = Instant::now();
         let judged = Duration::from_secs_f64(OBEYED_AFTER) + PROBED;
         let mut run = thread::scope(|scope| {
             scope.spawn(|| {

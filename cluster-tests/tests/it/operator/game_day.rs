@@ -46,7 +46,8 @@ impl Gaps {
         self.under_way = Some(name);
         let over = Arc::new(AtomicBool::new(false));
         let watching = thread::spawn({
-            let (over, recorder) = (over.clone(), self.recorder.clone());
+            let over = over.clone();
+            let recorder = self.recorder.clone();
             move || longest_gap(&recorder, &over)
         });
         let begun = Instant::now();
@@ -94,8 +95,9 @@ impl Drop for Gaps {
 }
 
 fn longest_gap(recorder: &Recorder, over: &AtomicBool) -> Duration {
-    let (mut last, mut since, mut longest) =
-        (recorder.acknowledged(), Instant::now(), Duration::ZERO);
+    let mut last = recorder.acknowledged();
+    let mut since = Instant::now();
+    let mut longest = Duration::ZERO;
     while !over.load(Ordering::Relaxed) {
         thread::sleep(Duration::from_millis(5));
         let now = recorder.acknowledged();

@@ -294,7 +294,8 @@ fn nodes_are_restarted_one_by_one_and_no_transaction_on_a_session_that_stays_ope
         let stop = Arc::new(AtomicBool::new(false));
         let senders: Vec<_> = (0..6)
             .map(|at| {
-                let (exchangers, stop) = (exchangers.clone(), stop.clone());
+                let exchangers = exchangers.clone();
+                let stop = stop.clone();
                 thread::spawn(move || send_over_kept_lines(at, &exchangers, &stop))
             })
             .collect();

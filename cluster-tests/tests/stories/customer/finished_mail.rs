@@ -98,7 +98,8 @@ fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
         mailbox.come_up();
         others.come_up();
         let sandbox = Sandbox::start(1, DOMAIN, mailbox.address());
-        let (smtp, theirs) = (sandbox.node("n1").smtp, others.address().to_string());
+        let smtp = sandbox.node("n1").smtp;
+        let theirs = others.address().to_string();
         sandbox.set_up("n1", &["domain", "add", OTHER, "--primary", &theirs]);
         for domain in [DOMAIN, OTHER] {
             sandbox.must("n1", &["domain", "set", domain, "--keep-delivered", "3d"]);

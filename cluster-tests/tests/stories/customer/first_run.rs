@@ -45,7 +45,8 @@ fn expect_steps(page: &Page<'_>, left: &[&str]) {
 #[test]
 fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
     apart(|| {
-        let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
+        let mut primary = Mailbox::new();
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
         primary.come_up();
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(UNPROTECTED);

@@ -36,8 +36,10 @@ fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_mea
             "A subject that is much too long for one line of a telephone, and goes on and on",
         );
 
-        let (api, browser) = (Api::of(&sandbox), Browser::start());
-        let (page, at) = (browser.open(LAPTOP, true), portal(&sandbox, "n1"));
+        let api = Api::of(&sandbox);
+        let browser = Browser::start();
+        let page = browser.open(LAPTOP, true);
+        let at = portal(&sandbox, "n1");
         sign_in(&page, &at);
         page.go(&format!("{at}/d/{DOMAIN}/mail"));
         page.expect("Older mail");

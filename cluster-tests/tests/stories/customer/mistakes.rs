@@ -1,4 +1,4 @@
-//! A customer's slips in the portal and in the API cost no mail.
+//! A customer's mistakes in the portal and in the API cost no mail.
 
 use holdfast_cluster_tests::harness::{Sandbox, wait_for};
 use holdfast_cluster_tests::story::{Browser, Mailbox, Secure, offer, pass, send};

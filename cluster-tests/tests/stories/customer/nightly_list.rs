@@ -40,9 +40,11 @@ fn a_university_hands_over_its_list_while_nodes_die() {
         // The list is still empty, so every recipient is accepted.
         let mut before = BTreeSet::new();
         for (turn, death) in DEATHS_MS.into_iter().enumerate() {
-            let (new, file) = (&lists[turn % 2], &files[turn % 2]);
+            let new = &lists[turn % 2];
+            let file = &files[turn % 2];
             let import = import(file);
-            let (asked, other) = (["n1", "n2"][turn % 2], "n3");
+            let asked = ["n1", "n2"][turn % 2];
+            let other = "n3";
             let smtp = sandbox.node(other).smtp;
             let is_over = AtomicBool::new(false);
             scope(|scope| {

@@ -51,7 +51,8 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
         add_account(&sandbox);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
 
-        let (api, browser) = (Api::of(&sandbox), Browser::start());
+        let api = Api::of(&sandbox);
+        let browser = Browser::start();
         for (address, why) in [(JOE, "elsewhere"), ("http://127.0.0.1:8080/", "private")] {
             let said = api.refuses("/targets", &json!({"address": address}));
             assert!(said.contains(why), "{said}");
@@ -146,7 +147,8 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
 #[test]
 fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same_id() {
     apart(|| {
-        let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
+        let mut primary = Mailbox::new();
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
         for (path, format) in [
             ("/hangs", "json"),

@@ -48,7 +48,8 @@ impl Views<'_> {
 #[test]
 fn every_view_says_when_a_domain_is_not_protected_and_why() {
     apart(|| {
-        let (mut primary, hook) = (Mailbox::new(), Hook::at(Ipv4Addr::LOCALHOST.into()));
+        let mut primary = Mailbox::new();
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
         primary.come_up();
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(UNPROTECTED);

@@ -56,12 +56,11 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
         );
         entries += "dn: cn=sales,dc=example,dc=test\nobjectClass: groupOfNames\nobjectClass: extensibleObject\ncn: sales\n\
                     member: cn=ann,dc=example,dc=test\nmail: sales@example.test\n";
-        let (mut directory, primary) = (Directory::start(&entries), Mailbox::new());
+        let mut directory = Directory::start(&entries);
+        let primary = Mailbox::new();
         let mut sandbox = Sandbox::start(3, DOMAIN, primary.address());
-        let (file, pin) = (
-            sandbox.folder().expect("a folder").join("secret"),
-            directory.pin(),
-        );
+        let file = sandbox.folder().expect("a folder").join("secret");
+        let pin = directory.pin();
         let set = |url: &str, secret: &str, options: &[&str]| {
             fs::write(&file, secret).expect("a file");
             let login = [
@@ -73,11 +72,9 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
             ];
             source(&sandbox, &[&login[..], options].concat())
         };
-        let (url, secret, trusted) = (
-            directory.url("ldaps"),
-            Directory::LOGIN.1,
-            ["--private", "--pin", &pin],
-        );
+        let url = directory.url("ldaps");
+        let secret = Directory::LOGIN.1;
+        let trusted = ["--private", "--pin", &pin];
         assert_eq!(
             set(&url, secret, &["--pin", &pin]).status.code(),
             Some(2),
@@ -125,11 +122,9 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
 #[test]
 fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
     apart(|| {
-        let (server, primary, hook) = (
-            FileServer::start(),
-            Mailbox::new(),
-            Hook::at(Ipv4Addr::LOCALHOST.into()),
-        );
+        let server = FileServer::start();
+        let primary = Mailbox::new();
+        let hook = Hook::at(Ipv4Addr::LOCALHOST.into());
         let zone = Zone::new(Duration::from_secs(1));
         zone.says("inside.example.test. A 127.0.0.1");
         let sandbox = Sandbox::start_with(
@@ -152,7 +147,8 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
         let list = "Name;Mail\nAnn;ann@example.test\nJoe;joe@example.test\nSue;sue@example.test\n";
         server.answers("moved", "200 OK", list);
         server.answers("list", "302 Found\r\nLocation: /moved", "");
-        let (url, pin) = (server.url("list"), server.pin());
+        let url = server.url("list");
+        let pin = server.pin();
         fails(
             &source(
                 &sandbox,

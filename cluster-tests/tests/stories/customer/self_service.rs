@@ -73,7 +73,8 @@ fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_en
         ];
         sandbox.must("n1", &[&["domain", "set", DOMAIN][..], &settings].concat());
         let browser = Browser::start();
-        let (page, at) = (browser.open(LAPTOP, true), portal(&sandbox, "n1"));
+        let page = browser.open(LAPTOP, true);
+        let at = portal(&sandbox, "n1");
         sign_in(&page, &at);
         page.go(&format!("{at}/d/{DOMAIN}/delivery"));
         page.expect("Only your provider can change");
@@ -166,15 +167,14 @@ impl Authenticator {
 fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queued_mail() {
     in_its_own_world(|| {
         have_address(NEW_SERVER);
-        let (burnt, mut new) = (
-            Mailbox::new(),
-            Mailbox::at(SocketAddr::new(NEW_SERVER, 2525)),
-        );
+        let burnt = Mailbox::new();
+        let mut new = Mailbox::at(SocketAddr::new(NEW_SERVER, 2525));
         new.come_up();
         let (sandbox, elsewhere) = start(&burnt);
         sandbox.must("n1", &["domain", "set", DOMAIN, "--server-change", "2h"]);
         let browser = Browser::start();
-        let (page, at) = (browser.open(LAPTOP, true), portal(&sandbox, "n1"));
+        let page = browser.open(LAPTOP, true);
+        let at = portal(&sandbox, "n1");
         let delivery = format!("{at}/d/{DOMAIN}/delivery");
         sign_in(&page, &at);
         page.go(&format!("{at}/account"));
@@ -270,7 +270,8 @@ fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
             ],
         );
         let browser = Browser::start();
-        let (page, at) = (browser.open(LAPTOP, true), portal(&sandbox, "n1"));
+        let page = browser.open(LAPTOP, true);
+        let at = portal(&sandbox, "n1");
         page.go(&format!("{at}/d/{DOMAIN}/people"));
         page.expect("Password");
         page.fill("input[name=name]", NAME);

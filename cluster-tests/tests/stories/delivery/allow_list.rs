@@ -68,7 +68,8 @@ struct Server {
 
 impl Server {
     fn start(objection: &'static str) -> Self {
-        let (address, seen) = (Mailbox::new().address(), Arc::default());
+        let address = Mailbox::new().address();
+        let seen = Arc::default();
         let shared = Arc::clone(&seen);
         let script = move |_| AllowList {
             objection,
@@ -154,7 +155,8 @@ fn a_refusal_is_passed_to_the_sender_only_if_all_nodes_would_get_it() {
 #[test]
 fn a_bounce_leaves_by_a_node_that_the_relay_knows() {
     apart(|| {
-        let (relay, primary) = (Server::start(DENIED), Mailbox::new());
+        let relay = Server::start(DENIED);
+        let primary = Mailbox::new();
         let options = ["--relay", &relay.address.to_string()];
         let sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &options);
         sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);

@@ -27,20 +27,20 @@ fn another_node_delivers_where_one_has_lost_its_way_to_the_primary() {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, subject).code, 250);
         };
         give("n1", "one");
-        let worker = deliverer(&sandbox);
-        cut(sandbox.node(&worker).smtp.ip(), mailbox.address());
+        let delivering = deliverer(&sandbox);
+        cut(sandbox.node(&delivering).smtp.ip(), mailbox.address());
         mailbox.come_up();
         mailbox.wait_for(1);
         // Mail that arrives at any node is delivered.
-        give(&worker, "two");
+        give(&delivering, "two");
         let received = mailbox.wait_for(2);
         assert_eq!(subjects(&received), ["one", "two"]);
-        wait_until_queued(&sandbox, &worker, 0);
+        wait_until_queued(&sandbox, &delivering, 0);
         for node in sandbox.names() {
             sandbox.turn_clock(&node, 15_000);
         }
         sandbox.settle();
-        let shown = sandbox.must(&worker, &["domain", "show", DOMAIN]);
+        let shown = sandbox.must(&delivering, &["domain", "show", DOMAIN]);
         let says = shown["says"].to_string();
         assert!(says.contains("has been up for"), "{says}");
     });

@@ -15,7 +15,8 @@ fn new_links_work_after_a_fast_clock_was_corrected() {
         let sandbox = Sandbox::start(1, DOMAIN, Mailbox::new().address());
         add_account(&sandbox);
         let token = sandbox.operator_token("n1", "panel", &["--scope", "read,sign-in"]);
-        let (browser, panel) = (web(&sandbox, "n1"), web(&sandbox, "n1").with_token(&token));
+        let browser = web(&sandbox, "n1");
+        let panel = web(&sandbox, "n1").with_token(&token);
         let signs_in_by_link = || {
             let path = format!("/api/v1/operator/accounts/{NAME}/sign-in-link");
             let link = panel.post(&path, &json!({})).json();

@@ -45,7 +45,7 @@ fn connect_and(check: impl FnOnce(&Sandbox, &Mailbox)) {
     let mut mailbox = Mailbox::at(SocketAddr::new(line.address(), free_port()));
     let sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
     assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
-    let worker = deliverer(&sandbox);
+    let delivering = deliverer(&sandbox);
     // The nodes look up the addresses of the primaries.
     sandbox.settle();
     // The primary is up, but too busy to accept mail.
@@ -55,7 +55,7 @@ fn connect_and(check: impl FnOnce(&Sandbox, &Mailbox)) {
         (mailbox.times_asked(JOE) >= TRIES).then_some(())
     });
     mailbox.be_ready();
-    let others = sandbox.names().into_iter().find(|name| *name != worker);
+    let others = sandbox.names().into_iter().find(|name| *name != delivering);
     let other = sandbox.node(&others.expect("another node")).smtp;
     let _session = Secure::connect_from(line.address(), other);
     check(&sandbox, &mailbox);

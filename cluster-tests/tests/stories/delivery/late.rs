@@ -20,8 +20,8 @@ fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
         pass(&sandbox, "3h");
         sandbox.settle();
         assert!(senders.received().is_empty(), "it is not late yet");
-        let worker = deliverer(&sandbox);
-        sandbox.kill(&worker);
+        let delivering = deliverer(&sandbox);
+        sandbox.kill(&delivering);
         pass(&sandbox, "2h");
         let reported = wait_for("the notice", || {
             pass(&sandbox, "11m");

@@ -38,8 +38,8 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         for node in ["n1", "n2", "n3"] {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, node).code, 250);
         }
-        let worker = deliverer(&sandbox);
-        sandbox.kill(&worker);
+        let delivering = deliverer(&sandbox);
+        sandbox.kill(&delivering);
         let others = sandbox.alive();
         for node in &others {
             assert_eq!(send(sandbox.node(node).smtp, BOB, JOE, node).code, 250);
@@ -78,9 +78,12 @@ fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
         );
 
         // A node that was away reports the same after its restart.
-        sandbox.restart(&worker);
+        sandbox.restart(&delivering);
         wait_for("the same bill", || {
-            let asked = sandbox.ask(&worker, &["usage", "--domain", DOMAIN, "--month", &month]);
+            let asked = sandbox.ask(
+                &delivering,
+                &["usage", "--domain", DOMAIN, "--month", &month],
+            );
             let reported: Value = serde_json::from_slice(&asked.stdout).ok()?;
             (reported == bill).then_some(())
         });

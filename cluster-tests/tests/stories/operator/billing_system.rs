@@ -35,8 +35,9 @@ mail: ann@shop.test
 fn a_billing_system_orders_suspends_cancels_and_erases_a_customer() {
     in_its_own_world(|| {
         need_programs(&["slapd"]);
-        let (mut primary, other, directory) =
-            (Mailbox::new(), Mailbox::new(), Directory::start(PEOPLE));
+        let mut primary = Mailbox::new();
+        let other = Mailbox::new();
+        let directory = Directory::start(PEOPLE);
         primary.come_up();
         let zone = Zone::new(Duration::from_secs(1));
         zone.says(ZONE);

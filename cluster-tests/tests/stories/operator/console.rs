@@ -227,7 +227,8 @@ fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail
         let dns = ["--dns", &zone.address().to_string()];
         let mut sandbox = Sandbox::start_with(3, DOMAIN, primary.address(), &dns);
         let console = switch_on(&mut sandbox, "n1");
-        let (browser, at) = (Browser::start(), format!("https://{console}"));
+        let browser = Browser::start();
+        let at = format!("https://{console}");
         let page = browser.open(LAPTOP, true);
         page.go("data:text/html,<input>a field without a label");
         page.expect("a field without a label");

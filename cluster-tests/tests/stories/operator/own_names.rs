@@ -20,7 +20,7 @@ const AWAY: &str = "mx.n1.test. A SERVFAIL\nmx.n2.test. A SERVFAIL\nmx.n3.test. 
 /// The name of the customer's server.
 const THEIRS: &str = "mail.example.test. A 127.0.0.25\n";
 /// A mistake in the customer's zone: the name leads to the nodes.
-const SLIP: &str = "mail.example.test. A 127.0.0.9\n";
+const WRONG_RECORD: &str = "mail.example.test. A 127.0.0.9\n";
 
 #[test]
 fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_customer() {
@@ -62,7 +62,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
         give(&sandbox, "one");
 
         // The caches of the nodes expire while the name servers are down.
-        zone.says(&format!("{AWAY}{SLIP}"));
+        zone.says(&format!("{AWAY}{WRONG_RECORD}"));
         for name in NODES {
             sandbox.kill(name);
             sandbox.restart(name);

@@ -1,4 +1,4 @@
-//! What a customer submits and what a person writes in an inbox goes through one door.
+//! What a customer submits and what a person writes in an inbox passes the same checks.
 
 use std::time::Duration;
 
@@ -34,11 +34,9 @@ fn submit(session: &mut Secure, from: &str, to: &str, header: &str) -> String {
 #[test]
 fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
     apart(|| {
-        let (mut world, mut theirs, zone) = (
-            Mailbox::new(),
-            Mailbox::new(),
-            Zone::new(Duration::from_secs(1)),
-        );
+        let mut world = Mailbox::new();
+        let mut theirs = Mailbox::new();
+        let zone = Zone::new(Duration::from_secs(1));
         world.come_up();
         theirs.come_up();
         zone.says("_dmarc.other.test. TXT v=DMARC1; p=reject");

@@ -10,21 +10,21 @@ use super::inbox::{fill_in, post, web};
 use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account};
 
 /// The children of the node. Any of its threads may have started one.
-fn workers(sandbox: &Sandbox) -> Vec<String> {
+fn decoders(sandbox: &Sandbox) -> Vec<String> {
     let parent = format!("PPid:\t{}\n", sandbox.pid("n1"));
     let pids = fs::read_dir("/proc")
         .expect("processes")
         .flatten()
         .map(|it| it.file_name().to_string_lossy().into_owned());
-    let is_worker = |pid: &String| {
+    let is_decoder = |pid: &String| {
         fs::read_to_string(format!("/proc/{pid}/status"))
             .is_ok_and(|it| it.contains(&parent) && !it.contains("zombie"))
     };
-    pids.filter(is_worker).collect()
+    pids.filter(is_decoder).collect()
 }
 
 #[test]
-fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_and_delivered() {
+fn a_decoder_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_and_delivered() {
     apart(|| {
         let mut primary = Mailbox::new();
         let sandbox = Sandbox::start(1, DOMAIN, primary.address());
@@ -37,22 +37,20 @@ fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_a
                 post(&sandbox, &[JOE], &format!("Subject: hi\n\n{text}"))
             )
         };
-        let (small, large) = (
-            page("A few words."),
-            page(&format!("{}\n", "word ".repeat(100)).repeat(30_000)),
-        );
+        let small = page("A few words.");
+        let large = page(&format!("{}\n", "word ".repeat(100)).repeat(30_000));
 
         assert_eq!(
-            workers(&sandbox),
+            decoders(&sandbox),
             [""; 0],
             "none is started before it is needed"
         );
         assert!(admin.get(&small).body.contains("A few words."));
-        let first = workers(&sandbox);
+        let first = decoders(&sandbox);
         assert!(admin.get(&small).body.contains("A few words."));
         assert_eq!(
             (first.len(), &first),
-            (1, &workers(&sandbox)),
+            (1, &decoders(&sandbox)),
             "it is used again"
         );
         let limits = fs::read_to_string(format!("/proc/{}/limits", first[0])).expect("its limits");
@@ -63,7 +61,7 @@ fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_a
             assert_ne!(soft.expect("a limit"), "unlimited", "{name}");
         }
 
-        // No known message needs as much as a worker may have, so this one gets less.
+        // No known message needs as much as a decoder may have, so this one gets less.
         let lowered = Command::new("prlimit")
             .args(["--pid", &first[0], "--data=4000000:"])
             .status();
@@ -79,7 +77,7 @@ fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_a
         assert!(admin.get(&format!("{large}/message.eml")).body.len() > 15_000_000);
         assert!(
             admin.get(&large).body.contains("word word"),
-            "the next worker has its memory"
+            "the next decoder has its memory"
         );
 
         // One that is killed while it waits costs nothing.
@@ -87,12 +85,12 @@ fn a_worker_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_a
         assert!(
             Command::new("kill")
                 .arg("-KILL")
-                .args(workers(&sandbox))
+                .args(decoders(&sandbox))
                 .status()
                 .expect("kill")
                 .success()
         );
-        wait_for("its end", || workers(&sandbox).is_empty().then_some(()));
+        wait_for("its end", || decoders(&sandbox).is_empty().then_some(()));
         assert!(admin.get(&small).body.contains("A few words."));
         primary.come_up();
         primary.wait_for(2);

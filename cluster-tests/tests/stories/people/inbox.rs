@@ -1,4 +1,4 @@
-//! People read and answer their mail while their server is down, and nobody reads another one's.
+//! People read and answer their mail while their server is down, and no person reads the mail of another.
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
@@ -299,7 +299,7 @@ pub(crate) fn new_code(admin: &Web, name: &str) -> String {
     between(&sheet.body, "class=\"code\">", '<').to_owned()
 }
 
-/// `browser` stands for the number that the entrance gives each browser.
+/// `browser` stands for the number that the inbox sign-in gives each browser.
 pub(crate) fn enter(web: &Web, address: &str, code: &str, browser: u8) -> Option<Web> {
     let reply = web.send_form(
         "/inbox/enter",
@@ -362,7 +362,8 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             mail(&["joe@other.test"], "Subject: secret"),
             mail(&["joey@example.test"], "Subject: secret"),
         ];
-        let (anybody, api) = (web(&sandbox, "n1"), Api::of(&sandbox));
+        let anybody = web(&sandbox, "n1");
+        let api = Api::of(&sandbox);
         let admin = anybody.clone().sign_in(NAME, PASSWORD);
         let token = sandbox.must("n1", &["account", "token", "add", NAME, "--scope", "fetch"]);
         let program = anybody
@@ -569,7 +570,8 @@ fn hostile_html_and_file_names_stay_inert_in_a_browser() {
 
         let browser = Browser::start();
         let page = browser.open(LAPTOP, true);
-        let (at, path) = (portal(&sandbox, "n1"), format!("/d/{DOMAIN}/mail/{id}"));
+        let at = portal(&sandbox, "n1");
+        let path = format!("/d/{DOMAIN}/mail/{id}");
         sign_in(&page, &at);
         page.go(&format!("{at}{path}"));
         page.expect("<img src=x onerror=alert(1)>");

@@ -1,4 +1,6 @@
-//! PSINet: the mail of dial-up customers waits until they ask for it, by finger or ETRN. One request to one machine
+//! The service of PSINet, an early Internet provider.
+//!
+//! The mail of dial-up customers waits until they ask for it, by finger or ETRN. One request to one machine
 //! is enough, where they needed three before.
 
 use std::io::{Read, Write};
@@ -49,8 +51,8 @@ fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
         mailbox.wait_until_stalled();
         let asked = sandbox.alive()[0].clone();
         wait_until_queued(&sandbox, &asked, 2);
-        let worker = deliverer(&sandbox);
-        sandbox.kill(&worker);
+        let delivering = deliverer(&sandbox);
+        sandbox.kill(&delivering);
         let other = sandbox.node(&sandbox.alive()[0]).smtp;
         let session =
             format!("EHLO smtp.{DOMAIN}\r\nETRN #{DOMAIN}\r\nETRN #elsewhere.test\r\nQUIT\r\n");
@@ -88,7 +90,8 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
         let dns = zone.address().to_string();
         let mut hub = Mailbox::new();
         let mut sandbox = Sandbox::start_with(3, DOMAIN, hub.address(), &["--dns", &dns]);
-        let (joe, ann) = ("joe@pc.example.test", "ann@lab.example.test");
+        let joe = "joe@pc.example.test";
+        let ann = "ann@lab.example.test";
         assert_eq!(send(sandbox.node("n1").smtp, BOB, joe, "early").code, 550);
 
         let route = ["domain", "route", DOMAIN, "--hosts", "direct"];
@@ -139,8 +142,8 @@ fn mail_for_a_machine_goes_to_the_machine_it_names() {
             &format!("{asked}\r\n"),
         );
         pc.wait_until_stalled();
-        let worker = deliverer_for(&sandbox, asked).expect("a node that delivers");
-        sandbox.kill(&worker);
+        let delivering = deliverer_for(&sandbox, asked).expect("a node that delivers");
+        sandbox.kill(&delivering);
         pc.go_on();
         let other = sandbox.alive()[0].clone();
         let reported = wait_for("ETRN for all hosts", || {

@@ -55,8 +55,8 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
         });
 
         // The node that checks the customer's server is killed. The others continue with the same count.
-        let worker = deliverer(&sandbox);
-        sandbox.kill(&worker);
+        let delivering = deliverer(&sandbox);
+        sandbox.kill(&delivering);
         let others = sandbox.alive();
         let (a, b) = (others[0].as_str(), others[1].as_str());
         assert_eq!(give(&sandbox, a).code, 250);
@@ -75,7 +75,7 @@ fn mail_is_queued_without_end_until_the_quota_is_reached() {
         assert_eq!(queued(&sandbox, a), 4);
 
         // The server is back, and the delivering node is killed during a delivery.
-        sandbox.restart(&worker);
+        sandbox.restart(&delivering);
         sandbox.wait_until_healthy();
         kill_in_the_middle(&mut sandbox, &mut mailbox, 4);
         let received = mailbox.wait_for(4);

@@ -1,4 +1,5 @@
-//! The backup services that Holdfast replaces, each as its provider described it.
+//! The backup services that Holdfast replaces, each as its provider described it. A story begins with that
+//! provider's name, such as PSINet.
 
 mod dial_up;
 mod endless_lifetime;

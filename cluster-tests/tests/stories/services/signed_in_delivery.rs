@@ -133,8 +133,8 @@ fn mail_follows_the_customer_to_a_new_address_and_stops_when_the_line_is_dead() 
         let page = receive(&sandbox, "n1", at(7));
         mailbox.wait_until_stalled();
         wait_until_queued(&sandbox, "n1", 1);
-        let worker = deliverer(&sandbox);
-        sandbox.kill(&worker);
+        let delivering = deliverer(&sandbox);
+        sandbox.kill(&delivering);
         mailbox.go_on();
         drop(page);
         let node = sandbox.alive()[0].clone();

@@ -78,8 +78,8 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
         wait_for("the first to be recorded", || {
             (messages_for(&sandbox, "far.test")? == 1).then_some(())
         });
-        let worker = deliverer_for(&sandbox, "far.test").expect("a node that sends");
-        sandbox.kill(&worker);
+        let delivering = deliverer_for(&sandbox, "far.test").expect("a node that sends");
+        sandbox.kill(&delivering);
         world.go_on();
         let received = world.wait_for(2);
         let mut subjects: Vec<_> = received.iter().map(|mail| mail.subject()).collect();
@@ -89,7 +89,7 @@ fn customers_send_mail_to_anybody_and_nobody_else_does() {
 
         // Mail that cannot be sent returns to the customer.
         world.go_away();
-        sandbox.restart(&worker);
+        sandbox.restart(&delivering);
         sandbox.wait_until_healthy();
         submit(&sandbox, "n3", FRIEND, "three");
         mailbox.come_up();

@@ -1,4 +1,4 @@
-//! The pages about mail that has ended unseen, and about slips.
+//! The pages about mail that has ended unseen, and about mistakes.
 
 use std::fs;
 
