@@ -1,5 +1,6 @@
 //! The cluster as the features of this node see it: log, state and bodies, and the parts that all features share.
 
+use std::any::Any;
 use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
@@ -11,6 +12,7 @@ use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -18,9 +20,6 @@ use crate::fault_injector::FaultInjector;
 use crate::history::History;
 use crate::observe::Traces;
 use crate::observe::activity::Activity;
-use crate::primary::failed_hosts::FailedHosts;
-use crate::primary::mta_sts;
-use crate::smtp_io::client::ChunkingFailures;
 
 /// Cheap to clone.
 #[derive(Clone)]
@@ -32,9 +31,7 @@ struct Shared {
     fault_injector: FaultInjector,
     activity: Arc<Activity>,
     certificate: ArcSwapOption<Identity>,
-    failed_hosts: FailedHosts,
-    chunking_failures: ChunkingFailures,
-    sts_policies: mta_sts::Policies,
+    caches: Mutex<Vec<Arc<dyn Any + Send + Sync>>>,
     /// As in [`Service::live`](crate::service::Service::live).
     live: ArcSwapOption<BTreeSet<String>>,
 }
@@ -67,9 +64,7 @@ impl Cluster {
             fault_injector,
             activity,
             certificate: ArcSwapOption::empty(),
-            failed_hosts: FailedHosts::default(),
-            chunking_failures: ChunkingFailures::default(),
-            sts_policies: mta_sts::Policies::default(),
+            caches: Mutex::default(),
             live: ArcSwapOption::empty(),
         }))
     }
@@ -79,20 +74,20 @@ impl Cluster {
         self.leader() == Some(self.me().id) && self.has_quorum() && self.is_current()
     }
 
-    pub fn failed_hosts(&self) -> &FailedHosts {
-        &self.0.failed_hosts
-    }
-
-    pub fn chunking_failures(&self) -> ChunkingFailures {
-        self.0.chunking_failures.clone()
+    /// This node's one cache of the type `T`, which a higher crate defines. A static would not do, because a simulation
+    /// runs several nodes in one process.
+    pub fn cache<T: Any + Default + Send + Sync>(&self) -> Arc<T> {
+        let mut caches = self.0.caches.lock();
+        let known = caches.iter().find_map(|it| it.clone().downcast().ok());
+        known.unwrap_or_else(|| {
+            let new = Arc::<T>::default();
+            caches.push(new.clone());
+            new
+        })
     }
 
     pub fn live(&self) -> &ArcSwapOption<BTreeSet<String>> {
         &self.0.live
-    }
-
-    pub(crate) fn sts_policies(&self) -> &mta_sts::Policies {
-        &self.0.sts_policies
     }
 
     /// Answers the requests `R` of other nodes from now on. `answer` gets the cluster with each request. If it kept

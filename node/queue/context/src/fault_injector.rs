@@ -154,7 +154,7 @@ impl FaultInjector {
 
     /// Whether the server for canaries pretends to be down.
     #[must_use]
-    pub(crate) fn primary_is_down(&self) -> bool {
+    pub fn primary_is_down(&self) -> bool {
         self.failure()
             .is_some_and(|failure| failure.kind == DrillKind::PrimaryOutage)
     }
@@ -237,7 +237,7 @@ impl FaultInjector {
     }
 
     #[must_use]
-    pub(crate) fn sink(&self) -> Option<SocketAddr> {
+    pub fn sink(&self) -> Option<SocketAddr> {
         self.sink.get().copied()
     }
 }

@@ -8,7 +8,6 @@ use holdfast_ledger::level::{FIRST, NEWEST};
 use holdfast_mail::{Address, Domain};
 
 use super::{Config, RelayTls};
-use crate::http_client::Place;
 
 /// The longest path of a unix socket: `sun_path` has 108 bytes with its final NUL (unix(7)).
 const SOCKET_PATH_BYTES_MAX: usize = 107;
@@ -114,12 +113,7 @@ impl Config {
     fn check_hosts(&self) -> Result<(), Invalid> {
         host_name("smtp.name", &self.smtp.name)?;
         if let Some(url) = &self.portal.url {
-            let is_root = |url: Uri| {
-                Place::of(&url).is_ok_and(|it| it.is_secure)
-                    && url.path() == "/"
-                    && url.query().is_none()
-            };
-            if !url.parse().is_ok_and(is_root) {
+            if !url.parse().is_ok_and(|url| is_https_root(&url)) {
                 return Err(Invalid::new(
                     "portal.url",
                     "must be a URL without a path, such as https://portal.example.net",
@@ -311,4 +305,13 @@ pub(super) fn between(key: &'static str, value: u64, least: u64, most: u64) -> R
         key,
         format!("{value} is not between {least} and {most}"),
     ))
+}
+
+/// Whether the URL has `https`, a host, perhaps a port, and nothing else.
+fn is_https_root(url: &Uri) -> bool {
+    let has_host = url.authority().is_some_and(|authority| {
+        let is_port_valid = authority.as_str() == authority.host() || authority.port().is_some();
+        !authority.host().is_empty() && !authority.as_str().contains('@') && is_port_valid
+    });
+    url.scheme_str() == Some("https") && has_host && url.path() == "/" && url.query().is_none()
 }

@@ -22,19 +22,17 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::WanProfile;
-use holdfast_ledger::RouteTls;
 use holdfast_mail::ip_scope::is_public;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Serialize};
 
-use crate::primary::relay::Relay;
 pub use error::ConfigError;
 pub use filters::Filters;
 pub use mistakes::nearest;
 pub use reload::{Change, difference};
 pub use sections::{
-    Acme, Admin, Atrn, Cluster, Console, Courier, Dns, Finger, History, Limits, Listen, Log,
-    LogFormat, LogLevel, Metrics, Portal, RelayTls, Smtp, Submission, Traces,
+    Acme, Admin, Atrn, Cluster, Console, Courier, Dns, Finger, HISTORY_KEEP_DEFAULT, History,
+    Limits, Listen, Log, LogFormat, LogLevel, Metrics, Portal, RelayTls, Smtp, Submission, Traces,
 };
 
 /// One node's settings. Relative paths start at the file's directory.
@@ -148,27 +146,6 @@ impl Config {
             .socket
             .clone()
             .unwrap_or_else(|| self.data_dir.join("admin.sock"))
-    }
-
-    /// The relay of `courier.relay_via`.
-    #[must_use]
-    pub fn relay(&self) -> Option<Relay> {
-        let courier = &self.courier;
-        let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
-        let login = courier
-            .relay_user
-            .clone()
-            .zip(courier.relay_password_file.clone());
-        Some(Relay {
-            tls: match courier.relay_tls {
-                Some(RelayTls::Required) => RouteTls::Required,
-                Some(RelayTls::Verified) => RouteTls::Verified,
-                None if login.is_some() => RouteTls::Verified,
-                Some(RelayTls::Opportunistic) | None => RouteTls::Opportunistic,
-            },
-            login,
-            ..Relay::at(host, port.parse().ok()?)
-        })
     }
 
     /// Settings that are valid, but perhaps not what the operator wants.

@@ -11,6 +11,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::values;
 
+pub const HISTORY_KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
+
 /// The addresses that a service listens on: one, or a list of them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Listen(Vec<SocketAddr>);
@@ -183,7 +185,7 @@ pub struct History {
 impl Default for History {
     fn default() -> Self {
         Self {
-            keep: crate::history::KEEP_DEFAULT,
+            keep: HISTORY_KEEP_DEFAULT,
         }
     }
 }

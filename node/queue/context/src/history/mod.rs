@@ -34,8 +34,8 @@ pub use everywhere::NodeHistory;
 pub use everywhere::answer_others;
 use shelves::{Shelf, Shelves};
 
-/// How long history is kept, unless the configuration says otherwise.
-pub(crate) const KEEP_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3600);
+#[cfg(test)]
+use crate::config::HISTORY_KEEP_DEFAULT as KEEP_DEFAULT;
 
 /// The longest time between two looks at the age of the files.
 const TIDY_EVERY: Duration = Duration::from_secs(60);

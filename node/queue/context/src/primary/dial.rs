@@ -20,6 +20,7 @@ use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
 
+use super::failed_hosts::FailedHosts;
 use super::hosts::Host;
 use super::tls_policy::TlsPolicy;
 use crate::Cluster;
@@ -177,7 +178,7 @@ pub async fn dial(
     way: &Way<'_>,
     tried: &[SocketAddr],
 ) -> Result<Connection, NoSession> {
-    let failed = cluster.failed_hosts();
+    let failed = cluster.cache::<FailedHosts>();
     let all = way.addresses();
     let has_choice = all.len() > 1;
     let untried = all.into_iter().filter(|(_, it)| !tried.contains(it));
@@ -203,7 +204,7 @@ pub async fn dial(
         match dial_one(&ours, policy.as_ref(), dialing, way, &host.name, address).await {
             Ok(mut connection) => {
                 connection.has_others = place + 1 < promising;
-                connection.chunking_failures = cluster.chunking_failures();
+                connection.chunking_failures = cluster.cache();
                 return Ok(connection);
             }
             // Only its greeting has shown it. The error of a better host says more: other nodes may reach that one.

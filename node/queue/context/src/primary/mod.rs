@@ -9,7 +9,7 @@
 
 pub mod dial;
 mod due;
-pub(crate) mod failed_hosts;
+pub mod failed_hosts;
 pub mod health;
 pub mod hosts;
 pub mod monitor;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use holdfast_ledger::{Route, RouteTls};
 
 use super::dial::NoSession;
+use crate::config::{Courier, RelayTls};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Relay {
@@ -16,6 +17,26 @@ pub struct Relay {
 }
 
 impl Relay {
+    /// The relay of `courier.relay_via`.
+    #[must_use]
+    pub fn of(courier: &Courier) -> Option<Self> {
+        let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
+        let login = courier
+            .relay_user
+            .clone()
+            .zip(courier.relay_password_file.clone());
+        Some(Self {
+            tls: match courier.relay_tls {
+                Some(RelayTls::Required) => RouteTls::Required,
+                Some(RelayTls::Verified) => RouteTls::Verified,
+                None if login.is_some() => RouteTls::Verified,
+                Some(RelayTls::Opportunistic) | None => RouteTls::Opportunistic,
+            },
+            login,
+            ..Self::at(host, port.parse().ok()?)
+        })
+    }
+
     /// Without a login, and with TLS if it offers that.
     #[must_use]
     pub fn at(host: &str, port: u16) -> Self {

@@ -12,6 +12,7 @@ use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Dane, Trust};
 
 use super::dial::{NoSession, literal};
+use super::mta_sts::Policies;
 use crate::Cluster;
 use crate::smtp_io::client::Security;
 
@@ -37,11 +38,11 @@ impl<'a> TlsPolicy<'a> {
         domain: &'a Domain,
         private: bool,
     ) -> Self {
-        let sts = cluster.sts_policies().enforced(resolver, domain, private);
+        let policies = cluster.cache::<Policies>();
         Self {
             resolver,
             domain,
-            sts: sts.await,
+            sts: policies.enforced(resolver, domain, private).await,
         }
     }
 

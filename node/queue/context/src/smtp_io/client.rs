@@ -57,7 +57,7 @@ pub struct Connection {
     /// The mail could also go to another host or address.
     pub has_others: bool,
     /// Those of the node, once the connection is meant for mail.
-    pub(crate) chunking_failures: ChunkingFailures,
+    pub(crate) chunking_failures: Arc<ChunkingFailures>,
     /// Where it is returned instead of a QUIT.
     home: Option<oneshot::Sender<Self>>,
 }
@@ -72,7 +72,7 @@ impl Connection {
         mut stream: Box<dyn Duplex>,
         address: SocketAddr,
         dialing: &Dialing,
-        chunking_failures: ChunkingFailures,
+        chunking_failures: Arc<ChunkingFailures>,
     ) -> Result<Self, Unavailable> {
         let session = Session::new(Options::new(&dialing.helo, Tls::Never));
         let mut line = Line::new(session, dialing.opening_wait_max);
@@ -291,7 +291,7 @@ impl Line {
                     client: None,
                     client_known: ClientKnown::AsWanted,
                     has_others: false,
-                    chunking_failures: ChunkingFailures::default(),
+                    chunking_failures: Arc::default(),
                     home: None,
                 })
             }
@@ -467,7 +467,7 @@ mod tests {
             client: None,
             client_known: ClientKnown::AsWanted,
             has_others: false,
-            chunking_failures: ChunkingFailures::default(),
+            chunking_failures: Arc::default(),
             home: None,
         }
     }
@@ -838,7 +838,7 @@ mod tests {
             ((CHUNK, ""), Some(true)),
             (("never", ""), None),
         ] {
-            let failures = ChunkingFailures::default();
+            let failures = Arc::default();
             let first = offer_chunk(&failures, &[firewall]).await;
             assert_eq!(first.as_ref().map(|it| it.in_doubt), in_doubt, "{first:?}");
             if let Some(first) = first {
@@ -853,7 +853,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_server_that_answers_about_the_message_keeps_getting_bdat() {
-        let failures = ChunkingFailures::default();
+        let failures = Arc::default();
         for (reply, fate) in [
             ("554 spam\r\n", Fate::Refused),
             ("451 later\r\n", Fate::Deferred),

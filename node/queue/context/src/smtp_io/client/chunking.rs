@@ -4,7 +4,6 @@
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Timestamp;
@@ -17,9 +16,9 @@ const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 /// If there are more, the oldest is forgotten. That costs one attempt there.
 const KNOWN_MAX: usize = 16_384;
 
-/// A node has one, for all its connections. Cheap to clone.
-#[derive(Clone, Debug, Default)]
-pub struct ChunkingFailures(Arc<Mutex<HashMap<SocketAddr, Timestamp>>>);
+/// A node has one, for all its connections.
+#[derive(Debug, Default)]
+pub struct ChunkingFailures(Mutex<HashMap<SocketAddr, Timestamp>>);
 
 impl ChunkingFailures {
     fn remember(&self, server: SocketAddr, now: Timestamp) {

@@ -1,0 +1,2 @@
+//! Connections with other mail servers and web servers.
+
