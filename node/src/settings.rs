@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use holdfast_context::primary::relay::Relay;
 use holdfast_context::Cluster;
 use holdfast_context::config::Config;
 use holdfast_delivery as delivery;
@@ -78,7 +79,7 @@ impl LiveSettings {
     pub(super) fn new(config: &Config, cluster: &Cluster, clients: ClientSettings) -> Self {
         cluster.set_certificate(clients.public);
         let mut delivery = delivery::Options::default();
-        delivery.relay_via = config.relay().map(Arc::new);
+        delivery.relay_via = Relay::of(&config.courier).map(Arc::new);
         delivery.portal = config.portal_url();
         delivery.set(&config.courier);
         Self {

@@ -80,14 +80,14 @@ pub struct Client<'a> {
 }
 
 /// Where a URL leads.
-pub struct Place<'a> {
+pub struct UrlOrigin<'a> {
     pub is_secure: bool,
     /// An IPv6 address has no brackets.
     pub host: &'a str,
     pub port: u16,
 }
 
-impl<'a> Place<'a> {
+impl<'a> UrlOrigin<'a> {
     pub fn of(url: &'a Uri) -> Result<Self, Error> {
         let (is_secure, usual_port) = match url.scheme_str() {
             Some("https") => (true, 443),
@@ -151,11 +151,11 @@ impl Client<'_> {
         mut request: Request<Body>,
     ) -> Result<Response<Body>, Error> {
         let url = request.uri().clone();
-        let Place {
+        let UrlOrigin {
             is_secure,
             host,
             port,
-        } = Place::of(&url)?;
+        } = UrlOrigin::of(&url)?;
         let authority = url
             .authority()
             .and_then(|it| HeaderValue::from_str(it.as_str()).ok());

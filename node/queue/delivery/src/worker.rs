@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use holdfast_context::primary::failed_hosts::FailedHosts;
 use holdfast_context::primary::dial::SESSIONS_MAX;
 use holdfast_context::primary::target::Unreachable;
 use holdfast_context::smtp_io::client::Connection;
@@ -308,7 +309,7 @@ impl Worker {
         };
         if attempt.in_doubt && session.connection.has_others {
             // This message goes to no other host now. Later ones need not end in the same way.
-            let hosts = state.cluster().failed_hosts();
+            let hosts = state.cluster().cache::<FailedHosts>();
             hosts.remember(state.domain(), session.connection.address());
         }
         let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
@@ -374,7 +375,7 @@ impl Worker {
                 for address in blamed.drain(..) {
                     state
                         .cluster()
-                        .failed_hosts()
+                        .cache::<FailedHosts>()
                         .remember(state.domain(), address);
                 }
             } else if answer.blames_host() {

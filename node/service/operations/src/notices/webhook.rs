@@ -13,7 +13,7 @@ use hmac::{Hmac, KeyInit, Mac};
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_context::Cluster;
 use holdfast_context::http_client::{
-    Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
+    Certificates, Client, Error, UrlOrigin, REDIRECTS_MAX, Scope, redirected,
 };
 use holdfast_context::primary::own_nodes::OwnNodes;
 use holdfast_ledger::notice::{Event, EventKind, Target, TargetKind};
@@ -45,8 +45,8 @@ pub(super) fn new_secret() -> String {
 }
 
 /// Where the URL leads, or why no notice goes there.
-pub(super) fn place(url: &Uri, is_private: bool) -> Result<Place<'_>, String> {
-    let place = Place::of(url).map_err(|error| error.to_string())?;
+pub(super) fn place(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_>, String> {
+    let place = UrlOrigin::of(url).map_err(|error| error.to_string())?;
     // Other services, such as SMTP, could take a request for commands.
     if !is_private && !matches!(place.port, 80 | 443 | 1024..) {
         return Err(format!(

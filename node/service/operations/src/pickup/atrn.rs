@@ -435,7 +435,7 @@ async fn deliver(
             connection,
             peer,
             &dialing,
-            service.cluster.chunking_failures(),
+            service.cluster.cache(),
         );
         tokio::pin!(opening);
         loop {

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use axum::http::Uri;
-use holdfast_context::http_client::{Place, redirected};
+use holdfast_context::http_client::{UrlOrigin, redirected};
 use holdfast_mail::Domain;
 use holdfast_recipient_files::paging::{Field, Form, Gap, List, Next, Page, Pages, Step};
 use url::form_urlencoded;
@@ -95,7 +95,7 @@ pub(super) async fn all_pages(
 
 pub(super) fn is_same_server(one: &Uri, other: &Uri) -> bool {
     let server = |url| {
-        Place::of(url)
+        UrlOrigin::of(url)
             .ok()
             .map(|it| (it.host.to_ascii_lowercase(), it.port))
     };

@@ -9,7 +9,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt as _;
 use holdfast_context::http_client::{
-    Certificates, Client, Error, Place, REDIRECTS_MAX, Scope, redirected,
+    Certificates, Client, Error, UrlOrigin, REDIRECTS_MAX, Scope, redirected,
 };
 use holdfast_decoder::lists::Fetched;
 use holdfast_ledger::Source;
@@ -43,7 +43,7 @@ fn url(source: &Source) -> Result<Uri, String> {
 }
 
 fn place(source: &Source, url: &Uri) -> Result<(), String> {
-    match Place::of(url) {
+    match UrlOrigin::of(url) {
         Ok(place) if place.is_secure && (source.private || matches!(place.port, 443 | 1024..)) => {
             check_host(source, place.host)
         }
