@@ -12,10 +12,10 @@ use axum::http::StatusCode;
 use axum::routing::get;
 use axum::{Json, Router};
 use holdfast_admin::NodeState;
+use holdfast_config::Config;
 use holdfast_context::Cluster;
-use holdfast_context::config::Config;
 use holdfast_mail::Timestamp;
-use holdfast_system::rounds::Tasks;
+use holdfast_system::ticker::Tasks;
 use serde_json::{Value, json};
 
 /// After this time, the answer names the tasks that have not finished.

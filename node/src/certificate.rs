@@ -6,9 +6,9 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
+use holdfast_config::Config;
 use holdfast_context::Cluster;
-use holdfast_context::config::Config;
-use holdfast_ledger::acme::AcmeIssued;
+use holdfast_ledger::members::acme::AcmeIssued;
 use holdfast_ledger::query;
 use holdfast_mail::Timestamp;
 use holdfast_net::tls::{Identity, TlsError};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use holdfast_cluster::Options;
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_context::observe::supervisor;
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;

@@ -6,12 +6,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use holdfast_cluster::StartError;
-use holdfast_context::config::ConfigError;
+use holdfast_config::ConfigError;
 use holdfast_system::open_files::TooMany;
 
 use super::listeners::SOCKET_UNITS;
-use super::member::LEAVE_TIME_MAX;
 use super::permissions::{PermissionError, User};
+use crate::services::LEAVE_TIME_MAX;
 
 #[derive(Debug, thiserror::Error)]
 pub enum ServeError {

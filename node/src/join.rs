@@ -7,18 +7,18 @@ use holdfast_admin::MembershipRequest;
 use holdfast_admin_proto::Progress;
 use holdfast_cluster::membership;
 use holdfast_cluster_proto as wire;
+use holdfast_config::Config;
 use holdfast_context::Cluster;
-use holdfast_context::config::Config;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_operations::Error;
 use tokio::sync::mpsc;
 
 use super::error::ServeError;
-use super::member::{Ready, RunningMember};
 use super::node::Node;
 use super::permissions;
 use super::settings::ClientSettings;
+use crate::services::{Ready, RunningMember};
 
 /// How long the name servers of a new member may take to answer.
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);

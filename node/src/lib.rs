@@ -8,13 +8,13 @@
 //! ```
 //!
 //! A node stops in this order: services that clients connect to, services that work for the cluster, consensus, and
-//! last the metrics (`services.rs`). So new mail stops before deliveries do, and the node is a member until its leases
+//! last the metrics (`services/stages.rs`). So new mail stops before deliveries do, and the node is a member until its leases
 //! are given back.
 //!
 //! | question | file |
 //! |---|---|
-//! | What starts when, and what stops first? | `member.rs`, `services.rs`, `cluster/src/raft/stoppable.rs` |
-//! | Where is a metric counted? | `metrics.rs` in the folder of the feature, `cluster_metrics.rs` |
+//! | What starts when, and what stops first? | `services/mod.rs`, `services/stages.rs`, `cluster/src/raft/stoppable.rs` |
+//! | Where is a metric counted? | `metrics.rs` in the folder of the feature, `cluster_metrics/mod.rs` |
 
 mod barrier;
 mod certificate;
@@ -24,7 +24,6 @@ mod consensus_threads;
 mod error;
 mod join;
 mod listeners;
-mod member;
 mod node;
 pub mod permissions;
 mod readiness;
@@ -36,7 +35,7 @@ mod tests;
 
 use std::path::Path;
 
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_context::observe;
 use holdfast_context::observe::supervisor;
 use holdfast_net::authority;

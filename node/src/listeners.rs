@@ -3,7 +3,7 @@
 
 use std::net::SocketAddr;
 
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_inbound as inbound;
 use holdfast_inbound::ListenerKind;
 use holdfast_net::accept;

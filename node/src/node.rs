@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_admin as admin;
-use holdfast_admin::missing_data::Missing;
+use holdfast_admin::members::missing_data::Missing;
 use holdfast_admin::{Admin, MembershipRequest, NodeState};
 use holdfast_cluster::Stores;
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_context::history::History;
 use holdfast_context::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
@@ -21,16 +21,15 @@ use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use super::certificate;
 use super::certificate::CertificateWatch;
 use super::cluster_options::cluster_options;
 use super::consensus_threads::ConsensusThreads;
 use super::error::ServeError;
 use super::listeners::Listeners;
-use super::member::RunningMember;
-use super::services::{Services, Stage};
 use super::settings::ClientSettings;
-use super::{permissions, readiness};
+use super::{certificate, permissions, readiness};
+use crate::services::RunningMember;
+use crate::services::stages::{Services, Stage};
 
 /// How soon a node tries again what it could not open.
 const OPEN_EVERY: Duration = Duration::from_secs(2);

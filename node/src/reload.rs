@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use holdfast_context::config::{Config, difference};
+use holdfast_config::{Config, difference};
 use holdfast_context::observe;
 use holdfast_system::open_files;
 
 use super::certificate::CertificateWatch;
 use super::error::ServeError;
-use super::member::RunningMember;
 use super::node::Node;
 use super::settings::ClientSettings;
+use crate::services::RunningMember;
 
 impl Node {
     /// Reads the configuration again. All changes that need no restart take effect. If anything is wrong, nothing

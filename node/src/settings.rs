@@ -3,15 +3,15 @@
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use holdfast_context::primary::relay::Relay;
+use holdfast_config::Config;
 use holdfast_context::Cluster;
-use holdfast_context::config::Config;
 use holdfast_delivery as delivery;
 use holdfast_inbound as inbound;
 use holdfast_inbound::filters::Filters;
 use holdfast_mail::Address;
 use holdfast_net::tls;
 use holdfast_net::tls::{Identity, SmtpServer, WebServer};
+use holdfast_transport::primary::relay::Relay;
 
 use super::certificate::{identity, public_identity, record_of_new_key, unusable};
 use super::error::ServeError;

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_admin::{MembershipRequest, NodeState};
 use holdfast_admin_proto::admin_client::AdminClient;
 use holdfast_admin_proto::{Empty, InitRequest};
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_net::authority;
 use holdfast_net::grpc::unix_channel;
 use holdfast_operations::Kind;

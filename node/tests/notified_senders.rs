@@ -7,7 +7,6 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_context::Cluster;
 use holdfast_context::observe::Metrics;
-use holdfast_context::primary::relay::Relay;
 use holdfast_fixtures::dns::{Zone, changing_name_server};
 use holdfast_fixtures::ledger::domain;
 use holdfast_fixtures::node::{self, TIME_MAX};
@@ -19,6 +18,7 @@ use holdfast_ledger::{
 use holdfast_mail::{MessageId, Network};
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::{connect, tls};
+use holdfast_transport::primary::relay::Relay;
 use parking_lot::Mutex;
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};

@@ -17,7 +17,7 @@ pub struct Limits {
     /// Good seconds without a delivery. A node that cannot connect needs the most, about 14, until another one
     /// delivers. Simulated in the same file.
     pub good_seconds: u32,
-    /// Until a node shows that no mail is accepted. Simulated in `node/queue/cluster/src/simulation/copies.rs`.
+    /// Until a node shows that no mail is accepted. Simulated in `node/queue/cluster/src/simulation/tests/copies.rs`.
     pub stall_shown: f64,
 
     /// Until a node learns what the cluster knows about a domain, or that it is cut off.

@@ -15,7 +15,7 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
     ),
     (
         "task_local",
-        &["node/interfaces/portal/src/brand.rs"],
+        &["node/interfaces/portal/src/page/brand.rs"],
         "a person is an argument",
     ),
     ("TcpListener", SOCKETS, "one crate opens sockets"),

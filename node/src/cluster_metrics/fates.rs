@@ -5,7 +5,7 @@ use std::fmt;
 
 use holdfast_ledger::{FateCounts, FinishedCounts, KvError, KvRead, State, query};
 use holdfast_mail::Timestamp;
-use holdfast_operations::domains::backlog::{self, COUNTED_MAX};
+use holdfast_operations::domains::state::backlog::{self, COUNTED_MAX};
 use holdfast_operations::mail_search::finished;
 use prometheus_client::encoding::EncodeMetric;
 use prometheus_client::metrics::MetricType;

@@ -17,7 +17,7 @@ const SIMULATED_SEEDS: u64 = 16;
 /// The modules of tests that have a group of their own, because most rules about real seconds are tried there.
 const STORMS: [&str; 2] = ["storm::", "half_well::"];
 /// The simulation of all 729 states. It is too long for one run, so each of its parts is a job.
-const LINK_STATES: &str = "simulation::links::every_state_of_the_links_of_three_nodes";
+const LINK_STATES: &str = "simulation::tests::links::every_state_of_the_links_of_three_nodes";
 const LINK_PARTS: u8 = 27;
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]

@@ -5,7 +5,9 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::account::{AccessToken, Account, AccountChange, Scopes, account_name};
+use holdfast_ledger::customers::account::{
+    AccessToken, Account, AccountChange, Scopes, account_name,
+};
 use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::change::{self, Change, hashed, parse};

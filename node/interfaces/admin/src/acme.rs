@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
-use holdfast_ledger::acme::{
+use holdfast_ledger::members::acme::{
     ACME_AUTHORITIES_OCTETS_MAX, ACME_CONTACT_OCTETS_MAX, ACME_CONTACTS_MAX, ACME_URL_OCTETS_MAX,
     AcmeChange, AcmeDirectory, AcmeNextKey,
 };

@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Brand, Command, query};
 use holdfast_operations::Error;
-use holdfast_operations::brand::{self, Letterhead};
+use holdfast_operations::provider::brand::{self, Letterhead};
 
 use super::Call;
 

@@ -6,7 +6,7 @@ use holdfast_admin_proto as wire;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
-use holdfast_ledger::drill::{
+use holdfast_ledger::members::drill::{
     Drill, DrillKind, DrillPlan, DrillSchedule, SCHEDULE_EVERY_MIN, drills, schedules,
 };
 use holdfast_ledger::{Command, PLAN_NAME_OCTETS_MAX, Refusal};

@@ -6,52 +6,26 @@
 //!
 //! `service.rs` has one line for each call, and `error.rs` turns the error of an operation into a status. What several
 //! doors do is in `holdfast_operations`. Here is what only operators do: members, certificates and access, and the reports
-//! that the command line and the console show (`status.rs`, `events/`, `trace.rs`; in words `reports/`).
+//! that the command line and the console show (`status/mod.rs`, `events/`, `trace.rs`; in words `reports/`).
 
 mod access;
 mod accounts;
 mod acme;
 mod audit;
-pub mod blocked;
 mod brand;
-mod callers;
-mod copies;
 pub mod domains;
-mod drain;
 pub mod drills;
 mod error;
 pub mod events;
-mod health;
-mod incidents;
-mod mail;
-pub mod mail_list;
-mod members;
-mod message;
-pub mod missing_data;
-mod name_use;
+pub mod mail;
+pub mod members;
 mod notices;
-mod oldest_mail;
-mod operator_tokens;
 mod pages;
 mod plans;
-mod progress;
-mod recipients;
-mod replace;
 pub mod reports;
-mod roles;
-mod rotation;
-mod route;
 mod service;
-mod setup;
-mod signing;
-mod snapshot;
-mod source;
 pub mod status;
 pub mod trace;
-mod transfer;
-mod upgrade;
-mod verify_cache;
-mod zone;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -68,11 +42,11 @@ use holdfast_operations::watch::Surveys;
 use holdfast_operations::{Error, Person};
 use tokio::sync::{mpsc, oneshot};
 
-use callers::{Gate, Way};
-pub use copies::DAMAGED_COUNTED;
+use access::authentication::{Gate, Way};
 pub use error::text_for_operators;
-pub use health::{is_joining, judge_for_older_node};
-use missing_data::Missing;
+use members::missing_data::Missing;
+pub use status::copies::DAMAGED_COUNTED;
+pub use status::health::{is_joining, judge_for_older_node};
 
 /// A remote operator's connection that answers no ping has failed. Its long answers end.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(30);

@@ -2,7 +2,7 @@
 
 use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
-use holdfast_ledger::notice::{Target, TargetKind, shown_address};
+use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
 use holdfast_operations::domains::names;

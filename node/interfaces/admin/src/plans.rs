@@ -2,9 +2,10 @@
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Plan, PlanChange, PlanDays, Refusal, Usage, query};
+use holdfast_operations::Error;
 use holdfast_operations::domains::names;
-use holdfast_operations::plans::{self, Wanted};
-use holdfast_operations::{Error, usage};
+use holdfast_operations::provider::plans::{self, Wanted};
+use holdfast_operations::provider::usage;
 use holdfast_proto::with_plan_settings;
 
 use super::{Call, Pieces, domains, pages};

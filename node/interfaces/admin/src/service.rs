@@ -4,17 +4,21 @@ use futures::stream::{BoxStream, poll_fn};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_admin_proto::*;
 use holdfast_ledger::{Brand, Command};
-use holdfast_operations::domains::{cancellation, change, orders, retired};
-use holdfast_operations::{Error, recipient_source};
+use holdfast_operations::Error;
+use holdfast_operations::domains::contract::{cancellation, orders, retired};
+use holdfast_operations::domains::{change, recipient_source};
 use tonic::{Request, Response, Status};
 
 use super::notices::Owner;
 use super::{
-    Admin, Call, NodeState, access, accounts, acme, audit, brand, copies, domains, drain, drills,
-    error, events, hex, mail, mail_list, members, message, operator_tokens, pages, plans,
-    recipients, replace, rotation, route, setup, signing, snapshot, source, status, trace,
-    transfer, upgrade, verify_cache, zone,
+    Admin, Call, NodeState, access, accounts, acme, audit, brand, domains, drills, error, events,
+    hex, mail, members, pages, plans, status, trace,
 };
+use crate::access::operator_tokens;
+use crate::domains::{recipients, route, setup, signing, source, verify_cache, zone};
+use crate::mail::{listing, message};
+use crate::members::{drain, replace, rotation, snapshot, transfer, upgrade};
+use crate::status::copies;
 
 /// Makes the service. A body has the [`Call`] and the request under the two names in front, and may use `?`.
 macro_rules! calls {
@@ -176,7 +180,7 @@ calls! {
         usage_of(UsageRequest) -> UsageOfStream<UsagePage> = plans::usage(call, &it)?;
         account_pages(AccountName) -> AccountPagesStream<AccountList> = accounts::in_pages(call, &it.name)?;
 
-        mail_list(MailListRequest) -> MailListStream<Mail> = mail_list::list(call.cluster()?, &it).await?;
+        mail_list(MailListRequest) -> MailListStream<Mail> = listing::list(call.cluster()?, &it).await?;
         deliver_pages(DeliverRequest) -> DeliverPagesStream<DeliverReply> =
             pages::ready(mail::in_pages(mail::deliver(call, it).await?));
         mail_trace_pages(MailTraceRequest) -> MailTracePagesStream<MailTraceReply> =

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
 use holdfast_admin_proto::admin_client::AdminClient;
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_net::grpc;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::operator_identity::OperatorIdentity;

@@ -1,11 +1,10 @@
 //! Every error of the command line: what happened, why, and what to do.
 
 use std::error::Error;
-use std::fmt;
-use std::io;
 use std::process::ExitCode;
+use std::{fmt, io};
 
-use holdfast_operations::domains::orders::NOT_PROVEN;
+use holdfast_operations::domains::contract::orders::NOT_PROVEN;
 use holdfast_operations::notices::targets;
 
 /// The exit codes, the same for every command.

@@ -5,22 +5,17 @@
 //! | question | file |
 //! |---|---|
 //! | What does a command of the command line do? | the file of its noun, then `node/interfaces/admin/`, `node/service/operations/` and `node/queue/ledger/src/apply/` |
-//! | Which group of the help has a command, and which options does `-h` show? | `help.rs` |
-//! | Which key may a file for `domain apply` have? | `domain/entry.rs` |
-//! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `postfix/settings.rs` |
+//! | Which group of the help has a command, and which options does `-h` show? | `cli/help.rs` |
+//! | Which key may a file for `domain apply` have? | `domain/file/entry.rs` |
+//! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `domain/postfix/settings.rs` |
 
 #![recursion_limit = "256"]
 
 mod access;
-mod account;
-mod acme;
-mod audit;
-mod brand;
 mod cli;
 mod client;
 mod cluster;
-mod config;
-mod confirm;
+mod customers;
 mod demo;
 mod dev;
 mod doctor;
@@ -28,37 +23,23 @@ mod domain;
 mod drill;
 mod events;
 mod failure;
-mod fates;
-mod generate;
-mod help;
-mod mail;
-mod money;
-mod name_use;
+mod messages;
 mod node;
-mod notify;
 mod output;
-mod owner;
-mod plan;
-mod postfix;
-mod processor;
-mod progress;
-mod recipients;
-mod recover;
-mod route;
-mod serve;
 mod smtp_wire;
-mod snapshot;
 mod status;
-mod stopped;
-mod top;
-mod usage;
-mod values;
 
 use std::process::ExitCode;
 
-use cli::{Cli, Command, Global};
+use access::audit;
+use cli::{Cli, Command, Global, generate, help};
+use cluster::snapshot;
+use customers::{account, brand, plan, usage};
+use events::notify;
 use failure::{Exit, Failure};
+use node::{config, processor, serve};
 use output::Output;
+use status::top;
 
 /// RocksDB uses it too. Its buffers come and go on many threads, and the C library's allocator would keep about twice
 /// the memory that a node uses.
@@ -129,7 +110,7 @@ async fn carry_out(global: &Global, command: Command, output: Output) -> Result<
         Command::Cluster(command) => cluster::run(global, command, output).await,
         Command::Node(command) => node::run(global, command, output).await,
         Command::Domain(command) => domain::run(global, command, output).await,
-        Command::Mail(command) => mail::run(global, command, output).await,
+        Command::Mail(command) => messages::run(global, command, output).await,
         Command::Notify(asked) => notify::run(global, asked, output).await,
         Command::Account(command) => account::run(global, command, output).await,
         Command::Brand(asked) => brand::run(global, asked, output).await,

@@ -5,65 +5,29 @@
 //! the session, so that any node can continue it. Pages work without scripts.
 //!
 //! A form changes only what its user has changed, and an action only the recipients that its rows show. An act that
-//! cannot be undone asks first (`question.rs`).
+//! cannot be undone asks first (`customer/question.rs`).
 //!
 //! | question | file |
 //! |---|---|
-//! | Whose mail does an inbox have? | `is_in_inbox` in `ledger/src/query/inbox.rs`, `STATES` in `inbox/mod.rs` |
+//! | Whose mail does an inbox have? | `is_in_inbox` in `ledger/src/customers/inbox/queries.rs`, `STATES` in `inbox/mod.rs` |
 //! | Which inbox does a request mean, and how does a person get in? | `inbox/visitor.rs`, `entrance.rs` there |
-//! | How does a search stay quick in a long list? | `newest.rs`, `index.rs` there |
+//! | How does a search stay quick in a long list? | `search/newest.rs`, `search/index.rs` there |
 //! | How does a reply enter the cluster, and only once? | `inbox/write.rs`, `inbound/src/written.rs` |
-//! | What does a customer read on the overview, and which first steps are left? | `summary.rs`, `facts.rs` and `first_run.rs` there |
+//! | What does a customer read on the overview, and which first steps are left? | `customer/overview/headline.rs`, `customer/overview/settings_table.rs` and `customer/overview/first_steps.rs` there |
 //! | What may a request cost, and who is charged? | `costs.rs`, `web/cost.rs` |
 //! | Which fields of a form did its user change? | `web/form.rs` |
 
-mod account;
 mod api;
-mod brand;
-mod cache;
 pub mod console;
-mod copies;
 mod costs;
-mod deliver;
-mod delivery;
-mod dns;
-mod facts;
-mod failure;
-mod find;
-mod first_run;
-mod grace;
+mod customer;
+mod domain_status;
 mod inbox;
-mod inboxes;
-mod index;
-mod join;
-mod live;
-mod log;
-mod mail;
-mod navigation;
-mod newest;
-mod notices;
-mod orders;
-mod outages;
-mod overview;
 mod page;
-mod people;
-mod question;
 mod reading;
-mod receive;
-mod recipients;
-mod remarks;
-mod replies;
-mod request;
 mod sandbox;
-mod settings;
-mod setup;
-mod sign_in;
-mod sign_in_link;
-mod signing;
-mod status;
-mod summary;
+mod search;
 mod web;
-mod words;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -78,7 +42,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use holdfast_context::Cluster;
 use holdfast_inbound as inbound;
-use holdfast_ledger::mailing::{Mailbox, Purpose};
+use holdfast_ledger::customers::allowance::mailing::{Mailbox, Purpose};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_net::listen::Listener;
@@ -95,9 +59,21 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::web::cost::{Meter, Payer};
 use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, with_headers};
-use cache::Cache;
-use copies::Copies;
+use api::failure;
 use costs::{FORM, LIST, LOGO, PAGE, PUBLIC, PUBLIC_FORM, RECIPIENTS_FORM, REMEDY};
+use customer::account::{join, sign_in, sign_in_link};
+use customer::overview::live;
+use customer::settings::{
+    delivery, dns, grace, notices, people, policy, recipients, setup, signing,
+};
+use customer::{
+    account, deliver_now, inbox_admin, log, mail, orders, outages, overview, receive, session,
+};
+use domain_status::cache::Cache;
+use domain_status::copies::Copies;
+use domain_status::replies;
+use page::brand;
+use search::index;
 
 /// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
 /// threads that carry mail. A connection has one request at a time.
@@ -241,7 +217,7 @@ fn routes() -> Routes<Arc<Portal>> {
         .route("/", get(overview::show), PAGE)
         .route("/live", get(live::stream), PAGE)
         .route("/receive", post(receive::receive), FORM)
-        .route("/deliver", post(deliver::post), FORM)
+        .route("/deliver", post(deliver_now::post), FORM)
         .route("/delivery", get(delivery::show), PAGE)
         .route(
             "/delivery",
@@ -264,14 +240,14 @@ fn routes() -> Routes<Arc<Portal>> {
         .route("/mail", get(mail::list), LIST)
         .route("/mail", post(mail::actions::post), FORM)
         .nest("/mail/{id}", reading::routes(Payer::Account))
-        .merge(inboxes::routes())
+        .merge(inbox_admin::routes())
         .route("/grace", get(grace::ask), PAGE)
         .route("/grace", post(grace::confirm), FORM)
         .route("/recipients", get(recipients::show), PAGE)
         .route("/recipients", post(recipients::change), RECIPIENTS_FORM)
         .route("/recipients.txt", get(recipients::export), LIST)
-        .route("/settings", get(settings::show), PAGE)
-        .route("/settings", post(settings::change), FORM)
+        .route("/settings", get(policy::show), PAGE)
+        .route("/settings", post(policy::change), FORM)
         .route("/dns", get(dns::show), PAGE)
         .route("/dns", post(dns::check), FORM)
         .route("/signing", get(signing::show), PAGE)
@@ -329,7 +305,7 @@ fn router(portal: Arc<Portal>) -> Router {
         .into_router()
         .fallback(page::not_found)
         .layer(Meter::layer(move |payer, parts| {
-            request::party(&known, payer, parts)
+            session::party(&known, payer, parts)
         }))
         .layer(from_fn_with_state(portal.clone(), refuse_while_away))
         .layer(from_fn(page::show_problem))
@@ -374,7 +350,7 @@ async fn refuse_while_away(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::account::{Account, SendLimits};
+    use holdfast_ledger::customers::account::{Account, SendLimits};
     use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch, level};
     use holdfast_mail::{NodeId, Timestamp};
 

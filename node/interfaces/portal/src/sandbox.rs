@@ -7,16 +7,17 @@ use std::sync::Arc;
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_context::Cluster;
-use holdfast_ledger::account::Account;
+use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Address;
 use holdfast_operations::Person;
 
+use crate::Portal;
+use crate::customer::account::sign_in::begin_session;
+use crate::customer::inbox_admin::links::{self, Lasting};
 use crate::inbox::code;
-use crate::inbox::entrance::{self, Present};
-use crate::inboxes::links::{self, Lasting};
+use crate::inbox::sign_in::{self, Present};
 use crate::web::{Client, Problem};
-use crate::{Portal, sign_in};
 
 #[derive(serde::Deserialize)]
 pub(crate) struct Link {
@@ -48,7 +49,7 @@ pub(super) async fn portal(
     Path(link): Path<Link>,
 ) -> Result<Response, Problem> {
     let account = link.account(portal.sandbox_key.as_deref(), &portal.cluster, client)?;
-    sign_in::begin_session(&portal, &account, "/")
+    begin_session(&portal, &account, "/")
 }
 
 /// Does what the account would do for the mailbox of its own name: turns reading on, makes a link, and uses it.
@@ -76,7 +77,7 @@ pub(super) async fn inbox(
     let (names, lasting) = ([address.local().to_owned()], Lasting::of(&portal, 0).await?);
     let made = links::make(&portal, &person, domain, &names, lasting).await?;
     let link = made.first().ok_or(Problem::NotFound)?;
-    let entered = entrance::use_code(
+    let entered = sign_in::use_code(
         &portal,
         client,
         &present,

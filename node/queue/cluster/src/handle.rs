@@ -8,7 +8,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, names, query};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, query};
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::tls::ClusterServer;
@@ -20,18 +21,14 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::bodies::{Bodies, Copies};
-use crate::comparison::Comparison;
-use crate::disk_space::DiskSpace;
 use crate::faults::Faults;
-use crate::incidents::Incidents;
-use crate::lag::Lag;
-use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::identity::Identity;
+use crate::membership::leadership::placement::Placement;
+use crate::membership::leadership::succession::Silence;
 use crate::membership::level;
-use crate::membership::placement::Placement;
+use crate::membership::pending_addresses::Announced;
 use crate::membership::redundancy::Census;
-use crate::membership::succession::Silence;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::propose::{self, ProposeError, Waiting};
 use crate::raft::stall::Stall;
@@ -41,7 +38,11 @@ use crate::raft::types::{LogId, RaftNode};
 use crate::rpc::clones::Clones;
 use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
-use crate::state_hash::StateHash;
+use crate::status::incidents::Incidents;
+use crate::status::lag::Lag;
+use crate::upkeep::comparison::Comparison;
+use crate::upkeep::disk_space::DiskSpace;
+use crate::upkeep::state_hash::StateHash;
 use crate::{acceptor, links};
 
 /// How long a caller waits until this node's state shows a change that the caller has made: some round trips.

@@ -19,48 +19,38 @@
 //! |---|---|
 //! | Which body goes to a peer next, and how long does one wait for a quorum? | `bodies/lane.rs`, `writer.rs` there |
 //! | May a message be passed through, or must it be queued? | `acceptor/passed.rs`, `inbound/src/transaction/overtaking.rs` |
-//! | How does a node find a bad copy, and when is a message damaged? | `bodies/scrub.rs`, `damage.rs` there, `ledger/src/apply/damage.rs` |
+//! | How does a node find a bad copy, and when is a message damaged? | `bodies/scrub.rs`, `damage.rs` there, `ledger/src/mail/message/damage.rs` |
 //! | Is a node current, or a spare? | `membership/health.rs` |
 //! | How many good copies are there, and may a node go? | `membership/redundancy.rs` |
 //! | When do commands share an entry, and how many entries are in transit? | `raft/batches.rs`, `pipeline.rs` there |
-//! | Which node leads? | `membership/succession.rs`, `placement.rs` and `maintenance.rs` there |
-//! | How are copies noticed that differ? | `raft/divergence.rs`, `comparison.rs` |
+//! | Which node leads? | `membership/leadership/succession.rs`, `placement.rs` and `maintenance.rs` there |
+//! | How are copies noticed that differ? | `raft/divergence.rs`, `upkeep/comparison.rs` |
 //! | Is a caller a node after its restart, or a clone? | `rpc/clones.rs` |
-//! | When has deleted data left a disk? | `wipe.rs`, `storage/src/old_files.rs` |
+//! | When has deleted data left a disk? | `upkeep/wipe.rs`, `storage/src/old_files.rs` |
 //! | When is the log stalled? | `raft/stall.rs` |
 //! | Who writes a snapshot file? | `raft/snapshot_transfer.rs` |
 //! | How does a node find another one? | `rpc/addresses.rs`, `net/src/node_finder.rs` |
 
 pub mod acceptor;
 mod bodies;
-mod commit_mark;
-mod comparison;
-mod disk_space;
 mod faults;
 mod founding;
 #[cfg(test)]
 mod fuzz;
 mod handle;
-mod incidents;
-mod lag;
 mod lifecycle;
 mod links;
 pub mod membership;
-mod metrics;
-mod migration;
 mod raft;
 pub mod recovery;
-mod reports;
 mod rpc;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulation;
-mod state_hash;
+mod status;
 mod stores;
-mod sweeping;
 #[cfg(test)]
 mod tests;
 mod upkeep;
-mod wipe;
 
 use std::io;
 use std::path::PathBuf;
@@ -72,12 +62,9 @@ use holdfast_storage::StoreError;
 use holdfast_system::random;
 
 pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWriter, Copies};
-pub use commit_mark::CommitMark;
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
 pub use handle::Replica;
-pub use incidents::incidents;
-pub use lag::LAG_MAX;
 pub use lifecycle::start;
 pub use links::{BrokenLink, broken_links};
 pub use membership::credentials::read as credentials;
@@ -85,15 +72,17 @@ pub use membership::identity::{Identity, IdentityError};
 pub use membership::level;
 pub use membership::maintenance::{Duties, Served};
 pub use membership::redundancy::Census;
-pub use metrics::Measurements;
-pub use raft::clock::now;
-pub use raft::clock::{follow as follow_clock, set as set_clock};
+pub use raft::clock::{follow as follow_clock, now, set as set_clock};
 pub use raft::propose::ProposeError;
 pub use raft::timing::{SNAPSHOT_EVERY, WanProfile};
-pub use reports::{NodeReport, RaftMember};
 pub use rpc::requests::PeerRequest;
-pub use state_hash::StateHash;
+pub use status::commit_mark::CommitMark;
+pub use status::incidents::incidents;
+pub use status::lag::LAG_MAX;
+pub use status::metrics::Measurements;
+pub use status::reports::{NodeReport, RaftMember};
 pub use stores::{Stores, create, is_there, reopen};
+pub use upkeep::state_hash::StateHash;
 
 /// What a replica needs to start.
 pub struct Options {

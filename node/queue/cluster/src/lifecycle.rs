@@ -16,15 +16,12 @@ use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::{repair, scrub};
-use crate::disk_space::DiskSpace;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::Inner;
-use crate::incidents::Incidents;
-use crate::lag::{self, Lag};
-use crate::membership::announced::Announced;
 use crate::membership::credentials::NodeCredentials;
-use crate::membership::placement::{self, Placement};
-use crate::membership::succession::{self, Silence};
+use crate::membership::leadership::placement::{self, Placement};
+use crate::membership::leadership::succession::{self, Silence};
+use crate::membership::pending_addresses::Announced;
 use crate::membership::{announce, leadership, maintenance, promotion, redundancy, renewal};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::log_storage::LogStorage;
@@ -40,11 +37,12 @@ use crate::rpc::peers::Peers;
 use crate::rpc::requests::Requests;
 use crate::rpc::router::router;
 use crate::rpc::service::Service;
+use crate::status::incidents::Incidents;
+use crate::status::lag::{self, Lag};
 use crate::stores::{Stores, complete};
-use crate::{
-    Bodies, Identity, Options, Replica, StartError, acceptor, comparison, level, links, migration,
-    sweeping, upkeep,
-};
+use crate::upkeep::disk_space::DiskSpace;
+use crate::upkeep::{self, comparison, migration, sweeping};
+use crate::{Bodies, Identity, Options, Replica, StartError, acceptor, level, links};
 
 /// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
 const EFFECTS_KEPT: usize = 8192;

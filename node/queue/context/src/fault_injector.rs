@@ -15,7 +15,7 @@ use std::time::Duration;
 use holdfast_cluster::{CutOff, Fault, Faults, PeerRequest, now};
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::KvError;
-use holdfast_ledger::drill::{Drill, DrillKind, drills};
+use holdfast_ledger::members::drill::{Drill, DrillKind, drills};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_storage::View;
 use parking_lot::Mutex;
@@ -389,7 +389,7 @@ fn no_drill(view: &View) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::drill::DrillPlan;
+    use holdfast_ledger::members::drill::DrillPlan;
     use holdfast_mail::Timestamp;
 
     use super::*;

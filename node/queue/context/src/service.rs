@@ -5,7 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeReport;
-use holdfast_ledger::{Member, allowance, query};
+use holdfast_ledger::customers::allowance;
+use holdfast_ledger::{Member, query};
 use holdfast_mail::Domain;
 use holdfast_net::dns::ascii;
 

@@ -12,95 +12,77 @@
 //!
 //! **One node delivers for a domain at a time.** The lease in the ledger says which. The lease's epoch is the
 //! index of the log entry that granted it, and an outcome with an old epoch is not recorded. The node uses the lease
-//! only while its own state shows a recent renewal (`lease.rs`).
+//! only while its own state shows a recent renewal (`lease/mod.rs`).
 //!
 //! **Work moves to a node that can do it.** If the server takes no connection or no message from this node, the lease
 //! goes to one that has not tried yet (`round/`), whatever words the server uses.
 //!
-//! **Domains of one server share its probes** while it is down (`probes.rs`), and take turns when it is back
-//! (`starts.rs`). They share its connections, on all nodes (`servers/`).
+//! **Domains of one server share its probes** while it is down (`servers/probes.rs`), and take turns when it is back
+//! (`scheduler/starts.rs`). They share its connections, on all nodes (`servers/`).
 //!
 //! **The ledger decides what is queued.** A domain delivery begins by reading the queued rows, and every effect may be
 //! lost.
 //!
-//! **Mail from one sender to one mailbox arrives in order** (`order.rs`), unless the primary defers or hangs on a
+//! **Mail from one sender to one mailbox arrives in order** (`queue/order.rs`), unless the primary defers or hangs on a
 //! message. Other mail goes in parallel.
 //!
-//! **After a crash, only the unrecorded messages may arrive twice** (`unrecorded.rs`): the connections, and what one
+//! **After a crash, only the unrecorded messages may arrive twice** (`queue/unrecorded.rs`): the connections, and what one
 //! commit records. If the connection broke before the primary's answer, the ledger says when the message is tried again.
 //!
-//! **An answer has a subject** (`node/queue/mail/src/answer.rs`). Only an answer about a recipient or a message can end mail.
-//! An answer about one mailbox holds up no other mailbox (`mailboxes.rs`), and what one host defers goes to the next
-//! one (`failover.rs`).
+//! **An answer has a subject** (`node/queue/mail/src/answer/mod.rs`). Only an answer about a recipient or a message can end mail.
+//! An answer about one mailbox holds up no other mailbox (`queue/mailboxes.rs`), and what one host defers goes to the next
+//! one (`attempt/failover.rs`).
 //!
-//! **A session has terms** (`session.rs`). If the primary is to know the original client, a session carries the mail of
-//! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`tls_fallback.rs`).
+//! **A session has terms** (`connection/session.rs`). If the primary is to know the original client, a session carries the mail of
+//! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`connection/tls_fallback.rs`).
 //!
 //! `outbox/` sends bounces and notices.
 //!
 //! | question | file |
 //! |---|---|
-//! | Which node delivers for a domain? | `lease_policy.rs` |
-//! | When may a lease be used, and what does an election do to it? | `lease.rs`, `cluster/src/lag.rs` |
-//! | When does another node try? | `round/hand_over.rs`, `outbox/turns.rs`, `ledger/src/round/mod.rs` |
-//! | Which domains share the probes of a server, and how many start at once? | `probes.rs`, `starts.rs` there |
-//! | Which message goes next, and when is one tried again? | `queue.rs`, `mail/src/retry.rs` |
-//! | Which message may overtake which, and how many may arrive twice? | `order.rs`, `unrecorded.rs` there |
-//! | When does an attempt go on at the next host? | `failover.rs` |
+//! | Which node delivers for a domain? | `lease/policy.rs` |
+//! | When may a lease be used, and what does an election do to it? | `lease/mod.rs`, `cluster/src/status/lag.rs` |
+//! | When does another node try? | `round/hand_over.rs`, `outbox/turns.rs`, `ledger/src/mail/round/mod.rs` |
+//! | Which domains share the probes of a server, and how many start at once? | `servers/probes.rs`, `scheduler/starts.rs` there |
+//! | Which message goes next, and when is one tried again? | `queue/mod.rs`, `mail/src/routing/retry.rs` |
+//! | Which message may overtake which, and how many may arrive twice? | `queue/order.rs`, `queue/unrecorded.rs` there |
+//! | When does an attempt go on at the next host? | `attempt/failover.rs` |
 //! | Which domain gets the next connection to a server? | `servers/share.rs` |
-//! | How many connections does a domain want, and how many messages does a mailbox get? | `concurrency.rs`, `mailboxes.rs` there |
+//! | How many connections does a domain want, and how many messages does a mailbox get? | `queue/concurrency.rs`, `queue/mailboxes.rs` there |
 //! | Which notice goes next, and where may a webhook lead? | `outbox/notices.rs`, `operations/src/notices/webhook.rs` |
 
 // The order of a hash table differs from run to run, and a seed of the simulation would then not repeat.
 #![warn(clippy::iter_over_hash_type)]
 
-mod answers;
 mod attempt;
-pub(crate) mod concurrency;
-mod content;
+mod connection;
 pub(crate) mod domain_delivery;
-mod failover;
 pub(crate) mod lease;
-pub(crate) mod lease_policy;
-mod lease_requests;
-pub(crate) mod mailboxes;
 pub mod metrics;
-mod order;
 pub(crate) mod outbox;
 pub(crate) mod outcomes;
-mod pending_work;
-mod probes;
 pub(crate) mod queue;
-pub(crate) mod queue_state;
-pub(crate) mod recorder;
 mod round;
 pub(crate) mod scheduler;
 mod servers;
-mod session;
-mod starts;
-pub(crate) mod state;
 #[cfg(test)]
 mod tests;
-mod tls_fallback;
-mod unrecorded;
-mod waiting;
-pub(crate) mod worker;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_context::Cluster;
-use holdfast_context::primary::relay::Relay;
-use holdfast_context::primary::reversed::ReversedConnections;
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
+use holdfast_transport::primary::relay::Relay;
+use holdfast_transport::primary::reversed::ReversedConnections;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use metrics::Counters;
-use probes::Probes;
 use servers::Servers;
+use servers::probes::Probes;
 
 /// How long messages in delivery may take when the node stops.
 pub(crate) const GRACE_DEFAULT: Duration = Duration::from_secs(20);
@@ -128,7 +110,7 @@ pub struct Options {
 
 impl Default for Options {
     fn default() -> Self {
-        let courier = holdfast_context::config::Courier::default();
+        let courier = holdfast_config::Courier::default();
         Self {
             connections_max: Arc::new(AtomicUsize::new(courier.connections_max as usize)),
             mailbox_per_minute: Arc::default(),
@@ -146,7 +128,7 @@ impl Default for Options {
 
 impl Options {
     /// Takes effect when the next delivery of each domain begins.
-    pub fn set(&self, config: &holdfast_context::config::Courier) {
+    pub fn set(&self, config: &holdfast_config::Courier) {
         self.connections_max
             .store(config.connections_max as usize, Ordering::Relaxed);
         self.mailbox_per_minute

@@ -4,32 +4,28 @@
 //! 1. `transaction/` answers the questions of an SMTP session (`holdfast_smtp::server`): who may send what.
 //! 2. The `Received` line and the content go to the acceptor (`holdfast_cluster::acceptor`) while the client is still
 //!    sending.
-//! 3. At the end of the content the sender is checked (`holdfast_context::sender_check`), and filters judge the message (`filters/`).
+//! 3. At the end of the content the sender is checked (`holdfast_transport::sender_check`), and filters judge the message (`filters/`).
 //! 4. The acceptor commits the message. If the outcome stays unknown, the node closes the connection without an answer.
 //! 5. The acceptor learns whether the client got its `250`. A client that did not sends the message again.
 //!
-//! A message may also be passed through to a primary that is up (`pass_through.rs`). Then nothing is proposed.
+//! A message may also be passed through to a primary that is up (`pass_through/mod.rs`). Then nothing is proposed.
 //!
 //! | question | file |
 //! |---|---|
 //! | Why is a recipient refused? | `transaction/recipient.rs` |
 //! | Why is a message refused? | `transaction/mod.rs` (at MAIL), `acceptance.rs` and `mail_loop.rs` there (at the end) |
-//! | When does a sender get the primary's own answer? | `pass_through.rs`, `member/src/primary/health.rs` |
+//! | When does a sender get the primary's own answer? | `pass_through/mod.rs`, `member/src/primary/health.rs` |
 //! | What becomes of spam? | `filters/session.rs` |
 
 pub(crate) mod deferred;
-pub(crate) mod deferred_gossip;
-pub(crate) mod door;
 mod etrn;
 pub mod filters;
 pub mod metrics;
-mod pass_limits;
-mod pass_refusals;
 mod pass_through;
-mod passed_habits;
 pub(crate) mod postmaster;
 pub(crate) mod primary_returned;
 pub(crate) mod recipient_verification;
+mod submission;
 #[cfg(test)]
 pub(crate) mod tests;
 pub(crate) mod transaction;
@@ -46,7 +42,6 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::Cluster;
 use holdfast_context::history::trace_event;
 use holdfast_context::observe::Metrics;
-use holdfast_context::smtp_io::server::{Stream, serve};
 use holdfast_ledger::query;
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_net::accept;
@@ -59,7 +54,8 @@ use holdfast_operations::accounts::Authenticator;
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
+use holdfast_transport::smtp_io::server::{Stream, serve};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -69,8 +65,9 @@ use tokio_util::sync::CancellationToken;
 use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
-use pass_limits::PassLimits;
-use passed_habits::PassedHabits;
+use pass_through::acceptance_history::PassedHabits;
+use pass_through::limits::PassLimits;
+use pass_through::refusals;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
 use transaction::Transaction;
@@ -169,7 +166,7 @@ struct Shared {
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
     passed_habits: PassedHabits,
-    welcomes: pass_refusals::Welcomes,
+    welcomes: refusals::Welcomes,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
     clock: fn() -> Timestamp,
@@ -191,7 +188,7 @@ impl Shared {
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
             passed_habits: PassedHabits::default(),
-            welcomes: pass_refusals::Welcomes::default(),
+            welcomes: refusals::Welcomes::default(),
             pickup_requests: release,
             authenticator,
             cluster,

@@ -8,12 +8,12 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use futures::StreamExt;
 use holdfast_context::Cluster;
-use holdfast_context::primary::dial::NoSession;
-use holdfast_context::primary::hosts;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_net::dns::{Addresses, Resolver};
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
+use holdfast_transport::primary::dial::NoSession;
+use holdfast_transport::primary::hosts;
 
 /// How often the addresses of primaries are looked up. The resolver keeps answers for their TTL, so most look-ups cost
 /// nothing.

@@ -20,18 +20,18 @@ use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
-use holdfast_context::primary::reversed::ReversedConnections;
-use holdfast_context::primary::target::Destination;
 use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
-use holdfast_mail::network::circles;
+use holdfast_mail::ip::network::circles;
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath, mutant,
 };
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_transport::primary::reversed::ReversedConnections;
+use holdfast_transport::primary::target::Destination;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};

@@ -1,4 +1,4 @@
-//! A message that a person has written in the portal. It goes through the same door as a submitted one (`door.rs`).
+//! A message that a person has written in the portal. It goes through the same door as a submitted one (`submission.rs`).
 
 use std::net::IpAddr;
 
@@ -7,17 +7,18 @@ use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::{Cluster, history};
-use holdfast_ledger::account::Account;
-use holdfast_ledger::{KvError, RecipientStatus, names, query};
-use holdfast_mail::trace::{Arrival, received};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{KvError, RecipientStatus, query};
+use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
 use holdfast_message::Summarizer;
 use holdfast_operations::signing;
 
 use super::Options;
 use super::transaction::recipient::{is_invalid, names_another_host};
-pub use crate::door::Refused;
-use crate::door::{self, HEADER_BYTES_MAX, Pass};
+pub use crate::submission::Refused;
+use crate::submission::{self, HEADER_BYTES_MAX, Pass};
 
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_OCTETS: usize = 64 << 10;
@@ -92,7 +93,7 @@ pub async fn submit(
         .begin(recipients.iter().filter_map(|to| to.address.domain()));
     let beginning = &content[..content.len().min(HEADER_BYTES_MAX)];
     let end = memchr::memmem::find(beginning, b"\r\n\r\n").ok_or(Refused::HeaderTooLong)? + 4;
-    let node_names = door::node_names(&draft, &options.name);
+    let node_names = submission::node_names(&draft, &options.name);
     // The author is always the inbox.
     let (header, _) = pass.header(&cluster.view(), &node_names, &content[..end])?;
     let content = if header == content[..end] {
@@ -230,6 +231,6 @@ async fn refusal(
     if !is_known {
         return Ok(Some("there is no such mailbox"));
     }
-    let no_room = door::no_room(cluster, Some(pass), (&record.name, &domain), size).await;
+    let no_room = submission::no_room(cluster, Some(pass), (&record.name, &domain), size).await;
     Ok(no_room.map(|_| "its domain has no room for it at present"))
 }

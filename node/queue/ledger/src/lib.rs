@@ -11,85 +11,46 @@
 //! - **State is the truth, effects are hints.** A task that misses an [`Effect`] finds the same work with
 //!   [`query`].
 //!
-//! Continue with `apply/command.rs` (the commands, and what each does) and `tables.rs` (the rows).
+//! Continue with `command/mod.rs` (the commands, and what each does) and `tables/mod.rs` (the rows).
 //!
 //! | question | file |
 //! |---|---|
-//! | Does a message fit into the quota? | `quota.rs` |
-//! | What if a sender repeats a message whose `250` was lost? | `apply/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
-//! | When does a `5xx` count, and when is the message kept? | `probation.rs`, `habits.rs` there |
-//! | When does another node try, and whose refusal counts? | `round/`, `apply/round.rs` |
-//! | How long is finished mail kept, and which gives way on a full disk? | `apply/exit.rs`, `finished.rs` |
-//! | Which notifications are merged, or wait for the DNS? | `apply/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
-//! | Who may read, and is a link still valid? | `query/inbox.rs` |
-//! | May a link, or a request for confirmation, be mailed to this address? | `mailing.rs` |
-//! | Which delivered mail stays listed? | `is_sought` in `apply/exit.rs` |
-//! | When does an outage begin and end? | `apply/outage.rs`, `outage.rs` |
-//! | Which commands change the state, and what does each do? | `apply/command.rs` |
-//! | What does a domain's setting do? | `policy.rs`, in words `operations/src/domains/explain.rs` |
-//! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `grace.rs`, `apply/lost_names.rs` |
-//! | What does a pause stop, and when does it end? | `apply/pause.rs`, `pause.rs`, `delivery/src/scheduler.rs` |
-//! | When may a customer change the primary? | `server_change.rs`, `operations/src/self_service/server.rs` |
-//! | What may an invited colleague do? | `colleague.rs`, `apply/submit.rs` |
-//! | How does a cancellation end, and what stays? | `apply/cancellation.rs`, `apply/retirement.rs`, `query/former_owner.rs` |
-//! | What does an erasure remove, and what does it spare? | `apply/erasure/`, `member/src/history/erase.rs` |
-//! | What expires in the state, and when is it removed? | `apply/sweep.rs`, `cluster/src/sweeping.rs` |
-//! | May a domain's mail leave now? | `query/leaving.rs` |
+//! | Does a message fit into the quota? | `mail/accept/quota.rs` |
+//! | What if a sender repeats a message whose `250` was lost? | `mail/accept/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
+//! | When does a `5xx` count, and when is the message kept? | `mail/probation/mod.rs`, `mail/probation/acceptance_history.rs` there |
+//! | When does another node try, and whose refusal counts? | `mail/round/`, `mail/round/apply.rs` |
+//! | How long is finished mail kept, and which gives way on a full disk? | `mail/exit.rs`, `mail/finished/mod.rs` |
+//! | Which notifications are merged, or wait for the DNS? | `mail/notification/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
+//! | Who may read, and is a link still valid? | `customers/inbox/queries.rs` |
+//! | May a link, or a request for confirmation, be mailed to this address? | `customers/allowance/mailing.rs` |
+//! | Which delivered mail stays listed? | `is_sought` in `mail/exit.rs` |
+//! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/mod.rs` |
+//! | Which commands change the state, and what does each do? | `command/mod.rs` |
+//! | What does a domain's setting do? | `mail/domain/policy.rs`, in words `operations/src/domains/explain/mod.rs` |
+//! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `mail/grace/mod.rs`, `mail/recipients/lost_names.rs` |
+//! | What does a pause stop, and when does it end? | `mail/pause/apply.rs`, `mail/pause/mod.rs`, `delivery/src/scheduler/mod.rs` |
+//! | When may a customer change the primary? | `customers/server_change/mod.rs`, `operations/src/self_service/server.rs` |
+//! | What may an invited colleague do? | `customers/colleague/mod.rs`, `customers/submission/apply.rs` |
+//! | How does a cancellation end, and what stays? | `customers/cancellation/apply.rs`, `customers/cancellation/retirement.rs`, `customers/cancellation/former_owner.rs` |
+//! | What does an erasure remove, and what does it spare? | `customers/erasure/`, `member/src/history/erase.rs` |
+//! | What expires in the state, and when is it removed? | `apply/sweep.rs`, `cluster/src/upkeep/sweeping.rs` |
+//! | May a domain's mail leave now? | `mail/leaving.rs` |
 
-mod access;
-pub mod account;
-pub mod acme;
-pub mod allowance;
 mod apply;
 mod batch;
-mod brand;
-pub mod colleague;
-mod custom_wire;
-pub mod drill;
+mod command;
+pub mod customers;
 mod effect;
-mod fate;
-mod field;
-mod fingerprints;
-mod finished;
-mod grace;
-mod habits;
-mod host;
-pub mod inbox;
 mod kv;
 pub mod level;
-pub mod mailing;
-mod member;
-pub mod names;
-pub mod notice;
-mod order;
-mod origin;
-mod outage;
-mod outcome;
-mod pause;
-mod pickup_acl;
-mod plan;
-mod policy;
-mod probation;
+pub mod mail;
+pub mod members;
 pub mod query;
-mod quota;
 mod reply;
-pub mod restore_cluster;
-pub mod round;
-mod route;
 mod row;
-pub mod server_change;
-pub mod signing;
-mod source;
 mod tables;
-mod usage;
-mod values;
-mod verify_cache;
 mod wire;
-mod zone;
 
-pub use access::{
-    GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
-};
 pub use apply::{
     BODY_OCTETS_MAX, CACHED_ANSWERS_MAX, COMMANDS_PER_BATCH_MAX, Command, DAMAGED_REPLY,
     DISPOSE_MAX, Disposal, FORMAT, LEASE_TTL_MAX, LONG_LIST, Logged, MAILBOX_OWNER, MARK_MAX,
@@ -99,40 +60,43 @@ pub use apply::{
     TOKENS_MAX, TOMBSTONE_KEPT, UNDELETE_TIME, apply, apply_batch, is_collapse,
 };
 pub use batch::Batch;
-pub use brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
-pub use effect::Effect;
-pub use fate::{Cause, Fate, FateCounts, Silence, State};
-pub use fingerprints::MESSAGES_A_ROW;
-pub use finished::{Content, Ended, Finished, FinishedCounts};
-pub use grace::{GRACE_TIME, Grace};
-pub use habits::{Habits, REFUSED_IN_A_ROW, Refused};
-pub use host::HOSTS_MAX;
-pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
-pub use member::Member;
-pub use order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_OCTETS_MAX, Terms};
-pub use origin::Origin;
-pub use outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
-pub use outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
-pub use pause::{PAUSE_MAX, Pause, Stop};
-pub use pickup_acl::{NETWORKS_MAX, PickupAcl};
-pub use plan::{
+pub use command::values::Values;
+pub use customers::brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
+pub use customers::order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_OCTETS_MAX, Terms};
+pub use customers::plan::{
     EXTRA_STEPS_MAX, PLAN_NAME_OCTETS_MAX, PLANS_MAX, PRICE_MAX, Plan, PlanChange,
     QUOTA_OCTETS_MAX, settings_of_every_plan,
 };
-pub use policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
-pub use probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
-pub use quota::FREE_ENVELOPE_BYTES;
-pub use reply::{Refusal, Replies, Reply};
-pub use route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
-pub use source::{
+pub use customers::source::{
     FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
     Source, SourceRecord,
 };
-pub use usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
-pub use values::Values;
-pub use verify_cache::{CachedAnswer, RecipientStatus};
+pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
+pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
+pub use effect::Effect;
+pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
+pub use mail::accept::fingerprints::MESSAGES_A_ROW;
+pub use mail::accept::origin::Origin;
+pub use mail::accept::quota::FREE_ENVELOPE_BYTES;
+pub use mail::domain::host::HOSTS_MAX;
+pub use mail::domain::policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
+pub use mail::domain::route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
+pub use mail::fate::{Cause, Fate, FateCounts, Silence, State};
+pub use mail::finished::{Content, Ended, Finished, FinishedCounts};
+pub use mail::grace::{GRACE_TIME, Grace};
+pub use mail::outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
+pub use mail::outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
+pub use mail::pause::{PAUSE_MAX, Pause, Stop};
+pub use mail::pickup::acl::{NETWORKS_MAX, PickupAcl};
+pub use mail::probation::acceptance_history::{Habits, REFUSED_IN_A_ROW, Refused};
+pub use mail::probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
+pub use mail::verify_cache::{CachedAnswer, RecipientStatus};
+pub use members::Member;
+pub use members::access::{
+    GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
+};
+pub use reply::{Refusal, Replies, Reply};
 pub use wire::Undecodable;
-pub use zone::{Zone, ZoneCheck, ZoneRecord};
 
 use std::fmt;
 

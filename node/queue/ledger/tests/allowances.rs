@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::account::AccountChange;
-use holdfast_ledger::allowance::{ACTS_PER_DAY, Allowance, BOUNCES_PER_HOUR, Bound};
-use holdfast_ledger::inbox::{ALIASES_MAX, ALL_ALIASES_MAX};
+use holdfast_ledger::customers::account::AccountChange;
+use holdfast_ledger::customers::allowance;
+use holdfast_ledger::customers::allowance::{ACTS_PER_DAY, Allowance, BOUNCES_PER_HOUR, Bound};
+use holdfast_ledger::customers::inbox::{ALIASES_MAX, ALL_ALIASES_MAX};
 use holdfast_ledger::{
     Batch, Command, Disposal, Member, MemoryKv, Outcome, PolicyChange, Primary, REPORT_KEPT,
-    Refusal, Reply, Verdict, allowance, apply_batch, level, query,
+    Refusal, Reply, Verdict, apply_batch, level, query,
 };
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, ReversePath, Timestamp,

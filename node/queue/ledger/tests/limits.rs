@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
-use holdfast_ledger::account::AccountChange;
+use holdfast_ledger::customers::account::AccountChange;
 use holdfast_ledger::{
     Batch, COMMANDS_PER_BATCH_MAX, Command, Effect, Kv, KvError, KvRead, MemoryKv, Month,
     NETWORKS_MAX, PLANS_MAX, PickupAcl, PlanChange, Primary, RECIPIENTS_MAX,

@@ -5,9 +5,10 @@ mod audit;
 
 use std::collections::BTreeSet;
 
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{
     Batch, Command, Disposal, MemoryKv, Outcome, PlanChange, PolicyChange, Primary, Reply, Route,
-    Verdict, apply_batch, level, names, query,
+    Verdict, apply_batch, level, query,
 };
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient, Timestamp};
 

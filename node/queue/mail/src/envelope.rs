@@ -2,10 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use crate::{
-    Address, Domain, MessageId, ReversePath, Summary, Timestamp, authentication_results,
-    spam_status,
-};
+use crate::auth::authentication_results;
+use crate::content::spam_status;
+use crate::{Address, Domain, MessageId, ReversePath, Summary, Timestamp};
 
 /// All data of an accepted message except its body.
 #[derive(Clone, Debug, PartialEq, Eq)]

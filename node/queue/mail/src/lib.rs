@@ -5,46 +5,32 @@
 //!
 //! | question | file |
 //! |---|---|
-//! | What do SPF and DMARC say? | `spf/`, `dmarc.rs`, `member/src/sender_check/authors.rs` |
-//! | What does a primary's answer mean? | `answer.rs` |
+//! | What do SPF and DMARC say? | `auth/spf/`, `auth/dmarc.rs`, `member/src/sender_check/authors.rs` |
+//! | What does a primary's answer mean? | `answer/mod.rs` |
 //! | How is a number, a duration or a size written for people? | `readable.rs` |
-//! | What does a sender read in a bounce? | `dsn/text.rs`, `merged.rs` there |
+//! | What does a sender read in a bounce? | `dsn/explanation.rs`, `merged.rs` there |
 //! | Does a zone protect its domain, and when is it read? | `checkup/protection.rs`, `operations/src/watch/zones.rs` |
 
 pub mod address;
 pub mod answer;
-pub mod authentication_results;
-pub mod blocklist;
-pub mod canonical_body;
+pub mod auth;
 pub mod checkup;
-pub mod dkim_record;
-pub mod dmarc;
-pub mod dns;
+pub mod content;
 pub mod dsn;
 pub mod envelope;
-pub mod header_fields;
 pub mod ids;
-pub mod ip_scope;
+pub mod ip;
 pub mod mutant;
-pub mod network;
-pub mod opening;
-pub mod quoted_printable;
 pub mod readable;
-pub mod retry;
-pub mod route;
-pub mod spam_status;
-pub mod spf;
+pub mod routing;
 pub mod status;
-pub mod sts;
-mod summary;
 pub mod time;
-pub mod trace;
 
 pub use address::{Address, AddressError, Domain, ReversePath};
+pub use content::summary::Summary;
 pub use envelope::{Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret};
 pub use ids::{MessageId, NodeId};
+pub use ip::network::Network;
 pub use mutant::mutant;
-pub use network::Network;
 pub use status::Status;
-pub use summary::Summary;
 pub use time::Timestamp;

@@ -1,6 +1,6 @@
 //! Hides who got a blind copy.
 
-use holdfast_mail::header_fields;
+use holdfast_mail::content::header_fields;
 
 /// The header section, or the beginning of a message that has all of it, without Bcc and Resent-Bcc.
 #[must_use]

@@ -4,9 +4,10 @@
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use holdfast_mail::Timestamp;
-use holdfast_mail::quoted_printable::Quoted;
+use holdfast_mail::content::quoted_printable::Quoted;
 
-use crate::{Attachment, Mailbox, encoded_words, file_name, header, line, mailbox, part, shown};
+use crate::encoding::encoded_words;
+use crate::{Attachment, Mailbox, file_name, header, line, mailbox, part, shown};
 
 /// Lines are folded to this length where they have a blank (RFC 2047 section 2).
 const LINE_OCTETS: usize = 76;

@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use holdfast_mail::Timestamp;
 use mail_parser::DateTime;
 
+use crate::encoding::{charset, encoded_words};
 use crate::fields::Name;
 use crate::structure::Structure;
-use crate::{Mailbox, charset, encoded_words, mailbox, shown};
+use crate::{Mailbox, mailbox, shown};
 
 /// A longer id does not fit a line of a reply, octets.
 const ID_OCTETS_MAX: usize = 900;

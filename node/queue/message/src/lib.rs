@@ -9,12 +9,10 @@
 
 mod answer;
 mod blind_copies;
-mod charset;
 mod draft;
-mod encoded_words;
+mod encoding;
 mod fields;
 mod file_name;
-mod flowed;
 pub mod form;
 mod header;
 mod html;
@@ -23,12 +21,9 @@ mod line;
 mod links;
 mod mailbox;
 mod message;
-mod parameters;
 mod part;
 mod structure;
 mod summarizer;
-mod tnef;
-mod transfer;
 mod verdict;
 
 pub use answer::{Answer, Prefill, ReplyTo, answer, reply_to};

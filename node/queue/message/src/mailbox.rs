@@ -4,7 +4,8 @@ use std::fmt;
 
 use holdfast_mail::Address;
 
-use crate::{encoded_words, line, shown};
+use crate::encoding::encoded_words;
+use crate::{line, shown};
 
 /// Of one message that a person writes. RFC 5321 section 4.5.3.1.8 promises no more.
 pub const RECIPIENTS_MAX: usize = 100;

@@ -4,10 +4,11 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
 
+use crate::encoding::{charset, flowed, tnef};
 use crate::html::{self, Page, Pictures};
 use crate::part::{Part, Role};
 use crate::structure::Structure;
-use crate::{Header, Html, Invitation, TooComplex, charset, file_name, flowed, line, tnef};
+use crate::{Header, Html, Invitation, TooComplex, file_name, line};
 
 /// So much of the bodies is decoded, octets as they are in the message.
 const BODIES_OCTETS_MAX: usize = 12 << 20;

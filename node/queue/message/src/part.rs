@@ -3,9 +3,9 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
+use crate::encoding::parameters::Parameters;
+use crate::encoding::transfer::Transfer;
 use crate::fields::{Fields, Name};
-use crate::parameters::Parameters;
-use crate::transfer::Transfer;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {

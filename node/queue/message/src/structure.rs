@@ -4,10 +4,10 @@ use std::sync::LazyLock;
 
 use memchr::memmem::Finder;
 
+use crate::encoding::parameters::Parameters;
+use crate::encoding::transfer::without_line_end;
 use crate::fields::{Fields, LIST_OCTETS_MAX, Name};
-use crate::parameters::Parameters;
 use crate::part::{Branch, Multipart, Part, Place, Role};
-use crate::transfer::without_line_end;
 
 const PARTS_MAX: usize = 2000;
 const DEPTH_MAX: usize = 32;

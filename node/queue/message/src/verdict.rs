@@ -1,6 +1,6 @@
 //! Tells a person whether a message comes from the domain in its From field.
 
-use holdfast_mail::dmarc::registered;
+use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::{Domain, Envelope, Proof, ReversePath};
 
 use crate::Header;

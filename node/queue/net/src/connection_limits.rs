@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use holdfast_mail::Network;
-use holdfast_mail::network::circles;
+use holdfast_mail::ip::network::circles;
 use parking_lot::{Mutex, MutexGuard};
 
 /// Counts open connections, in total and for each network that they come from.

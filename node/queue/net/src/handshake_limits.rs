@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_mail::Network;
-use holdfast_mail::network::circles;
+use holdfast_mail::ip::network::circles;
 use tokio::time::Instant;
 
 /// Failed handshakes within [`PERIOD`]. A client with an outdated certificate tries again a few times and gets an

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_mail::Network;
-use holdfast_mail::network::circles;
+use holdfast_mail::ip::network::circles;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 

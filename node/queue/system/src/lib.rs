@@ -10,9 +10,9 @@ pub mod last_copy;
 pub mod log;
 pub mod open_files;
 pub mod pace;
-pub mod rounds;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
+pub mod ticker;
 
 use std::io;
 use std::panic::AssertUnwindSafe;

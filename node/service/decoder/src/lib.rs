@@ -6,24 +6,24 @@
 //! | question | file |
 //! |---|---|
 //! | What can a worker do? | `messages.rs`, `lists.rs` |
-//! | Whose turn is it, and how many workers are there? | `team.rs` |
+//! | Whose turn is it, and how many workers are there? | `pool.rs` |
 //! | How does the node talk to one, and why did it end? | `process.rs` |
 //! | What are the limits? | `serve.rs` |
 
 pub mod lists;
 pub mod messages;
+mod pool;
 mod process;
 mod serve;
-mod team;
 
 use std::io;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+use pool::Turn;
 use process::{Head, Process};
 pub use serve::{ARGUMENT, serve};
-use team::Turn;
 use work::Work;
 
 /// Something that only a worker does.
@@ -34,7 +34,7 @@ impl<W: Work> Job for W {}
 /// Other crates cannot name this trait, so they cannot do the work themselves.
 mod work {
     use super::{DeserializeOwned, Done, Serialize};
-    use crate::team::Team;
+    use crate::pool::Team;
 
     pub trait Work: Serialize + DeserializeOwned + Send + Sync {
         type Answer: Serialize + DeserializeOwned + Send + 'static;

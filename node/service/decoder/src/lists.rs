@@ -8,7 +8,7 @@ use holdfast_recipient_files::{directory, people};
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
-use crate::team::{LISTS, Team};
+use crate::pool::{LISTS, Team};
 use crate::work::Work;
 
 /// Makes a job of a function that reads the input for a domain.

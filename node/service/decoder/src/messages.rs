@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
-use crate::team::{MESSAGES, Team};
+use crate::pool::{MESSAGES, Team};
 use crate::work::Work;
 
 /// Why a message is too complex to be shown.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use holdfast_context::Cluster;
-use holdfast_ledger::account::{NOT_SIGNED_IN, SIGNED_IN};
+use holdfast_ledger::customers::account::{NOT_SIGNED_IN, SIGNED_IN};
 use holdfast_ledger::query::Audited;
 use holdfast_ledger::{Command, PlanChange, PolicyChange, Reply};
 use holdfast_proto::with_plan_settings;
@@ -13,7 +13,7 @@ use crate::Error;
 use crate::domains::settings;
 
 /// The longest text that describes a command in the audit, in octets. The ledger refuses a command with a longer one
-/// (`TEXT_OCTETS_MAX` in `ledger/src/apply/audit.rs`).
+/// (`TEXT_OCTETS_MAX` in `ledger/src/customers/audit/apply.rs`).
 const SAYS_OCTETS_MAX: usize = 1_000;
 
 /// Stands for the rest of a text that was cut.

@@ -7,33 +7,31 @@
 //! | folder | |
 //! |---|---|
 //! | `domains/` | a domain from its order to its removal: settings, recipients, its one state, the steps for its server |
-//! | `plans.rs`, `usage.rs`, `brand.rs`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
+//! | `provider/plans.rs`, `provider/usage.rs`, `provider/brand.rs`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
 //! | `accounts/`, `audit.rs` | passwords, codes, sessions and tokens; who changed what |
 //! | `self_service/` | what customers do alone: pause delivery, change their server, invite colleagues |
 //! | `mail_search/`, `mail_action/` | lists of mail, and actions on it |
 //! | `pickup/` | customers ask for their mail or fetch it: ETRN, finger, ATRN, the portal |
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
-//! | `domain_check/`, `recipient_source/`, `signing/` | checks DNS and primary; fetches lists of recipients; DKIM |
+//! | `domains/check/`, `domains/recipient_source/`, `signing/` | checks DNS and primary; fetches lists of recipients; DKIM |
 //! | `acme/`, `drill/` | one certificate for all nodes; simulated failures |
 //!
 //! | question | file |
 //! |---|---|
-//! | Which nodes should a zone name, and with which number? | `domain_check/zone.rs`, `mail/src/checkup/zone.rs` |
-//! | Which mail is signed, and when does a new key sign? | `signing/message.rs`, `publication.rs` there, `ledger/src/signing.rs` |
+//! | Which nodes should a zone name, and with which number? | `domains/check/zone.rs`, `mail/src/checkup/zone.rs` |
+//! | Which mail is signed, and when does a new key sign? | `signing/message.rs`, `publication.rs` there, `ledger/src/customers/signing/mod.rs` |
 //! | Is a domain green, and if not, why? | `domains/state/mod.rs`, in words `problem.rs` there |
-//! | What are customers told about their zones after a restore? | `domains/restored.rs` |
+//! | What are customers told about their zones after a restore? | `domains/setup/restored.rs` |
 //! | What makes an event? | `watch/changes.rs`, `news.rs` there |
-//! | When does an order become a domain? | `domains/proof.rs`, `ledger/src/apply/order.rs` |
+//! | When does an order become a domain? | `domains/contract/proof.rs`, `ledger/src/customers/order/apply.rs` |
 //! | How often is a record looked for that a customer was asked to publish? | `domains/awaited.rs` |
-//! | When does a fetched list count? | `recipient_source/mod.rs`, `ledger/src/source.rs` |
-//! | How is a domain's setting typed, and what do programs read? | `domains/settings.rs` |
-//! | Which recipients does an action on mail change? | `mail_action/plan.rs`, `ledger/src/apply/dispose.rs` |
+//! | When does a fetched list count? | `domains/recipient_source/mod.rs`, `ledger/src/customers/source/mod.rs` |
+//! | How is a domain's setting typed, and what do programs read? | `domains/settings/mod.rs` |
+//! | Which recipients does an action on mail change? | `mail_action/plan.rs`, `ledger/src/mail/queue/dispose.rs` |
 
 pub mod accounts;
 pub mod acme;
 pub mod audit;
-pub mod brand;
-pub mod domain_check;
 pub mod domains;
 pub mod drill;
 pub mod erasure;
@@ -42,12 +40,10 @@ pub mod mail_action;
 pub mod mail_search;
 pub mod notices;
 pub mod pickup;
-pub mod plans;
-pub mod recipient_source;
+pub mod provider;
 mod rehearsal;
 pub mod self_service;
 pub mod signing;
-pub mod usage;
 pub mod watch;
 
 pub use audit::Person;

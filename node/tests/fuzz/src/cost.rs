@@ -7,11 +7,11 @@ use std::hint::black_box;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_mail::canonical_body::{CanonicalBody, Form};
-use holdfast_mail::{
-    Address, Domain, MessageId, Timestamp, authentication_results, header_fields, opening,
-    spam_status, sts, trace,
-};
+use holdfast_mail::auth::authentication_results;
+use holdfast_mail::auth::canonical_body::{CanonicalBody, Form};
+use holdfast_mail::content::{header_fields, opening, spam_status, trace};
+use holdfast_mail::routing::sts;
+use holdfast_mail::{Address, Domain, MessageId, Timestamp};
 use holdfast_message::{
     Answer, Draft, Header, Message, Summarizer, answer, form, links, mailboxes, only_address,
     reply_to, without_blind_copies,
@@ -20,7 +20,7 @@ use holdfast_recipient_files::directory;
 use holdfast_smtp::finger;
 use holdfast_smtp::seven_bit::SevenBit;
 
-use crate::server::Server;
+use crate::smtp::server::Server;
 use crate::{Random, play};
 
 const LONG_OCTETS: usize = 128 << 10;
@@ -52,7 +52,7 @@ pub const PARSERS: &[Parsers] = &[
         name: "cost_smtp",
         read: smtp,
         memory: 64,
-        words: crate::server::WORDS,
+        words: crate::smtp::server::WORDS,
     },
     Parsers {
         name: "cost_header",

@@ -9,7 +9,7 @@ use holdfast_mail::{
 use crate::choices::Choices;
 use crate::mime::{self, Entity};
 use crate::random::Random;
-use crate::reference::is_strict;
+use crate::smtp::reference::is_strict;
 
 /// What envelopes, answers and headers are made of.
 pub(crate) const WORDS: &[&[u8]] = &[

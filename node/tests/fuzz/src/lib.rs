@@ -5,42 +5,38 @@
 //! coverage. `cost.rs` has the targets for memory and time. An input that fails belongs into `corpus/TARGET/`, which every test run replays.
 
 mod apply;
-mod bdat;
 mod choices;
 pub mod cost;
 mod dsn;
 mod entries;
 mod finger;
-mod identity;
 mod message;
 mod mime;
 mod play;
-mod primary;
 mod random;
 mod records;
-mod reference;
-mod server;
-mod session;
-mod seven_bit;
-mod starttls;
+mod smtp;
 mod words;
 
 pub use apply::apply;
-pub use bdat::bdat;
 pub use choices::Choices;
 pub use dsn::dsn;
 pub use entries::entries;
 pub use finger::finger;
-pub use identity::identity;
 pub use message::message;
 pub use play::{Target, play, seed, times};
-pub use primary::primary;
 pub use random::Random;
 pub use records::records;
-pub use reference::{ENDS_OF_DATA, TRUE_ENDS, content, is_strict, lenient_ends, repaired, stuffed};
-pub use session::session;
-pub use seven_bit::seven_bit;
-pub use starttls::starttls;
+pub use smtp::bdat::bdat;
+pub use smtp::identity::identity;
+pub use smtp::primary::primary;
+pub use smtp::reference::{
+    ENDS_OF_DATA, TRUE_ENDS, content, is_strict, lenient_ends, repaired, stuffed,
+};
+pub use smtp::session::session;
+pub use smtp::seven_bit::seven_bit;
+pub use smtp::starttls::starttls;
+use smtp::{primary, reference, server, seven_bit};
 pub use words::words;
 
 /// Every target, the words its inputs are made of, and how many inputs a test run tries.

@@ -5,11 +5,12 @@ use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use holdfast_mail::blocklist::Blocklist;
-use holdfast_mail::dmarc::{Method, Policy};
-use holdfast_mail::dns::{Dns, DnsFailed};
-use holdfast_mail::spf::{self, Sender, Verdict};
-use holdfast_mail::{Domain, sts};
+use holdfast_mail::Domain;
+use holdfast_mail::auth::dmarc::{Method, Policy};
+use holdfast_mail::auth::dns::{Dns, DnsFailed};
+use holdfast_mail::auth::spf::{self, Sender, Verdict};
+use holdfast_mail::ip::blocklist::Blocklist;
+use holdfast_mail::routing::sts;
 
 pub(crate) const WORDS: &[&[u8]] = &[
     b"v=spf1 ",

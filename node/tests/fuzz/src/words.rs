@@ -1,6 +1,7 @@
 //! Parsers of single words and lines: addresses, commands, ids, statuses, trace lines.
 
-use holdfast_mail::{Address, Domain, MessageId, ReversePath, Status, Timestamp, address, trace};
+use holdfast_mail::content::trace;
+use holdfast_mail::{Address, Domain, MessageId, ReversePath, Status, Timestamp, address};
 use holdfast_smtp::request::{Etrn, Request};
 
 /// What commands and addresses are made of.

@@ -6,8 +6,9 @@ use std::time::Duration;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead, State};
 use holdfast_mail::Timestamp;
+use holdfast_operations::domains;
+use holdfast_operations::domains::setup::node_addresses;
 use holdfast_operations::domains::state::{DomainState, Problem, QUEUED_AFTER, Service, States};
-use holdfast_operations::domains::{self, node_addresses};
 
 use super::{Events, Fault, messages, problems};
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
-use holdfast_ledger::drill::{self, DrillVerdict};
+use holdfast_ledger::members::drill::{self, DrillVerdict};
 use holdfast_mail::Timestamp;
 use holdfast_operations::Error;
 

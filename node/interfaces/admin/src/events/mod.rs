@@ -26,15 +26,15 @@ use holdfast_context::Cluster;
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
 use holdfast_operations::Error;
-use holdfast_operations::domains::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
 use holdfast_operations::mail_search::finished;
 use holdfast_operations::watch::Surveys;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::health;
 use super::status;
 use crate::Pieces;
+use crate::status::health;
 use cancellations::Cancellations;
 use copies::Copies;
 use domain::Domain;

@@ -3,7 +3,8 @@
 use holdfast_admin_proto as wire;
 
 use super::{Events, Fault};
-use crate::{blocked, is_joining};
+use crate::is_joining;
+use crate::status::blocked;
 
 /// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
 const DISK_FREE_MIN: u64 = 15;

@@ -3,11 +3,11 @@
 use std::mem::discriminant;
 use std::time::Duration;
 
-use holdfast_ledger::allowance::Bound;
-use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_ledger::customers::allowance::Bound;
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_operations::domains::backlog::COUNTED_MAX;
+use holdfast_operations::domains::state::backlog::COUNTED_MAX;
 use holdfast_operations::domains::state::{Audience, Kind, Obstacle, Problem};
 use holdfast_operations::watch::{self, Change};
 

@@ -1,6 +1,6 @@
-use holdfast_ledger::drill::DrillVerdict;
+use holdfast_ledger::members::drill::DrillVerdict;
 use holdfast_ledger::{Grace, query};
-use holdfast_operations::domains::backlog::Expiring;
+use holdfast_operations::domains::state::backlog::Expiring;
 use holdfast_operations::domains::state::{Kind, Problem};
 
 use super::*;

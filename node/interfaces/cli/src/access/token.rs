@@ -4,10 +4,10 @@ use clap::Subcommand;
 use holdfast_admin_proto::{Empty, OperatorTokenAddRequest, RevokeRequest};
 use serde_json::json;
 
+use crate::cli::values;
 use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::output::{self, Output};
-use crate::values;
 
 const ADD: &str = r#"Example:
   holdfast access token add billing --scope read,domains,accounts,sign-in --network 192.0.2.0/24"#;

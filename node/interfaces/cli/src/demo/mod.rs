@@ -3,7 +3,7 @@
 //! Senders give mail to three nodes while the primary is down. The demo kills the leader with SIGKILL, starts the
 //! primary, and counts the mail that arrives. The exit code is 0 only if all acknowledged mail arrives unchanged.
 
-mod letter;
+mod message;
 pub(crate) mod primary;
 mod sender;
 mod tally;
@@ -178,8 +178,8 @@ impl Scene<'_> {
             .collect();
         self.story.print(format!(
             "{SESSIONS} senders send {letters} messages of {} KiB to {} MiB to the three nodes",
-            letter::BYTES_MIN >> 10,
-            letter::BYTES_MAX >> 20
+            message::BYTES_MIN >> 10,
+            message::BYTES_MAX >> 20
         ))?;
         let outbox = Arc::new(sender::Outbox::new(letters, DOMAIN, exchangers));
         let mut senders = JoinSet::new();
@@ -196,8 +196,8 @@ impl Scene<'_> {
     fn counter(&self) -> primary::Arrived {
         let tally = Arc::clone(self.tally);
         Arc::new(move |recipient, text| {
-            let number = letter::number(recipient);
-            let intact = number.is_some_and(|number| letter::is_intact(number, DOMAIN, text));
+            let number = message::number(recipient);
+            let intact = number.is_some_and(|number| message::is_intact(number, DOMAIN, text));
             tally.delivered(number, intact);
         })
     }

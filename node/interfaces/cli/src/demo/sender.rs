@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::demo::letter;
+use super::message;
 use crate::demo::tally::Tally;
 use crate::smtp_wire::{Reply, Wire};
 
@@ -44,8 +44,8 @@ impl Outbox {
 pub(crate) async fn run(outbox: Arc<Outbox>, tally: Arc<Tally>, preferred: usize) {
     let mut sessions: Vec<Option<Session>> = outbox.exchangers.iter().map(|_| None).collect();
     while let Some(letter) = outbox.take() {
-        let text = letter::bytes(letter, &outbox.domain);
-        let recipient = letter::recipient(letter, &outbox.domain);
+        let text = message::bytes(letter, &outbox.domain);
+        let recipient = message::recipient(letter, &outbox.domain);
         for attempt in 0.. {
             let at = (preferred + attempt) % sessions.len();
             match try_once(
@@ -239,8 +239,8 @@ mod tests {
         let arrived = arrived.lock();
         assert_eq!(arrived.len(), 25);
         for (to, text) in arrived.iter() {
-            let number = letter::number(to).unwrap();
-            assert!(*text == letter::bytes(number, "example.test"), "{to}");
+            let number = message::number(to).unwrap();
+            assert!(*text == message::bytes(number, "example.test"), "{to}");
         }
     }
 

@@ -10,9 +10,9 @@ use clap::{Args, Subcommand};
 use serde_json::json;
 
 use super::layout::{Plan, clock_file};
+use crate::cli::values;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::values;
 
 #[derive(Args, Debug)]
 pub(crate) struct Clock {

@@ -263,7 +263,7 @@ pub(super) fn is_running(dir: &Path) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_context::config::Config;
+    use holdfast_config::Config;
 
     use super::*;
 

@@ -17,7 +17,7 @@ use crate::client::{self, Client};
 use crate::dev::layout::{self, Plan};
 use crate::domain::{self, DomainChange};
 use crate::failure::{Exit, Failure};
-use crate::progress::follow;
+use crate::output::progress::follow;
 use crate::status;
 
 /// For a node to answer.

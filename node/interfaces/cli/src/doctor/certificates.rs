@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_cluster::Identity;
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_net::{authority, tls};
 
 use super::Check;

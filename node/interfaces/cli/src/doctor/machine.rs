@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_node::permissions::User;
 use holdfast_storage::disk_space;
 

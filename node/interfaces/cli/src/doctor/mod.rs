@@ -14,13 +14,14 @@ use std::process::Command;
 use std::time::{Duration, SystemTime};
 
 use holdfast_admin_proto::StatusReply;
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use serde_json::json;
 
 use crate::cli::Global;
 use crate::failure::{Exit, Failure};
+use crate::node::config;
 use crate::output::{self, Output};
-use crate::{client, config, status};
+use crate::{client, status};
 
 pub(crate) const EXAMPLES: &str = r#"Example:
   holdfast doctor --config /etc/holdfast/holdfast.toml"#;

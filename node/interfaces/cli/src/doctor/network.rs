@@ -4,7 +4,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::listen::lacks_ipv6;
 use holdfast_net::node_finder::NodeFinder;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_admin::blocked;
+use holdfast_admin::status::blocked;
 use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
 
 use super::Check;

@@ -5,7 +5,7 @@ use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
-use holdfast_context::config::Config;
+use holdfast_config::Config;
 
 use super::Check;
 use crate::smtp_wire::{Reply, Wire};

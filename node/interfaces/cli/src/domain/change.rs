@@ -12,11 +12,11 @@ use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
 use super::flags::{self, Settings};
+use super::route::{self, Checked, Route};
 use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::route::{self, Checked, Route};
 
 #[derive(Args, Debug)]
 pub(crate) struct NewDomain {

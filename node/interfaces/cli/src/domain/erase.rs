@@ -4,8 +4,8 @@ use holdfast_admin_proto::{DomainEraseReply, DomainName};
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};
-use crate::confirm::{confirmed, is_at_a_terminal};
 use crate::failure::{Exit, Failure};
+use crate::output::confirm::{confirmed, is_at_a_terminal};
 use crate::output::{self, Output};
 
 /// Remove all data of a customer from every node, for good

@@ -6,7 +6,7 @@ use holdfast_operations::domains::settings::{self, SETTINGS, Setting};
 use holdfast_proto::ledger::Policy as Change;
 use serde_json::Value;
 
-use crate::values::time_span;
+use crate::cli::values::time_span;
 
 /// What was typed of the settings; what is not named stays as it is. `OF_PLANS`: only those that a plan has too.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]

@@ -5,10 +5,10 @@ use holdfast_admin_proto::DomainPauseRequest;
 use holdfast_mail::Timestamp;
 
 use super::as_json;
+use crate::cli::values::duration_ms;
 use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::output::Output;
-use crate::values::duration_ms;
 
 #[derive(Debug, Args)]
 pub(crate) struct Pause {

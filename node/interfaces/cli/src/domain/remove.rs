@@ -5,10 +5,9 @@ use serde_json::json;
 use tonic::{Code, Response};
 
 use crate::client::{self, Client};
-use crate::confirm::{confirmed, must_ask};
 use crate::failure::Failure;
-use crate::output::{self, Output};
-use crate::progress;
+use crate::output::confirm::{confirmed, must_ask};
+use crate::output::{self, Output, progress};
 
 pub(super) async fn run(
     client: &mut Client,

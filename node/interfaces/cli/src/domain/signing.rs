@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::dns::word;
 use crate::client::{self, Client};
-use crate::confirm::{confirmed, must_ask};
 use crate::failure::{Exit, Failure};
+use crate::output::confirm::{confirmed, must_ask};
 use crate::output::{self, Output};
 
 const EXAMPLES: &str = r#"Examples:

@@ -13,11 +13,10 @@ use holdfast_admin_proto::{
 use holdfast_proto::ledger::DrillVerdict;
 use serde_json::{Value, json};
 
-use crate::cli::Global;
+use crate::cli::{Global, values};
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::values;
 
 const RUN: &str = r#"Examples:
   holdfast drill run --kind leader-loss --duration 1m --dry-run

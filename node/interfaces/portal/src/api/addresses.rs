@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use holdfast_operations::domains::node_addresses::Published;
+use holdfast_operations::domains::setup::node_addresses::Published;
 use schemars::JsonSchema;
 use serde::Serialize;
 

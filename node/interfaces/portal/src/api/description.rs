@@ -12,13 +12,13 @@ use axum::body::Bytes;
 use axum::extract::Query;
 use axum::http::header;
 use axum::routing::get;
-use holdfast_ledger::account::Scopes;
+use holdfast_ledger::customers::account::Scopes;
 use schemars::{JsonSchema, json_schema};
 
+use super::failure::{Error, Failure};
 use super::{Bearer, JsonBody, NoBody};
 use crate::Portal;
 use crate::costs::PUBLIC;
-use crate::failure::{Error, Failure};
 use crate::web::{ApiRoutes, Problem, Routes};
 
 /// The kinds of token.

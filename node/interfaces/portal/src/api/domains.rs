@@ -13,13 +13,17 @@ use holdfast_operations::pickup::request::{NotStarted, Pending};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::recipients::Loss;
-use super::{Bearer, Confirmation, DELIVER, JsonBody, MAIL, NoBody, Page, READ, account, time};
-use super::{DomainProblem, Time};
-use crate::failure::Failure;
+use super::{
+    Bearer, Confirmation, DELIVER, DomainProblem, JsonBody, MAIL, NoBody, Page, READ, Time,
+    account, time,
+};
+use crate::Portal;
+use crate::customer::overview::headline::Summary;
+use crate::customer::settings::grace;
+use crate::customer::{deliver_now, overview};
 use crate::page::Problem;
-use crate::summary::Summary;
-use crate::{Portal, deliver, grace, overview};
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct DomainList {
@@ -247,7 +251,7 @@ pub(super) async fn deliver(
     let (account, record) = bearer.domain(&portal, DELIVER, &name)?;
     let person = bearer.person(account);
     let (pending, outcome) =
-        match deliver::start(&portal, &person, bearer.client.0, &record.name).await {
+        match deliver_now::start(&portal, &person, bearer.client.0, &record.name).await {
             Ok(started) => started,
             Err(why @ NotStarted::TooOften) => {
                 return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));

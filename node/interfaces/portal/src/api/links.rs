@@ -12,11 +12,11 @@ use holdfast_operations::Person;
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::{Bearer, JsonBody, LINKS, NoBody, Time};
 use crate::Portal;
-use crate::failure::Failure;
-use crate::inboxes::links::{self, Lasting};
-use crate::inboxes::{change_links, mailboxes};
+use crate::customer::inbox_admin::links::{self, Lasting};
+use crate::customer::inbox_admin::{change_links, mailboxes};
 use crate::page::Problem;
 
 const MAILBOXES_MAX: usize = 1_000;

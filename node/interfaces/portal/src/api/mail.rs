@@ -12,12 +12,12 @@ use holdfast_operations::mail_search::{Listed, State as MailState, Wanted};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::{Bearer, JsonBody, MAIL, READ, Time, time};
 use crate::Portal;
-use crate::failure::Failure;
-use crate::find::{Row, Search, find};
-use crate::mail::{actions, fate_text, named};
+use crate::customer::mail::{actions, fate_text, named};
 use crate::page::{Problem, moment};
+use crate::search::rows::{Row, Search, find};
 
 /// Messages in one answer.
 const PAGE_MAX: usize = 500;
@@ -151,7 +151,7 @@ pub(super) async fn list(
     let filters = bearer.query;
     let search = Search {
         wanted: filters.wanted()?,
-        words: crate::words::Words::of(&filters.q),
+        words: crate::search::words::Words::of(&filters.q),
         after: filters.after.map(Seq),
         limit: filters.limit.unwrap_or(PAGE_MAX).clamp(1, PAGE_MAX),
     };

@@ -15,9 +15,9 @@ use holdfast_message::{Level, verdict};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::{Bearer, FETCH, Time, time};
 use crate::Portal;
-use crate::failure::Failure;
 use crate::page::Problem;
 use crate::reading::{Opened, Reader};
 use crate::web::Room;

@@ -9,6 +9,7 @@
 mod addresses;
 mod description;
 mod domains;
+pub(crate) mod failure;
 mod links;
 mod mail;
 mod message;
@@ -29,7 +30,7 @@ use axum::extract::{FromRequest, FromRequestParts, Query, Request};
 use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use holdfast_cluster::now;
-use holdfast_ledger::account::{Account, Scopes};
+use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::query::DomainRecord;
 use holdfast_mail::Timestamp;
 use holdfast_operations::Person;
@@ -41,11 +42,11 @@ use super::{Client, Portal};
 use crate::costs::{
     API_CHANGE, API_LIST, API_PROMPT, API_READ, API_READING, API_RECIPIENTS, API_REMEDY,
 };
-use crate::failure::{Error, Failure};
+use crate::customer::session::domain_of;
 use crate::page::Problem;
-use crate::request::domain_of;
 use crate::web::{ApiRoutes, Routes};
 use description::needs;
+use failure::{Error, Failure};
 pub(crate) use provider::provider_of;
 
 pub(super) fn router() -> Routes<Arc<Portal>> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::notice::{Target, TargetKind, shown_address};
+use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
 use holdfast_operations::Person;
@@ -12,9 +12,9 @@ use holdfast_operations::notices::targets::{self, Line, NewTarget};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::{Bearer, JsonBody, NoBody, READ, SETTINGS, Time, time};
 use crate::Portal;
-use crate::failure::Failure;
 use crate::page::Problem;
 
 #[derive(serde::Deserialize, JsonSchema)]

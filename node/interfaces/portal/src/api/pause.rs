@@ -10,9 +10,9 @@ use holdfast_mail::Domain;
 use holdfast_operations::self_service::Act;
 use schemars::JsonSchema;
 
+use super::failure::Failure;
 use super::{Bearer, JsonBody, NoBody, READ, SETTINGS, Time, time};
 use crate::Portal;
-use crate::failure::Failure;
 use crate::page::Problem;
 
 #[derive(serde::Deserialize, JsonSchema)]

@@ -6,19 +6,18 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_ledger::{Command, RECIPIENTS_MAX, query};
-use holdfast_mail::Domain;
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::Person;
 use holdfast_operations::domains::recipients::{self, Change, Mode};
 use schemars::JsonSchema;
 use serde::de::{self, SeqAccess, Visitor};
 use serde::{Deserializer, Serialize};
 
+use super::failure::Failure;
 use super::{Bearer, Confirmation, JsonBody, Page, READ, SETTINGS, Time};
 use crate::Portal;
-use crate::failure::Failure;
+use crate::customer::settings::recipients::{ENTRIES_MAX, confirm_loss};
 use crate::page::Problem;
-use crate::recipients::{ENTRIES_MAX, confirm_loss};
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct RecipientList {

@@ -13,9 +13,9 @@ use holdfast_operations::{Error, Kind};
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::failure::Failure;
 use super::{Bearer, NoBody, READ, SETTINGS, Time, time};
 use crate::Portal;
-use crate::failure::Failure;
 use crate::page::Problem;
 
 #[derive(Serialize, JsonSchema)]

@@ -12,7 +12,7 @@ use holdfast_operations::watch::{StateFilter, Surveyed};
 
 use super::page::{Answer, Frame, encoded, label, render, time_of_day};
 use super::session::SignedIn;
-use super::{Console, domain};
+use super::{Console, domain_page};
 use crate::web::Problem;
 
 const ROWS_PER_PAGE: usize = 50;
@@ -187,7 +187,7 @@ impl Row {
         }
         let named = |(word, colour): (&str, Colour)| (colour.word(), label(word));
         Self {
-            link: domain::link(domain.name.as_str()),
+            link: domain_page::link(domain.name.as_str()),
             name: to_unicode(domain.name.as_str()).into_owned(),
             states: states.into_iter().map(named).collect(),
             plan: domain.plan.as_deref().unwrap_or("–").to_owned(),

@@ -11,8 +11,8 @@ use holdfast_admin::drills;
 use holdfast_admin::reports::drill::{RATE, figures, plan, seconds, state_word};
 use holdfast_admin::reports::plain;
 use holdfast_admin_proto::{Drill, DrillRunRequest, DrillSchedule};
-use holdfast_context::notation;
-use holdfast_ledger::drill::{KINDS, kind};
+use holdfast_config::notation;
+use holdfast_ledger::members::drill::{KINDS, kind};
 use holdfast_operations::Error;
 use holdfast_operations::drill::plan::{cuts_off, takes_node};
 use holdfast_proto::ledger::DrillReport;
@@ -81,7 +81,7 @@ struct Question {
 }
 
 #[derive(Template)]
-#[template(path = "console/drill.html")]
+#[template(path = "console/drill_report.html")]
 struct Report {
     frame: Frame,
     drill: Summary,

@@ -19,7 +19,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::markdown::Prose;
 use super::page::{Answer, Frame, label, render, time_of_day};
 use super::session::SignedIn;
-use super::{Console, domain, runbooks};
+use super::{Console, domain_page, runbooks};
 
 /// A younger answer is used again.
 const FRESH: Duration = Duration::from_secs(2);
@@ -225,7 +225,7 @@ impl Group {
 
 impl Finding {
     fn link(&self) -> String {
-        domain::link(&self.domain)
+        domain_page::link(&self.domain)
     }
 }
 

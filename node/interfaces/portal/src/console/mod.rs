@@ -6,7 +6,7 @@
 //! A page needs a `page::Frame`, and only a signed-in operator has one (`session.rs`).
 
 mod chart;
-mod domain;
+mod domain_page;
 mod domains;
 mod drills;
 mod findings;
@@ -101,7 +101,7 @@ fn router(console: Arc<Console>) -> Router {
         .route("/", get(overview::show), PAGE)
         .route("/problems", get(findings::show), PAGE)
         .route("/domains", get(domains::list), PAGE)
-        .route("/domains/{name}", get(domain::show), PAGE)
+        .route("/domains/{name}", get(domain_page::show), PAGE)
         .route("/trace", get(trace::show), PAGE)
         .route("/drills", get(drills::list), PAGE)
         .route("/drills/start", get(drills::ask), PAGE)

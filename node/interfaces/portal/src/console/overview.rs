@@ -19,7 +19,7 @@ use super::nodes::{self, Region};
 use super::page::{Answer, Frame, age, render};
 use super::session::SignedIn;
 use super::traffic::{PERIODS, Period};
-use super::{Console, domain};
+use super::{Console, domain_page};
 
 /// Domains with queued mail that are listed.
 const QUEUES_SHOWN: usize = 8;
@@ -174,7 +174,7 @@ fn queue(console: &Console, of: &DomainStatus) -> Queue {
             .ok()
             .and_then(Result::ok)
             .flatten()
-            .map(|it| domain::link(it.name.as_str())),
+            .map(|it| domain_page::link(it.name.as_str())),
         domain: to_unicode(&of.domain).into_owned(),
         messages: grouped(of.messages),
         oldest: age(of.oldest_ms),

@@ -20,7 +20,7 @@ struct List {
 }
 
 #[derive(Template)]
-#[template(path = "console/runbook.html")]
+#[template(path = "console/runbook_page.html")]
 struct Page {
     frame: Frame,
     alert: String,

@@ -9,11 +9,12 @@ use axum::http::request::Parts;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
-use holdfast_ledger::account::{Account, AccountChange};
+use holdfast_ledger::customers::account::{Account, AccountChange};
 use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Person;
-use holdfast_operations::accounts::Door;
-use holdfast_operations::accounts::{Attempt, NotSignedIn, SESSION_TIME, Session, SessionKey};
+use holdfast_operations::accounts::{
+    Attempt, Door, NotSignedIn, SESSION_TIME, Session, SessionKey,
+};
 use holdfast_operations::audit::commit;
 use tokio::time::Instant;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::chart::{Chart, Flow};

@@ -15,9 +15,9 @@ use holdfast_operations::signing::Check;
 use super::sent::Sent;
 use super::{Visitor, code};
 use crate::Portal;
+use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, render, with_parameter};
 use crate::reading::Reader;
-use crate::request::Fields;
 use crate::web::Room;
 
 /// Of the writer's name and of the subject.
@@ -37,7 +37,7 @@ pub(super) struct About {
 }
 
 #[derive(Template)]
-#[template(path = "write.html")]
+#[template(path = "inbox/write.html")]
 struct Page {
     frame: Frame,
     action: String,

@@ -15,13 +15,13 @@ use tokio::time::Instant;
 use super::sent::{self, Sent};
 use super::{STATES, Visitor};
 use crate::Portal;
-use crate::find::{Found, Row};
-use crate::mail::{Line, PAGE, search_text};
-use crate::newest::Search;
+use crate::customer::mail::{Line, PAGE, search_text};
 use crate::page::{Frame, Problem, count, render, with_parameter};
 use crate::reading::Reader;
+use crate::search::newest::Search;
+use crate::search::rows::{Found, Row};
+use crate::search::words::{Text, Words};
 use crate::web::Room;
-use crate::words::{Text, Words};
 
 /// A search that takes longer ends early, and the person can continue it.
 const TIME_MAX: Duration = Duration::from_secs(3);
@@ -42,7 +42,7 @@ enum Folder {
 }
 
 #[derive(Template)]
-#[template(path = "inbox.html")]
+#[template(path = "inbox/list.html")]
 struct Page {
     frame: Frame,
     is_sent_mail: bool,

@@ -2,19 +2,19 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `entrance.rs` | the way in and out |
+//! | `sign_in.rs` | the way in and out |
 //! | `visitor.rs` | which inbox a request means, and which addresses are its own |
 //! | `list.rs` | the lists, and the search |
 //! | `sent.rs` | what has become of a message that the person has sent |
 //! | `write.rs`, `form.rs` | replies, forwards and new messages |
 //!
-//! An account hands out the keys in `inboxes/`.
+//! An account hands out the keys in `customer/inbox_admin/`.
 
 pub(crate) mod code;
-pub(crate) mod entrance;
 mod form;
 mod list;
 pub(crate) mod sent;
+pub(crate) mod sign_in;
 mod visitor;
 mod write;
 
@@ -43,15 +43,11 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
     Routes::new()
         .route("/inbox", get(list::received), page)
         .route("/inbox/sent", get(list::sent), page)
-        .route("/inbox/enter", get(entrance::ask), PUBLIC)
-        .route("/inbox/enter", post(entrance::enter), PUBLIC_FORM)
-        .route("/inbox/link", post(entrance::request_link), PUBLIC_FORM)
-        .route("/inbox/leave", get(entrance::ask_to_leave), page)
-        .route(
-            "/inbox/leave",
-            post(entrance::leave),
-            REMEDY.by(Payer::Link),
-        )
+        .route("/inbox/enter", get(sign_in::ask), PUBLIC)
+        .route("/inbox/enter", post(sign_in::enter), PUBLIC_FORM)
+        .route("/inbox/link", post(sign_in::request_link), PUBLIC_FORM)
+        .route("/inbox/leave", get(sign_in::ask_to_leave), page)
+        .route("/inbox/leave", post(sign_in::leave), REMEDY.by(Payer::Link))
         .route("/inbox/write", get(form::show), READING.by(Payer::Link))
         .route("/inbox/write", post(write::send), write::COST)
         .nest("/inbox/mail/{id}", reading::routes(Payer::Link))

@@ -6,8 +6,8 @@ use holdfast_mail::{Address, Envelope, Notify, ReversePath, Timestamp};
 use holdfast_message::shown;
 
 use super::Visitor;
-use crate::find::Row;
 use crate::page::for_customers;
+use crate::search::rows::Row;
 
 /// A domain's oldest messages that are looked at for those of one inbox.
 const WAITING_MAX: usize = 500;

@@ -9,9 +9,10 @@ use axum::extract::FromRequestParts;
 use axum::http::header;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
-use holdfast_ledger::account::Account;
-use holdfast_ledger::inbox::{Inbox, KEY_TIME_MAX, Key};
-use holdfast_ledger::{Command, KvError, KvRead, Seq, level, names, query};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::customers::inbox::{Inbox, KEY_TIME_MAX, Key};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{Command, KvError, KvRead, Seq, level, query};
 use holdfast_mail::{Address, Domain};
 use holdfast_message::{Header, ReplyTo, reply_to};
 use holdfast_operations::Person;
@@ -19,8 +20,8 @@ use holdfast_operations::audit::{commit, deadline};
 use tokio::task::JoinHandle;
 
 use crate::Portal;
+use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, with_parameter};
-use crate::request::Fields;
 use crate::web::{Client, cookie};
 
 const COOKIE: &str = "__Host-holdfast-inbox";

@@ -11,7 +11,7 @@ use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_decoder::Done;
 use holdfast_decoder::messages::{Compose, File, Forward, Forwarded};
 use holdfast_inbound::written::{self, NotSent, Refused, Written};
-use holdfast_ledger::inbox::NEW_KEYS_MAX;
+use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::Address;
 use holdfast_message::{BadRecipients, Mailbox, RECIPIENTS_MAX};
@@ -20,9 +20,9 @@ use tokio::task::JoinHandle;
 use super::form::{self, Form, LINE_CHARACTERS_MAX};
 use super::{Visitor, code};
 use crate::Portal;
+use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
 use crate::reading::Reader;
-use crate::request::Fields;
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
 use crate::web::{CutFields, Room};
 
@@ -80,7 +80,7 @@ const FIELD_OCTETS_MAX: usize = 1 << 10;
 const MARK_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Template)]
-#[template(path = "write_ended.html")]
+#[template(path = "inbox/write_ended.html")]
 struct Ended {
     frame: Frame,
     form: Form,

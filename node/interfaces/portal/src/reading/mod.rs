@@ -18,19 +18,19 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_decoder::messages::{Read, Searched, Take, TooComplex};
 use holdfast_decoder::{Done, Failed};
-use holdfast_ledger::account::Account;
+use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_operations::Person;
 
-use crate::Portal;
 use crate::costs::READING;
-use crate::find::{self, Row};
+use crate::customer::session::SignedIn;
 use crate::inbox::Visitor;
 use crate::page::{Frame, Problem, with_parameter};
-use crate::request::SignedIn;
+use crate::search::rows::Row;
 use crate::web::cost::Payer;
 use crate::web::{Room, Routes};
+use crate::{Portal, search};
 
 /// A larger message can only be downloaded.
 const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
@@ -115,12 +115,12 @@ impl Reader {
     pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
         let mut found = Vec::new();
         match &self.visitor {
-            None => found = find::rows(view, &self.domain, &[id])?,
+            None => found = search::rows::rows(view, &self.domain, &[id])?,
             Some(visitor) => {
                 for (domain, inbox) in visitor.places() {
-                    let mut rows = find::rows(view, domain, &[id])?;
+                    let mut rows = search::rows::rows(view, domain, &[id])?;
                     rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
-                    found.extend(find::in_inbox(view, domain, inbox, rows)?);
+                    found.extend(search::rows::in_inbox(view, domain, inbox, rows)?);
                 }
             }
         }

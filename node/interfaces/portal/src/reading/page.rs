@@ -12,11 +12,11 @@ use holdfast_message::{
 };
 
 use super::{Asked, Opened};
-use crate::Portal;
-use crate::find::{self, Row};
+use crate::customer::mail::{Line, search_text};
 use crate::inbox::sent::Sent;
-use crate::mail::{Line, search_text};
 use crate::page::{Frame, Problem, bytes, render, with_parameter};
+use crate::search::rows::Row;
+use crate::{Portal, search};
 
 /// Each photo is a request of its own, which decodes the message again.
 const PHOTOS_MAX: usize = 12;
@@ -31,7 +31,7 @@ pub(super) struct Choice {
 }
 
 #[derive(Template)]
-#[template(path = "message.html")]
+#[template(path = "reading/message.html")]
 struct Page {
     frame: Frame,
     links: Links,
@@ -99,9 +99,9 @@ pub(super) async fn show(
         _ => None,
     };
     let policy = query::policy(&portal.cluster.view(), &reader.domain)?;
-    let next_try = crate::mail::next_try(&portal, &reader.domain, &policy, now);
+    let next_try = crate::customer::mail::next_try(&portal, &reader.domain, &policy, now);
     let mut places = Vec::new();
-    for (row, summary) in find::with_summaries(&portal, rows).await? {
+    for (row, summary) in search::rows::with_summaries(&portal, rows).await? {
         places.push(match reader.visitor {
             Some(_) => Line::personal(&row, &summary, now),
             None => Line::of(&row, &summary, &next_try, now),

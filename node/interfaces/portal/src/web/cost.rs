@@ -14,7 +14,7 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::StreamExt;
-use holdfast_mail::network::circles;
+use holdfast_mail::ip::network::circles;
 use holdfast_mail::readable::bytes as rounded;
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;

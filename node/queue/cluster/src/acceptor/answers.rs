@@ -1,6 +1,6 @@
 //! Which senders got this node's answer that their message is accepted.
 //!
-//! The ledger assumes that they did (`ledger/src/apply/repeated_message.rs`), so a message costs another log entry only
+//! The ledger assumes that they did (`ledger/src/mail/accept/repeated_message.rs`), so a message costs another log entry only
 //! if its sender got no answer. A node that gets an equal message asks first, because this node may have died before
 //! it could tell the ledger.
 

@@ -58,9 +58,9 @@ use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
 
-use crate::disk_space::DiskSpace;
 use crate::raft::types::VoterSets;
 use crate::rpc::peers::{Peers, Purpose};
+use crate::upkeep::disk_space::DiskSpace;
 pub(crate) use bulk::BULK_BODIES;
 use fetch::Fetches;
 pub use inventory::BodyReport;

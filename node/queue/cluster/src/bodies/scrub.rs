@@ -17,7 +17,7 @@ use super::inventory::{Depth, NAMED_MAX};
 use super::{Bodies, gate, unreadable_state};
 use crate::Replica;
 use crate::raft::log_storage::entries_from;
-use crate::state_hash::applied_in;
+use crate::upkeep::state_hash::applied_in;
 
 /// The scrub reads no more than this in a second. A million messages of 20 KiB take an hour and a half.
 const BYTES_PER_SECOND: u64 = 4 << 20;

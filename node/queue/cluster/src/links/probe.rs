@@ -1,7 +1,7 @@
 //! Tries each connection to each other member, all the time.
 //!
 //! That also keeps the connections open which the nodes need when a leader is lost. The answers tell a removed node that
-//! it was removed, and their times decide who leads (`membership/placement.rs`).
+//! it was removed, and their times decide who leads (`membership/leadership/placement.rs`).
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -22,8 +22,8 @@ use super::codec::member_to_wire;
 use crate::handle::Replica;
 use crate::links::probe;
 use crate::raft::types::RaftNode;
-use crate::reports::ANSWER_TIME_MAX;
 use crate::rpc::peers::Purpose;
+use crate::status::reports::ANSWER_TIME_MAX;
 
 /// How often the node tries. After the next try, a moved node takes part again.
 const EVERY: Duration = Duration::from_secs(3);

@@ -4,7 +4,7 @@
 //! that is current delivers, and its copies count, also without room. All disks run low together, and only delivery
 //! frees them.
 //!
-//! Time says whether a node is current (`lag.rs`). A count of entries cannot: a full disk stops the log a few entries
+//! Time says whether a node is current (`status/lag.rs`). A count of entries cannot: a full disk stops the log a few entries
 //! behind, and a healthy node of a busy cluster is hundreds behind.
 
 use std::collections::BTreeSet;

@@ -18,15 +18,14 @@
 //! | `health.rs` | the one judgement of a node: it answers, is current, has room, talks with the others |
 //! | `blocked.rs` | which servers take no mail from a node |
 //! | `redundancy.rs` | how many good copies the messages have |
-//! | `leadership.rs`, `placement.rs`, `succession.rs` | who leads |
+//! | `leadership/mod.rs`, `leadership/placement.rs`, `leadership/succession.rs` | who leads |
 //! | `step.rs` | finds the leader for each of these steps |
-//! | `announce.rs`, `announced.rs` | new names and addresses of members |
+//! | `announce.rs`, `pending_addresses.rs` | new names and addresses of members |
 //! | `maintenance.rs` | drained nodes, and nodes whose disk is nearly full |
 //! | `identity.rs`, `credentials.rs`, `renewal.rs` | what a node is, and its certificates |
 
 pub(crate) mod admission;
 pub(crate) mod announce;
-pub(crate) mod announced;
 mod blocked;
 pub(crate) mod codec;
 pub(crate) mod credentials;
@@ -36,14 +35,13 @@ mod invitation;
 pub(crate) mod leadership;
 pub mod level;
 pub(crate) mod maintenance;
-pub(crate) mod placement;
+pub(crate) mod pending_addresses;
 pub(crate) mod promotion;
 pub(crate) mod redundancy;
 pub(crate) mod removal;
 pub(crate) mod renewal;
 pub mod replace;
 pub(crate) mod step;
-pub(crate) mod succession;
 
 use std::collections::BTreeSet;
 use std::time::Duration;

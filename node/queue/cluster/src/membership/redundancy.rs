@@ -13,7 +13,8 @@ use holdfast_mail::NodeId;
 
 use super::health::{Fitness, has_the_log, newest};
 use super::{blocked, name_of};
-use crate::{NodeReport, Replica, comparison};
+use crate::upkeep::comparison;
+use crate::{NodeReport, Replica};
 
 /// How often the leader asks for the reports, for its metrics.
 const ASK_EVERY: Duration = Duration::from_secs(5);

@@ -8,8 +8,6 @@ pub(crate) mod clock;
 pub(crate) mod codec;
 pub(crate) mod divergence;
 pub(crate) mod follower;
-#[cfg(any(test, feature = "simulation"))]
-mod in_order;
 pub(crate) mod leader_contact;
 mod log_search;
 pub(crate) mod log_storage;

@@ -26,12 +26,12 @@ use super::log_search::LogSearch;
 use super::pipeline::{self, Results};
 use super::stall::Stall;
 use super::{codec, divergence};
-use crate::disk_space::{DiskSpace, Report};
-use crate::incidents::Incidents;
-use crate::membership::succession::Silence;
+use crate::membership::leadership::succession::Silence;
 use crate::raft::snapshot_transfer::{self, Snapshot, SnapshotData};
 use crate::raft::types::{LogId, RaftNode, Types};
 use crate::rpc::peers::{Peers, Purpose};
+use crate::status::incidents::Incidents;
+use crate::upkeep::disk_space::{DiskSpace, Report};
 
 /// How long one request may take at a follower that must fetch bodies before it can store the entries. Then the
 /// leader asks again. This is longer than the gate waits.

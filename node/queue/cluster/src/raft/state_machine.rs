@@ -23,10 +23,10 @@ use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use super::{clock, codec, divergence};
-use crate::comparison::Comparison;
 use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
+use crate::upkeep::comparison::Comparison;
 
 pub(crate) type Raft = super::stoppable::Stoppable;
 

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::restore_cluster::{
+use holdfast_ledger::members::restore_cluster::{
     Sorted, Taken, first_node, sort_mail, take_domains, take_messages,
 };
 use holdfast_ledger::{Kv, Logged, MemoryKv, query};

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
-pub use holdfast_ledger::restore_cluster::Purpose;
+pub use holdfast_ledger::members::restore_cluster::Purpose;
 use holdfast_ledger::{Kv, KvError, MemoryKv, apply_batch, query};
 use holdfast_mail::BodyRef;
 use holdfast_storage::{BodyStore, Store};

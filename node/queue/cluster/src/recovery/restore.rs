@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::restore_cluster::{Founding, Purpose, found_again};
+use holdfast_ledger::members::restore_cluster::{Founding, Purpose, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_storage::BodyStore;
@@ -16,10 +16,9 @@ use super::copy::{Item, Reader};
 use super::former;
 use super::merge::{Merged, Source, all_bodies, merge};
 use super::offline::OfflineError;
-use crate::raft::divergence;
-use crate::raft::snapshot;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::{LeaderId, LogId, Membership, RaftNode, StoredMembership};
+use crate::raft::{divergence, snapshot};
 use crate::stores::{DamagedBodies, SEAL, open_stores};
 use crate::{Options, StartError, found, now};
 

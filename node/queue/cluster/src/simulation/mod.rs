@@ -12,7 +12,7 @@
 //!
 //! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
 //! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass, links that are
-//! refused or pass only small packets (all their states: `links.rs`), disks that are set back (`restored.rs`). Nodes that are
+//! refused or pass only small packets (all their states: `tests/links.rs`), disks that are set back (`tests/restored.rs`). Nodes that are
 //! half well have a simulation of their own (`stage.rs`, `node/queue/delivery/src/tests/half_well/`).
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
@@ -38,38 +38,19 @@
 //! - The members do not change. Only odd seeds delete logs so soon that snapshots are sent.
 //! - RocksDB's own threads use the machine's clock. Nothing in the trace depends on them.
 
-#[cfg(test)]
-mod age;
-#[cfg(test)]
-mod catch_up;
 mod control;
 #[cfg(test)]
-mod copies;
-#[cfg(test)]
 mod deliver;
-#[cfg(test)]
-mod disk_space;
-#[cfg(test)]
-mod failover;
 mod faults;
 mod history;
 pub(crate) mod host;
 #[cfg(test)]
-mod links;
-#[cfg(test)]
 mod quiet;
-#[cfg(test)]
-mod regions;
-#[cfg(test)]
-mod repeats;
-#[cfg(test)]
-mod restored;
 mod seeds;
 mod senders;
-#[cfg(test)]
-mod slow;
 pub mod stage;
 mod template;
+pub(crate) mod tests;
 pub mod undisturbed;
 
 use std::sync::Arc;

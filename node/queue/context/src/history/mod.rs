@@ -30,12 +30,11 @@ use prometheus_client::registry::Registry;
 
 pub use ends::ends;
 pub use erase::{Owners, Whose};
-pub use everywhere::NodeHistory;
-pub use everywhere::answer_others;
+pub use everywhere::{NodeHistory, answer_others};
 use shelves::{Shelf, Shelves};
 
 #[cfg(test)]
-use crate::config::HISTORY_KEEP_DEFAULT as KEEP_DEFAULT;
+use holdfast_config::HISTORY_KEEP_DEFAULT as KEEP_DEFAULT;
 
 /// The longest time between two looks at the age of the files.
 const TIDY_EVERY: Duration = Duration::from_secs(60);

@@ -11,7 +11,7 @@ use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
 use super::journal::{self, Journal};
-use crate::config::{Log, LogFormat, LogLevel};
+use holdfast_config::{Log, LogFormat, LogLevel};
 
 static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 

@@ -10,7 +10,7 @@
 //!
 //! The way of a notification:
 //!
-//! 1. **Settled.** The outcome of a delivery is proposed as `Settle`. `node/queue/ledger/src/probation.rs` has the rule
+//! 1. **Settled.** The outcome of a delivery is proposed as `Settle`. `node/queue/ledger/src/mail/probation/mod.rs` has the rule
 //!    that decides whether a `5xx` counts. Mail that needs an extension which the primary lacks is refused too,
 //!    unless it has another form (8-bit content in 7 bits). A message whose refusal does not count is kept as
 //!    *refused*: it is tried again automatically, or when an operator says so (`Dispose`). Mail on hold and deleted
@@ -19,10 +19,10 @@
 //!    again. A node that finds one proposes `Review`. `apply` looks at the message again by the policy of that
 //!    moment, so no node's clock decides.
 //! 3. **Pending.** A recipient whose delivery has failed becomes part of a row for each message and kind of
-//!    notification, with a version (`node/queue/ledger/src/apply/pending_dsn.rs`). So does a recipient whose server accepts
-//!    mail and sends no notifications. `node/queue/mail/src/dsn.rs` decides whether a notification may be sent at
+//!    notification, with a version (`node/queue/ledger/src/mail/notification/pending_dsn.rs`). So does a recipient whose server accepts
+//!    mail and sends no notifications. `node/queue/mail/src/dsn/mod.rs` decides whether a notification may be sent at
 //!    all. The message is kept until the notification is written. Its quota is free at once.
-//!    `node/queue/ledger/src/fate.rs` says who gets no notification. A sender whose DNS failed is checked again first
+//!    `node/queue/ledger/src/mail/fate.rs` says who gets no notification. A sender whose DNS failed is checked again first
 //!    (`recheck.rs`). An address that is not proven gets many notifications as one (`pending.rs`).
 //! 4. **Written.** One node at a time writes and sends. It holds a lease of the whole cluster, which exists only
 //!    while there is work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in
@@ -31,10 +31,10 @@
 //! 5. **Sent.** A notification to a customer's domain is queued with the mail of that domain. Others go by MX, never
 //!    to our own nodes, and have their own retry times. The outcome of one is recorded before the next is sent. After
 //!    five days a notification is dropped, logged and counted. Before that, and after a refusal, the other nodes try
-//!    (`turns.rs`, `detour.rs`).
+//!    (`turns.rs`, `other_nodes.rs`).
 
-pub(crate) mod detour;
 mod notices;
+pub(crate) mod other_nodes;
 mod pending;
 mod recheck;
 pub(crate) mod review;
@@ -47,24 +47,22 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_context::primary::relay::Relay;
 use holdfast_context::{Cluster, LEASE_TTL};
 use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply, Seq};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
-use holdfast_system::rounds::Rounds;
 use holdfast_system::select;
+use holdfast_system::ticker::Rounds;
+use holdfast_transport::primary::relay::Relay;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::Options;
-use super::lease_requests;
-use super::outcomes;
-use crate::lease::Lease;
-use crate::lease_policy::{RANK_DELAY, RENEW_INTERVAL, Sighting};
+use super::{Options, outcomes};
+use crate::lease::policy::{RANK_DELAY, RENEW_INTERVAL, Sighting};
+use crate::lease::{Lease, requests};
 use crate::metrics::Counters;
 
 /// How often to look for work, in case an effect was lost.
@@ -140,7 +138,7 @@ impl Outbox {
             via: options.relay_via.clone(),
             portal: options.portal.clone(),
         });
-        detour::answer_others(&cluster, &ways);
+        other_nodes::answer_others(&cluster, &ways);
         Self {
             context: Arc::new(Context::new(cluster, ways)),
             seen: Sighting::new(None, Instant::now()),
@@ -332,7 +330,7 @@ impl Outbox {
         match self.context.propose(command).await {
             Ok(Reply::Lease { epoch: granted, .. }) => {
                 (self.waiting_since, self.renewed_at) = (None, asked);
-                let until = lease_requests::applied(&cluster, asked).await;
+                let until = requests::applied(&cluster, asked).await;
                 match (&self.lease, until) {
                     (_, None) => {}
                     (Some(lease), Some(until)) if granted == epoch => lease.extend(until),

@@ -6,17 +6,19 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_cluster_proto::send_request::{Notices, What};
-use holdfast_ledger::notice::{Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address};
+use holdfast_ledger::customers::notice::{
+    Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address,
+};
 use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Timestamp};
 use holdfast_net::dns::ascii;
-use holdfast_operations::brand::Letterhead;
-use holdfast_operations::notices::letter::Letter;
+use holdfast_operations::notices::message::Letter;
 use holdfast_operations::notices::{event_type, webhook};
+use holdfast_operations::provider::brand::Letterhead;
 use tokio::time::{Instant, timeout};
 
-use super::detour::{Item, Sent};
+use super::other_nodes::{Item, Sent};
 use super::send::{self, Outgoing};
 use super::turns::Attempted;
 use super::{Context, route};

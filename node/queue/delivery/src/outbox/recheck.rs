@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_cluster_proto::TraceEvent;
-use holdfast_context::{history, sender_check};
+use holdfast_context::history;
 use holdfast_ledger::{Command, Reply, query};
 use holdfast_mail::{Domain, MessageId, Proof, Timestamp};
+use holdfast_transport::sender_check;
 use tokio::task::{Id, JoinSet};
 use tokio::time::Instant;
 use tokio_util::task::TaskTracker;

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster_proto::send_reply::Outcome;
-use holdfast_context::primary::reversed::ReversedConnections;
-use holdfast_context::primary::target::{Destination, Purpose, Unreachable};
-use holdfast_context::smtp_io::client::Connection;
-use holdfast_ledger::{KvError, KvRead, names, query};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
+use holdfast_transport::primary::reversed::ReversedConnections;
+use holdfast_transport::primary::target::{Destination, Purpose, Unreachable};
+use holdfast_transport::smtp_io::client::Connection;
 
 use super::Context;
 

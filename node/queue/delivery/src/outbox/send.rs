@@ -11,20 +11,21 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_cluster_proto::send_reply::Outcome as Ended;
 use holdfast_cluster_proto::send_request::What;
 use holdfast_context::history;
-use holdfast_context::primary::dial::SESSIONS_MAX;
-use holdfast_context::smtp_io::client::{Connection, Content};
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq, names};
+use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Timestamp};
 use holdfast_smtp::client::{Fate, Mail, Outcome};
+use holdfast_transport::primary::dial::SESSIONS_MAX;
+use holdfast_transport::smtp_io::client::{Connection, Content};
 use tokio::sync::Notify;
 
-use super::detour::{Item, Sent};
+use super::other_nodes::{Item, Sent};
 use super::turns::Attempted;
 use super::{Context, route};
+use crate::attempt::content::LeasedContent;
 use crate::attempt::is_for_all_nodes;
-use crate::content::LeasedContent;
 use crate::lease::Lease;
 
 /// Notifications read from the view at a time.

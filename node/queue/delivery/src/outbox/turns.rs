@@ -1,6 +1,6 @@
 //! Which nodes try an item of the outbox, and when it may be dropped.
 //!
-//! Pure. One attempt is a whole round (`ledger/src/round/`): after a failure, the next node tries at once. A deferral
+//! Pure. One attempt is a whole round (`ledger/src/mail/round/`): after a failure, the next node tries at once. A deferral
 //! ends the attempt, and the same node comes back until greylisting would be over. The node that got mail through
 //! begins the next time. If no node has got through, further attempts are made by one node, in turns. But an item is
 //! dropped only after a round.
@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_cluster_proto::send_request::What;
-use holdfast_ledger::round::{self, GREYLISTING_TIME, RESULT_KEPT};
+use holdfast_ledger::mail::round::{self, GREYLISTING_TIME, RESULT_KEPT};
 use holdfast_mail::answer::likeness;
 use holdfast_mail::{NodeId, Timestamp, mutant};
 
-use super::detour::{Item, Sent};
+use super::other_nodes::{Item, Sent};
 
 /// Rounds in which all nodes get the same refusal. After them, that refusal needs no round at this server for a day.
 const SAMPLES: u32 = 2;

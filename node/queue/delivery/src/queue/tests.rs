@@ -1,7 +1,7 @@
 //! Each message here has a sender of its own. `tests/lines.rs` has the mail of one sender.
 
+use super::mailboxes::{Limits, Pace};
 use super::*;
-use crate::mailboxes::{Limits, Pace};
 use crate::tests::rows::{self, row};
 
 fn queued(entry: &QueueEntry) -> QueuedMessage {

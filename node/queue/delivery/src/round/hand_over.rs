@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use holdfast_ledger::Seq;
-use holdfast_ledger::round::GREYLISTING_TIME;
+use holdfast_ledger::mail::round::GREYLISTING_TIME;
 use holdfast_mail::{NodeId, Timestamp};
 use tokio::time::Instant;
 
-use crate::order::HANG_TIME;
 use crate::queue::WAITS_MAX;
+use crate::queue::order::HANG_TIME;
 
 /// The time for the answers that are under way on other connections.
 const QUIET_TIME: Duration = Duration::from_secs(1);

@@ -1,6 +1,6 @@
 //! This node's part in the rounds of a domain.
 //!
-//! The ledger says which nodes a message waits for (`ledger/src/round/`). Here the node tells it how attempts have
+//! The ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node tells it how attempts have
 //! failed, decides when the lease moves (`hand_over.rs`), and which messages of a round it tries (`samples.rs`).
 
 mod hand_over;
@@ -8,13 +8,14 @@ mod samples;
 
 use std::sync::Arc;
 
-use holdfast_context::primary::other_nodes;
+use holdfast_ledger::mail::round::{self, Failure, ServerRecord};
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::round::{self, Failure, ServerRecord};
 use holdfast_ledger::{Outcome, Seq, Verdict, level};
 use holdfast_mail::answer::{Demand, Subject, likeness};
-use holdfast_mail::{Domain, NodeId, mutant, retry};
+use holdfast_mail::routing::retry;
+use holdfast_mail::{Domain, NodeId, mutant};
 use holdfast_smtp::client::Fate;
+use holdfast_transport::primary::other_nodes;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
@@ -24,9 +25,9 @@ pub(super) use samples::Samples;
 use samples::{Sample, VainSamples};
 
 use crate::attempt::Attempt;
-use crate::order::HANG_TIME;
+use crate::domain_delivery::state::DeliveryState;
+use crate::queue::order::HANG_TIME;
 use crate::queue::{After, Job};
-use crate::state::DeliveryState;
 
 /// In place of a domain, in reports of a node that is shut out. No domain has this name.
 pub(super) const RELAY: &str = "the relay";
@@ -350,7 +351,7 @@ impl DeliveryState {
             let (welcome, others): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_welcome);
             // The others are not kept waiting by a welcome node that hangs.
             let first = other_nodes::first_that_reaches(cluster, state.domain(), &welcome);
-            let others = match tokio::time::timeout(crate::mailboxes::SLOW, first).await {
+            let others = match tokio::time::timeout(crate::queue::mailboxes::SLOW, first).await {
                 Ok(Some(node)) => return Some(node),
                 Ok(None) => others,
                 Err(_) => [others, welcome.clone()].concat(),

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_ledger::round::TURN_TIME;
+use holdfast_ledger::mail::round::TURN_TIME;
 use holdfast_mail::{Domain, Timestamp};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;

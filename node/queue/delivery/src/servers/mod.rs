@@ -4,6 +4,7 @@
 //! workers needs a [`Seat`]. `share.rs` decides who gets one, and `exchange.rs` tells the other nodes.
 
 mod exchange;
+pub(crate) mod probes;
 mod share;
 
 use std::collections::BTreeMap;
@@ -12,13 +13,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_context::primary::target::Destination;
 use holdfast_mail::Domain;
+use holdfast_transport::primary::target::Destination;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
-use super::mailboxes::Provider;
+use crate::queue::mailboxes::Provider;
 pub(super) use exchange::compare;
 pub(super) use share::Wait;
 use share::{SeatId, Share};

@@ -13,7 +13,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, NodeId};
 use tokio::time::Instant;
 
-use crate::mailboxes::SLOW;
+use crate::queue::mailboxes::SLOW;
 
 /// How long a domain keeps a connection while another domain has none.
 const TURN: Duration = Duration::from_secs(2);

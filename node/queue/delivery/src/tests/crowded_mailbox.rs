@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use holdfast_ledger::Seq;
 use holdfast_mail::answer::{Stage, Subject};
-use holdfast_mail::retry;
+use holdfast_mail::routing::retry;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use tokio::time::Instant;
 
 use super::rows::Ledger;
 use crate::attempt::{Attempt, after};
 use crate::queue::Job;
-use crate::queue_state::{Opening, QueueState};
+use crate::queue::dispatch::{Opening, QueueState};
 
 const MESSAGES: usize = 5_000;
 /// If the primary does not name its limit, fewer messages show the same.
@@ -38,7 +38,7 @@ fn time_max(messages: usize) -> Duration {
 const CONNECT: Duration = Duration::from_millis(30);
 const ANSWER: Duration = Duration::from_millis(80);
 
-/// As in `domain_delivery.rs`: the time until a probe after the only connection broke.
+/// As in `domain_delivery/mod.rs`: the time until a probe after the only connection broke.
 const PROBE_AFTER: Duration = Duration::from_secs(3);
 
 struct Play {

@@ -7,10 +7,10 @@ use holdfast_mail::Timestamp;
 use tokio::time::Instant;
 
 use super::rows::{Ledger, row};
-use crate::mailboxes::Limits;
-use crate::order::{HANG_TIME, INTERRUPTED_WAIT_MAX, Progress, TRIES_IF_SUSPECT};
+use crate::queue::dispatch::{Opening, QueueState};
+use crate::queue::mailboxes::Limits;
+use crate::queue::order::{HANG_TIME, INTERRUPTED_WAIT_MAX, Progress, TRIES_IF_SUSPECT};
 use crate::queue::{After, Job, PASS_INTERVAL, WAITS_MAX};
-use crate::queue_state::{Opening, QueueState};
 
 const ANN: u32 = 1;
 const BOB: u32 = 2;

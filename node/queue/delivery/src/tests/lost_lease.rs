@@ -3,20 +3,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_context::primary::reversed::ReversedConnections;
-use holdfast_context::primary::target::Destination;
 use holdfast_fixtures::node;
 use holdfast_fixtures::node::TIME_MAX;
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Command, Reply, Route};
 use holdfast_mail::Domain;
+use holdfast_transport::primary::reversed::ReversedConnections;
+use holdfast_transport::primary::target::Destination;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::one_node;
 use crate::domain_delivery::Finish;
+use crate::domain_delivery::state::DeliveryState;
 use crate::lease::Lease;
-use crate::state::DeliveryState;
 use crate::{Options, domain_delivery};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

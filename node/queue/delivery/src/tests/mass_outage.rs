@@ -5,11 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_context::Cluster;
-use holdfast_context::primary::health;
 use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Command, Primary, Reply, Route, query};
 use holdfast_mail::Domain;
+use holdfast_transport::primary::health;
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -17,8 +17,8 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::one_node;
 use crate::Options;
-use crate::probes::Probes;
 use crate::scheduler::Scheduler;
+use crate::servers::probes::Probes;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request() {

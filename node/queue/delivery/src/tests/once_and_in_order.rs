@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use holdfast_ledger::Seq;
 use holdfast_mail::answer::Subject;
-use holdfast_mail::retry;
+use holdfast_mail::routing::retry;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use holdfast_system::simulated::mix;
 use tokio::time::Instant;
 
 use super::rows::Ledger;
 use crate::attempt::{Attempt, after};
-use crate::mailboxes::Limits;
-use crate::order::TRIES_IF_SUSPECT;
+use crate::queue::dispatch::QueueState;
+use crate::queue::mailboxes::Limits;
+use crate::queue::order::TRIES_IF_SUSPECT;
 use crate::queue::{After, Job};
-use crate::queue_state::QueueState;
 
 const SEEDS: u64 = 60;
 const STEPS: usize = 4_000;

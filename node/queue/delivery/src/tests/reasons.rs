@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use holdfast_context::primary::health;
 use holdfast_fixtures::node;
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Observation, Route};
 use holdfast_mail::Domain;
+use holdfast_transport::primary::health;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;

@@ -8,9 +8,9 @@ use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::MessageId;
 use tokio::time::Instant;
 
-use crate::mailboxes::MailboxTurn;
+use crate::queue::dispatch::{Rows, Unreadable};
+use crate::queue::mailboxes::MailboxTurn;
 use crate::queue::{Job, Page, QueuedMessage};
-use crate::queue_state::{Rows, Unreadable};
 
 /// Message `seq` for the mailboxes in `to`.
 pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
@@ -21,7 +21,7 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         attempts: 0,
         last_reply: String::new(),
         retry_at: None,
-        round: holdfast_ledger::round::Round::default(),
+        round: holdfast_ledger::mail::round::Round::default(),
         doubts: 0,
         delay_notified: false,
         on_hold: false,

@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use holdfast_cluster::simulation::{Shared, goes_the_same_way, play};
 use holdfast_context::Cluster;
-use holdfast_context::primary::other_nodes;
-use holdfast_context::primary::relay::Relay;
 use holdfast_mail::MessageId;
 use holdfast_net::simulated;
+use holdfast_transport::primary::other_nodes;
+use holdfast_transport::primary::relay::Relay;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, DuplexStream};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
-use holdfast_mail::blocklist::Blocklist;
+use holdfast_mail::ip::blocklist::Blocklist;
 use holdfast_net::dns::Resolver;
 use tokio::time::timeout;
 

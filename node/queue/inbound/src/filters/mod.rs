@@ -9,7 +9,7 @@
 //!
 //! With `--while-up pass`, no filter is asked while the primary is up: it judges in the sender's own session.
 //!
-//! A sender that comes back again and again cannot reach the primary (`deferred.rs`). Its mail is marked.
+//! A sender that comes back again and again cannot reach the primary (`deferred/mod.rs`). Its mail is marked.
 //!
 //! A filter that does not answer has no say. It is asked within a few seconds, and is left alone for a while if it
 //! keeps failing (`availability.rs`), so it neither refuses nor holds up mail.
@@ -19,8 +19,6 @@ mod blocklist;
 pub(crate) mod content_copy;
 mod rspamd;
 pub mod session;
-
-use holdfast_context::config;
 
 use blocklist::AskedList;
 use rspamd::Rspamd;
@@ -33,7 +31,7 @@ pub struct Filters {
 }
 
 impl Filters {
-    pub fn new(settings: &config::Filters) -> Self {
+    pub fn new(settings: &holdfast_config::Filters) -> Self {
         Self {
             blocklists: settings.blocklists().map(AskedList::new).collect(),
             rspamd: settings

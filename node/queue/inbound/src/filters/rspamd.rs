@@ -10,12 +10,11 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use holdfast_context::config;
-use holdfast_context::http_client::exchange;
-use holdfast_context::primary::original_client;
 use holdfast_net::connect;
 use holdfast_net::dns::Resolver;
 use holdfast_smtp::client::HostName;
+use holdfast_transport::http_client::exchange;
+use holdfast_transport::primary::original_client;
 use serde::Deserialize;
 use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
@@ -92,7 +91,7 @@ pub(super) struct Rspamd {
 }
 
 impl Rspamd {
-    pub(super) fn new(address: &str, settings: &config::Filters) -> Self {
+    pub(super) fn new(address: &str, settings: &holdfast_config::Filters) -> Self {
         Self {
             address: address.to_owned(),
             password_file: settings.rspamd_password_file.clone(),
@@ -245,7 +244,7 @@ fn read(answer: &[u8], name: &HostName) -> Result<Answer, Failed> {
 #[cfg(test)]
 mod tests {
     use holdfast_fuzz::{Random, seed, times};
-    use holdfast_mail::spam_status::SpamStatus;
+    use holdfast_mail::content::spam_status::SpamStatus;
 
     use super::*;
 

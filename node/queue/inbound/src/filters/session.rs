@@ -7,16 +7,17 @@ use futures::future::join_all;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_context::primary::health;
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::Reach;
-use holdfast_ledger::{Filter, Policy, WhileUp, names, query};
-use holdfast_mail::blocklist::Blocklist;
-use holdfast_mail::ip_scope::is_public;
-use holdfast_mail::spam_status::{self, SpamStatus};
+use holdfast_ledger::{Filter, Policy, WhileUp, query};
+use holdfast_mail::content::spam_status::{self, SpamStatus};
+use holdfast_mail::ip::blocklist::Blocklist;
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{
     Address, Authentication, Domain, MessageId, Recipient, ReversePath, Timestamp,
 };
 use holdfast_smtp::reply::Reply;
+use holdfast_transport::primary::health;
 
 use super::Filters;
 use super::content_copy::ContentCopy;

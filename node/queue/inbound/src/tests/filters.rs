@@ -1,6 +1,5 @@
 //! Filters, with an rspamd and a name server of the tests' own.
 
-use holdfast_context::config;
 use holdfast_ledger::{Filter, Observation, SenderCheck};
 use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
 use mail_auth::hickory_resolver::proto::rr::rdata::A;
@@ -145,10 +144,10 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
     let (address, last) = rspamd().await;
     let zones = ["zen.example", "world.example", "parked.example"];
     node.set(|options| {
-        options.filters = Arc::new(Filters::new(&config::Filters {
+        options.filters = Arc::new(Filters::new(&holdfast_config::Filters {
             rspamd: Some(address),
             blocklists: zones.map(str::to_owned).to_vec(),
-            ..config::Filters::default()
+            ..holdfast_config::Filters::default()
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
@@ -214,9 +213,9 @@ async fn padding_does_not_get_spam_past_rspamd_unmarked() {
     let node = TestNode::open().await;
     let (address, _) = rspamd().await;
     node.set(|options| {
-        options.filters = Arc::new(Filters::new(&config::Filters {
+        options.filters = Arc::new(Filters::new(&holdfast_config::Filters {
             rspamd: Some(address),
-            ..config::Filters::default()
+            ..holdfast_config::Filters::default()
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
@@ -244,11 +243,11 @@ async fn filters_that_do_not_answer_cost_a_sender_seconds() {
 async fn send_past_silent_filters() -> Duration {
     let node = TestNode::open().await;
     node.set(|options| {
-        options.filters = Arc::new(Filters::new(&config::Filters {
+        options.filters = Arc::new(Filters::new(&holdfast_config::Filters {
             // Nothing listens there.
             rspamd: Some("127.0.0.1:1".to_owned()),
             blocklists: vec!["silent.example".to_owned()],
-            ..config::Filters::default()
+            ..holdfast_config::Filters::default()
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
@@ -268,10 +267,10 @@ async fn no_filter_is_asked_about_mail_that_is_passed_through() {
     let (node, primary) = passing().await;
     let (address, last) = rspamd().await;
     node.set(|options| {
-        options.filters = Arc::new(Filters::new(&config::Filters {
+        options.filters = Arc::new(Filters::new(&holdfast_config::Filters {
             rspamd: Some(address),
             blocklists: vec!["zen.example".to_owned()],
-            ..config::Filters::default()
+            ..holdfast_config::Filters::default()
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);

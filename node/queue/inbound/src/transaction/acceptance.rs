@@ -10,7 +10,7 @@ use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_ledger::Refusal;
-use holdfast_mail::trace::hops;
+use holdfast_mail::content::trace::hops;
 use holdfast_mail::{Authentication, BodyType, Envelope, MessageId, ReversePath};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
@@ -19,8 +19,8 @@ use tokio::time::Instant;
 
 use super::content::{Content, message_id};
 use super::{Transaction, disk_low, mail_loop, quota_exceeded};
-use crate::door::Refused;
 use crate::metrics::Reason;
+use crate::submission::Refused;
 
 impl Transaction<'_> {
     /// The content is complete: accepts the message, or refuses it.

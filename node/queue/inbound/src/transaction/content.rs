@@ -6,19 +6,21 @@ use std::io;
 use bytes::Bytes;
 use holdfast_cluster::acceptor::Draft;
 use holdfast_cluster::now;
-use holdfast_context::sender_check::BodyHashes;
 use holdfast_ledger::SenderCheck;
-use holdfast_mail::header_fields::{self, DECODED_OCTETS_MAX};
-use holdfast_mail::trace::{Arrival, received};
-use holdfast_mail::{Domain, authentication_results, mutant, opening, spam_status};
+use holdfast_mail::auth::authentication_results;
+use holdfast_mail::content::header_fields::{self, DECODED_OCTETS_MAX};
+use holdfast_mail::content::trace::{Arrival, received};
+use holdfast_mail::content::{opening, spam_status};
+use holdfast_mail::{Domain, mutant};
 use holdfast_message::Summarizer;
 use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
+use holdfast_transport::sender_check::BodyHashes;
 
 use super::{QUORUM_WAIT_AT_DATA, Transaction};
-use crate::door::{self, Author, HEADER_BYTES_MAX, Refused};
 use crate::filters::content_copy::ContentCopy;
+use crate::submission::{self, Author, HEADER_BYTES_MAX, Refused};
 
 /// How much of a Message-ID field the history keeps, characters. A line of RFC 5322 is not longer.
 const MESSAGE_ID_CHARS_MAX: usize = 998;
@@ -79,7 +81,7 @@ impl Transaction<'_> {
         });
         self.message = Some(id);
         let mut content = Content {
-            our_names: door::node_names(&draft, &self.options.name),
+            our_names: submission::node_names(&draft, &self.options.name),
             draft,
             unwritten: Some(Vec::new()),
             hash: blake3::Hasher::new(),

@@ -1,6 +1,6 @@
 //! Refuses mail that goes round in a loop, by the number of its `Received` fields.
 
-use holdfast_mail::trace::Hops;
+use holdfast_mail::content::trace::Hops;
 use holdfast_smtp::reply::Reply;
 
 /// RFC 5321 section 6.3: "Simple counting of the number of Received: header fields in a message has proven to be an

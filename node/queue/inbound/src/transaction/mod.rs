@@ -8,21 +8,21 @@
 //! | `sender.rs` | the end of the content: is the sender forged? |
 //! | `filters.rs` | RCPT and the end of the content: is it spam? |
 //! | `acceptance.rs` | the end of the content: the promise behind `250` |
-//! | `submission.rs` | AUTH: what customers may send |
+//! | `account.rs` | AUTH: what customers may send |
 //! | `pass_through.rs` | RCPT and the end of the content: the primary answers itself |
 //! | `overtaking.rs` | the end of the content: must it wait behind queued mail? |
-//! | `refusal.rs` | all: refusals are counted, and written to the log and the history |
+//! | `rejection.rs` | all: refusals are counted, and written to the log and the history |
 
 mod acceptance;
+mod account;
 mod content;
 mod filters;
 mod mail_loop;
 mod overtaking;
 mod pass_through;
 pub(super) mod recipient;
-mod refusal;
+mod rejection;
 mod sender;
-mod submission;
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -31,24 +31,24 @@ use std::time::Duration;
 
 use holdfast_cluster::acceptor::Receipt;
 use holdfast_cluster_proto::TraceEvent;
-use holdfast_context::smtp_io::server::SessionHandler;
 use holdfast_ledger::WhileUp;
-use holdfast_ledger::account::Account;
+use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{MessageId, Recipient};
 use holdfast_operations::accounts::Credentials;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
 use holdfast_smtp::server::{Named, Question, Session};
+use holdfast_transport::smtp_io::server::SessionHandler;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{Options, Shared, etrn};
-use crate::door::Pass;
 use crate::filters::session::SessionFilters;
 use crate::pass_through::PrimarySession;
+use crate::submission::Pass;
 use content::Content;
-use refusal::RejectedMail;
+use rejection::RejectedMail;
 
 /// How long MAIL and DATA wait for a lost quorum. The wait at MAIL is short, so that the client can go to another node.
 /// At DATA the client has sent most of its transaction, and waits two minutes for the reply (RFC 5321 section

@@ -6,18 +6,19 @@ use std::ops::ControlFlow;
 use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_context::primary::health;
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Question, Refused, WhileUp, doubt, names};
+use holdfast_ledger::{Question, Refused, WhileUp, doubt};
 use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
+use holdfast_transport::primary::health;
 use tokio::time::{Instant, timeout};
 
 use super::{Transaction, overtaking};
 use crate::metrics;
-use crate::pass_refusals::PassedRefusals;
+use crate::pass_through::refusals::PassedRefusals;
 use crate::pass_through::{Passed, PrimarySession, Undelivered};
 
 /// One of so many sessions of this node may wait for a primary.

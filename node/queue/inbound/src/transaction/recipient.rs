@@ -1,17 +1,18 @@
 //! RCPT: who gets mail here, and why a recipient is refused.
 
 use holdfast_cluster::now;
-use holdfast_context::primary::health;
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, RecipientStatus, WhileUp, names};
+use holdfast_ledger::{KvError, RecipientStatus, WhileUp};
 use holdfast_mail::{Address, Domain, Recipient, ReversePath};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
+use holdfast_transport::primary::health;
 
 use super::{Transaction, large_user, quota_exceeded};
-use crate::door::{self, NoRoom};
 use crate::postmaster;
 use crate::recipient_verification::Answer;
+use crate::submission::{self, NoRoom};
 
 /// The recipients of one message with their ORCPT parameters, octets. Each recipient may have eight hundred, and a
 /// message a thousand recipients: all connections together could use too much memory. A hundred recipients of any
@@ -258,7 +259,7 @@ impl Transaction<'_> {
         domain: &Domain,
     ) -> Option<(&'static str, Reply)> {
         let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
-        let no_room = door::no_room(
+        let no_room = submission::no_room(
             &self.shared.cluster,
             self.pass.as_ref(),
             (&record.name, domain),

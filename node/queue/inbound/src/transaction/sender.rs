@@ -4,19 +4,19 @@ use std::collections::BTreeSet;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_context::sender_check::{self, Arrived, Rejection};
 use holdfast_ledger::{SenderCheck, level, query};
-use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{Authentication, Domain, Proof};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
+use holdfast_transport::sender_check::{self, Arrived, Rejection};
 
 use super::Transaction;
 use crate::metrics;
 
 impl Transaction<'_> {
     /// What to do with a message whose sender is forged. The refusal is for all recipients, so all of their domains
-    /// must want it. A customer's message is checked only if its author is another's (`door.rs`).
+    /// must want it. A customer's message is checked only if its author is another's (`submission.rs`).
     pub(super) fn wanted_sender_check(&self) -> SenderCheck {
         let cluster = &self.shared.cluster;
         // A stranger with a private address is a proxy before this node, or a neighbour, and not the sender's host.

@@ -1,98 +1,30 @@
 //! The commands, and how they change the state.
 //!
-//! `command.rs` lists the commands. The other files have their rules, one for each verb or noun.
+//! `command/mod.rs` lists the commands. The other files have their rules, one for each verb or noun.
 
-mod accept;
-mod access;
-mod account;
-mod acme;
-mod allowance;
-mod announce;
-mod audit;
-mod authority;
-mod books;
-mod bounce_sender;
-mod brand;
-mod cancel;
-mod cancellation;
-mod colleague;
-mod command;
-mod counts;
-mod damage;
-mod define;
-mod dispose;
-mod domain;
-mod drill;
-mod duty;
-mod erasure;
-mod exit;
-mod finished;
-mod flush;
-mod grace;
-mod health;
-mod import;
-mod inbox;
-mod lease;
-mod lost;
-mod lost_names;
-mod member;
-mod merge;
-mod message;
-mod message_rows;
-mod notice;
-mod observe;
-mod order;
-mod outage;
-mod pause;
-mod pending_dsn;
-mod plan;
-mod receive_session;
-mod recheck;
-mod recipients;
-mod record;
-mod redeliver;
-mod refusals;
-mod repeated_message;
-mod report;
-mod retirement;
-mod review;
-mod round;
-mod sent;
-mod server_change;
-mod sign_in;
-mod signing;
-mod source;
-mod submit;
-mod survivor;
-mod suspension;
-mod sweep;
-mod target;
-mod tombstone;
-mod usage;
-mod verify_cache;
-mod zone;
+pub(crate) mod sweep;
 
-pub use audit::MAILBOX_OWNER;
-pub(crate) use cancellation::begin_again as begin_cancellations_again;
-pub use command::{Command, Repeat};
-pub use damage::{DAMAGED_REPLY, MARK_MAX};
-pub use dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
-pub use finished::SWEEP_FINISHED_MAX;
-pub(crate) use lost::give_up;
-pub use lost_names::{LONG_LIST, is_collapse};
-pub(crate) use member::remember_name;
-pub use observe::{Observation, SEEN_MAX};
-pub use pending_dsn::NOTIFICATIONS_PER_HOUR;
-pub use receive_session::RECEIVE_SESSION_TTL_MAX;
-pub use recipients::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
-pub use report::{MERGED_MAX, REPORT_KEPT};
-pub use review::REVIEW_MAX;
-pub use submit::SENT_PERIOD;
-pub(crate) use survivor::{take_over, take_over_domain};
-pub(crate) use tombstone::is_stale;
-pub use usage::SWEEP_USAGE_MAX;
-pub(crate) use usage::begin as begin_usage;
-pub use verify_cache::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
+pub use crate::command::{Command, Repeat};
+pub use crate::customers::audit::apply::MAILBOX_OWNER;
+pub(crate) use crate::customers::cancellation::apply::begin_again as begin_cancellations_again;
+pub use crate::customers::submission::apply::SENT_PERIOD;
+pub use crate::customers::usage::apply::SWEEP_USAGE_MAX;
+pub(crate) use crate::customers::usage::apply::begin as begin_usage;
+pub(crate) use crate::mail::accept::tombstone::is_stale;
+pub use crate::mail::finished::apply::SWEEP_FINISHED_MAX;
+pub use crate::mail::message::damage::{DAMAGED_REPLY, MARK_MAX};
+pub use crate::mail::notification::pending_dsn::NOTIFICATIONS_PER_HOUR;
+pub use crate::mail::notification::report::{MERGED_MAX, REPORT_KEPT};
+pub use crate::mail::outage::observe::{Observation, SEEN_MAX};
+pub use crate::mail::pickup::receive_session::RECEIVE_SESSION_TTL_MAX;
+pub use crate::mail::queue::dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
+pub use crate::mail::queue::review::REVIEW_MAX;
+pub use crate::mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
+pub use crate::mail::recipients::lost_names::{LONG_LIST, is_collapse};
+pub use crate::mail::verify_cache::apply::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
+pub(crate) use crate::members::apply::remember_name;
+pub(crate) use crate::members::restore_cluster::lost::give_up;
+pub(crate) use crate::members::restore_cluster::survivor::{take_over, take_over_domain};
 
 use std::time::Duration;
 
@@ -219,6 +151,6 @@ fn advance(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
     Ok(at)
 }
 
-fn refuse(refusal: Refusal) -> Result<Reply, KvError> {
+pub(crate) fn refuse(refusal: Refusal) -> Result<Reply, KvError> {
     Ok(Reply::Refused(refusal))
 }

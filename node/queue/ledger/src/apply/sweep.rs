@@ -2,13 +2,15 @@
 
 use holdfast_proto::ledger as proto;
 
-use super::{
-    Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, finished, import, lease, pending_dsn, plan,
-    tombstone, usage, verify_cache,
-};
+use super::{Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX};
+use crate::customers::{plan, usage};
+use crate::mail::accept::tombstone;
+use crate::mail::notification::pending_dsn;
+use crate::mail::recipients::import;
+use crate::mail::{finished, lease, verify_cache};
 use crate::{Effect, Kv, KvError, Reply, query, row, tables};
 
-pub(super) fn sweep(
+pub(crate) fn sweep(
     kv: &mut dyn Kv,
     when: Logged,
     effects: &mut Vec<Effect>,
@@ -18,14 +20,14 @@ pub(super) fn sweep(
     }
     let more = tombstones(kv, when)?;
     tokens(kv, when)?;
-    verify_cache::sweep(kv, when)?;
-    let more = usage::sweep(kv, when.at)? || more;
+    verify_cache::apply::sweep(kv, when)?;
+    let more = usage::apply::sweep(kv, when.at)? || more;
     let more = import::sweep(kv, when.at)? || more;
-    let more = finished::sweep(kv, when, effects)? || more;
+    let more = finished::apply::sweep(kv, when, effects)? || more;
     let more = pending_dsn::sweep(kv, when.at)? || more;
-    plan::sweep(kv, when.at)?;
+    plan::apply::sweep(kv, when.at)?;
     if !more {
-        lease::sweep(kv, when.at)?;
+        lease::apply::sweep(kv, when.at)?;
     }
     Ok(Reply::Swept { more })
 }

@@ -1,7 +1,7 @@
 //! Accounts of customers.
 
 use holdfast_ledger::Command;
-use holdfast_ledger::account::{AccessToken, AccountChange, Scopes};
+use holdfast_ledger::customers::account::{AccessToken, AccountChange, Scopes};
 use holdfast_mail::Timestamp;
 
 use crate::domain;

@@ -1,7 +1,7 @@
 //! The cluster, its members, operators, drills and certificates.
 
-use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
-use holdfast_ledger::drill::{
+use holdfast_ledger::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
+use holdfast_ledger::members::drill::{
     DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule, DrillTime, DrillVerdict,
 };
 use holdfast_ledger::{Command, Member, Role};

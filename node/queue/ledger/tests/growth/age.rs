@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::account::AccountChange;
-use holdfast_ledger::drill::DRILLS_KEPT;
-use holdfast_ledger::notice::{Target, TargetKind};
+use holdfast_ledger::customers::account::AccountChange;
+use holdfast_ledger::customers::notice::{Target, TargetKind};
+use holdfast_ledger::members::drill::DRILLS_KEPT;
 use holdfast_ledger::{
     Command, Disposal, Origin, Reply, ReportFate, ReportOutcome, Route, SWEEP_ANSWERS_MAX, Verdict,
     level, query,
@@ -150,7 +150,7 @@ fn tables() -> Vec<(&'static str, u8, Bound)> {
             .unwrap_or_else(|| panic!("say in BOUNDS why the table {name} does not grow for ever"));
         Some((name, u8::from_str_radix(&byte[..2], 16).unwrap(), *bound))
     };
-    include_str!("../../src/tables.rs")
+    include_str!("../../src/tables/mod.rs")
         .lines()
         .filter_map(table)
         .collect()

@@ -2,9 +2,11 @@
 
 use std::fmt::Write as _;
 
-use holdfast_ledger::allowance::{self, Allowance};
+use holdfast_ledger::customers::allowance::{self, Allowance};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::members::drill;
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, drill, names, query};
+use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, query};
 use holdfast_mail::{Address, Domain};
 
 use crate::Stage;

@@ -1,7 +1,7 @@
 //! The changes to policies, plans, accounts and orders of certificates.
 
-use holdfast_ledger::account::{AccessToken, AccountChange, Scopes};
-use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
+use holdfast_ledger::customers::account::{AccessToken, AccountChange, Scopes};
+use holdfast_ledger::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use holdfast_ledger::{Filter, PlanChange, PolicyChange, SenderCheck};
 
 use crate::words::{at, domain, millis, padded};

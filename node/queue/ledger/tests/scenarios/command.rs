@@ -1,9 +1,12 @@
 //! Reads the commands.
 
-use holdfast_ledger::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict};
+use holdfast_ledger::members::drill;
+use holdfast_ledger::members::drill::{
+    DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict,
+};
 use holdfast_ledger::{
     ClientInfo, Command, Disposal, Member, Observation, Origin, Outcome, PickupAcl, Primary,
-    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict, drill, level,
+    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict, level,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{

@@ -1,6 +1,6 @@
 //! The commands and questions about zones, outages and notices.
 
-use holdfast_ledger::notice::{Announcement, Event, EventKind, Target, TargetKind};
+use holdfast_ledger::customers::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use holdfast_ledger::{Command, ReportFate, ReportOutcome, Seq, Zone, ZoneCheck, query};
 use holdfast_mail::Domain;
 

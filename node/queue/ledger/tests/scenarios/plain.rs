@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use holdfast_ledger::inbox::USUAL_END;
+use holdfast_ledger::customers::inbox::USUAL_END;
 use holdfast_ledger::{Command, Seq, Values};
 use holdfast_mail::{Domain, MessageId, NodeId, Timestamp};
 

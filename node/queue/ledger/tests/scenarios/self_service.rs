@@ -1,6 +1,7 @@
 //! The questions about pauses, changes of a server, and colleagues.
 
-use holdfast_ledger::{colleague, query, server_change};
+use holdfast_ledger::customers::{colleague, server_change};
+use holdfast_ledger::query;
 
 use crate::Stage;
 use crate::words::{domain, since, yes_no};

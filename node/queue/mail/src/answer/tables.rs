@@ -55,7 +55,7 @@ pub(super) const STATUSES: &[(u16, u16, u16, Subject)] = &[
 
 /// Phrases that decide before the status code. mox answers with the code of an unknown mailbox, for every mailbox of a
 /// domain that it does not have yet. OpenSMTPD also uses the same text for both, so only the ledger's probation keeps
-/// that mail (`node/queue/ledger/src/probation.rs`).
+/// that mail (`node/queue/ledger/src/mail/probation/mod.rs`).
 pub(super) const UNKNOWN_DOMAIN: &[&str] = &[" not accepting email for domain "];
 
 /// Phrases of a server that ties senders to logins. They count only in a session with a login.

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::{Leaves, same};
 use crate::Domain;
-use crate::route::Exchanger;
+use crate::routing::route::Exchanger;
 
 /// The preferences of the customer's own server and of this cluster's hosts. The gap leaves room for another server of
 /// the customer.

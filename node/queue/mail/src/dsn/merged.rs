@@ -3,7 +3,7 @@
 //! A report of RFC 3464 is about exactly one message, so this one is plain text. It names every message, and returns
 //! nothing of their content but the subject.
 
-use super::text::{closing, part, prose, wrapped};
+use super::explanation::{closing, part, prose, wrapped};
 use super::{Kind, Reported, Why, Written, common_fields, is_smtp_reply};
 use crate::{Address, BodyType, MessageId, Timestamp};
 

@@ -2,7 +2,7 @@
 
 use super::{ANY_LINE_OCTETS_MAX, HEADER_OCTETS_MAX, Returned};
 use crate::Envelope;
-use crate::quoted_printable::Quoted;
+use crate::content::quoted_printable::Quoted;
 
 /// Writes the part. For a message that is returned whole, writes what comes before it. Returns whether the part has
 /// octets above 127.

@@ -5,8 +5,9 @@ use std::collections::{BTreeSet, HashMap};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 
+use crate::Attachment;
+use crate::encoding::transfer;
 use crate::part::Part;
-use crate::{Attachment, transfer};
 
 /// All pictures of a page, each as often as it is shown, octets. A picture that does not fit is an attachment.
 const PICTURES_OCTETS_MAX: usize = 8 << 20;

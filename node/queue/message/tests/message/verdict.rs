@@ -3,7 +3,7 @@ use holdfast_message::{Header, verdict};
 
 #[test]
 fn each_case_has_its_level_whatever_the_message_claims() {
-    for line in include_str!("verdicts.txt").lines().skip(1) {
+    for line in include_str!("verdict.txt").lines().skip(1) {
         let columns: Vec<&str> = line.split('|').map(str::trim).collect();
         let [level, from, results, more] = columns[..] else {
             panic!("{line}")

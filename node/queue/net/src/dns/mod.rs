@@ -23,7 +23,7 @@ use hickory_resolver::net::{DnsError, NetError};
 use hickory_resolver::proto::op::ResponseCode;
 use hickory_resolver::proto::rr::{Label, Name, RData, Record, RecordType};
 use hickory_resolver::{Hosts, TokioResolver};
-use holdfast_mail::route::Exchanger;
+use holdfast_mail::routing::route::Exchanger;
 use parking_lot::Mutex;
 
 use machine::{Files, Machine, Sources};

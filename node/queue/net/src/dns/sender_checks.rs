@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
-use holdfast_mail::dns::{Dns, DnsFailed};
+use holdfast_mail::auth::dns::{Dns, DnsFailed};
 
 use super::{Answer, Resolver, judged, text_of};
 

@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use holdfast_mail::quoted_printable::Quoted;
+use holdfast_mail::content::quoted_printable::Quoted;
 
 /// Octets in one base64 line of 76 characters.
 const BASE64_LINE_OCTETS: usize = 57;

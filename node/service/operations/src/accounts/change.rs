@@ -1,7 +1,7 @@
 //! What operators and billing systems do with accounts.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::account::{AccountChange, account_name, is_account_name};
+use holdfast_ledger::customers::account::{AccountChange, account_name, is_account_name};
 use holdfast_ledger::{Command, Refusal, query};
 
 use super::{Authenticator, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};

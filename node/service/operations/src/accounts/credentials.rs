@@ -1,7 +1,7 @@
 //! The credentials of a program's session. A session can last for hours, and the password or token can become invalid in
 //! the meantime. So a node checks them again.
 
-use holdfast_ledger::account::{Account, Scopes};
+use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Timestamp;
 
@@ -54,7 +54,7 @@ impl Credentials {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::account::{AccessToken, AccountChange};
+    use holdfast_ledger::customers::account::{AccessToken, AccountChange};
     use holdfast_ledger::{Batch, Command, MemoryKv, Reply, apply_batch};
 
     use super::*;

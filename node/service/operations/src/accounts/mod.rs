@@ -19,7 +19,9 @@ use std::time::Duration;
 use holdfast_cluster::membership::Behind;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::account::{Account, AccountChange, Scopes, account_name, is_account_name};
+use holdfast_ledger::customers::account::{
+    Account, AccountChange, Scopes, account_name, is_account_name,
+};
 use holdfast_ledger::{Command, KvError, Reply, query};
 use holdfast_mail::Network;
 use holdfast_net::rate_limit::RateLimit;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_context::Cluster;
-use holdfast_ledger::account::Account;
+use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Timestamp;
 
@@ -177,7 +177,7 @@ impl SessionKey {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::account::SendLimits;
+    use holdfast_ledger::customers::account::SendLimits;
 
     use super::*;
 

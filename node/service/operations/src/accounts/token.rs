@@ -5,7 +5,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_context::Cluster;
-use holdfast_ledger::account::{AccessToken, Account, Scopes};
+use holdfast_ledger::customers::account::{AccessToken, Account, Scopes};
 use holdfast_ledger::{level, query};
 use holdfast_mail::Timestamp;
 use holdfast_smtp::login::Proof;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use axum::http::{Method, Request, Response, StatusCode, header};
 use holdfast_context::Cluster;
-use holdfast_ledger::acme::is_acme_token;
+use holdfast_ledger::members::acme::is_acme_token;
 use holdfast_ledger::{KvError, query};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;

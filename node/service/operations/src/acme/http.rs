@@ -7,9 +7,9 @@ use std::time::Duration;
 use axum::body::{Body, Bytes};
 use axum::http::Request;
 use axum::http::uri::Scheme;
-use holdfast_context::http_client::{self, Certificates, Scope};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Authorities;
+use holdfast_transport::http_client::{self, Certificates, Scope};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 
 /// The time for one request and its answer. Authorities need seconds to sign.

@@ -5,7 +5,7 @@
 //! The TLSA records of both keys are published, and the next certificate has the new key only when no resolver can
 //! still have the old records alone (RFC 7671 section 8.1).
 
-use holdfast_ledger::acme::{AcmeIssued, AcmeNextKey};
+use holdfast_ledger::members::acme::{AcmeIssued, AcmeNextKey};
 use holdfast_ledger::query::{self, Acme};
 use holdfast_ledger::{KvError, KvRead, level};
 use holdfast_mail::Timestamp;
@@ -72,7 +72,7 @@ pub(super) fn for_order(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::acme::{AcmeChange, AcmeDirectory};
+    use holdfast_ledger::members::acme::{AcmeChange, AcmeDirectory};
     use holdfast_ledger::{Batch, Command, Member, MemoryKv, Reply, apply_batch};
     use holdfast_mail::NodeId;
 

@@ -30,13 +30,13 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::acme::{ACME_NAMES_MAX, ACME_WHY_OCTETS_MAX, AcmeChange, AcmeIssued};
+use holdfast_ledger::members::acme::{ACME_NAMES_MAX, ACME_WHY_OCTETS_MAX, AcmeChange, AcmeIssued};
 use holdfast_ledger::query::{self, Acme};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::Timestamp;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -229,7 +229,7 @@ async fn enter(cluster: &Cluster, change: AcmeChange) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::acme::{AcmeDirectory, AcmeNextKey};
+    use holdfast_ledger::members::acme::{AcmeDirectory, AcmeNextKey};
     use holdfast_net::{authority, operator_identity};
 
     use super::*;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::acme::{AcmeChange, AcmeIssued};
+use holdfast_ledger::members::acme::{AcmeChange, AcmeIssued};
 use holdfast_ledger::query;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Authorities, Identity};

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 

@@ -4,12 +4,13 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Order, PolicyChange, Refusal, level, query};
 use holdfast_mail::Domain;
 
+use super::contract::orders;
 use super::explain::{BY_MX, primary_text};
 use super::lifetime::{self, Scope, Shortened};
 use super::names::{checked_primary, parse};
-use super::orders;
 use super::route::{Plan, RouteChange};
-use crate::{Error, Person, plans};
+use crate::provider::plans;
+use crate::{Error, Person};
 
 /// What is not named stays.
 #[derive(Default)]
@@ -51,7 +52,7 @@ pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<C
         return Ok(Changed::Order(Box::new(order)));
     }
     if !change.must_be_new && !change.must_exist {
-        super::retired::refuse_import(cluster, &domain)?;
+        super::contract::retired::refuse_import(cluster, &domain)?;
     }
     let known = query::domain(&cluster.view(), &domain)?;
     let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
@@ -86,7 +87,7 @@ pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<C
     };
     let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
     if change.must_be_new && !change.dry_run {
-        super::retired::make_way(cluster, person, &domain).await?;
+        super::contract::retired::make_way(cluster, person, &domain).await?;
     }
     let entries = [planned.commands].into_iter().chain(others);
     let change = lifetime::Change {

@@ -2,28 +2,20 @@
 //! its owner has to set up.
 
 pub(crate) mod awaited;
-pub mod backlog;
-pub mod cancellation;
 pub mod change;
+pub mod check;
+pub mod contract;
 pub mod explain;
 pub mod lifetime;
 pub mod names;
-pub mod node_addresses;
-pub mod orders;
-pub mod proof;
-pub mod quota;
+pub mod recipient_source;
 pub mod recipients;
-pub mod removal;
-pub mod restored;
-pub mod retired;
 pub mod route;
 pub mod settings;
 pub mod setup;
 pub mod state;
 pub mod summary;
 pub mod test_message;
-
-mod trial;
 
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};

@@ -1,16 +1,18 @@
 //! Reads the names of domains, servers and keys that people type.
 
-use holdfast_context::primary::dial::literal;
-use holdfast_context::{Cluster, notation};
+use holdfast_config::notation;
+use holdfast_context::Cluster;
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Primary, Refusal, names};
+use holdfast_ledger::{Primary, Refusal};
 use holdfast_mail::Domain;
-use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_smtp::PORT;
+use holdfast_transport::primary::dial::literal;
 
+use super::check::leads_to_us;
 use super::explain::{BY_MX, primary_text};
 use crate::Error;
-use crate::domain_check::leads_to_us;
 
 /// The domain that is named, under the name that the state has it.
 pub fn parse(cluster: &Cluster, text: &str) -> Result<Domain, Error> {

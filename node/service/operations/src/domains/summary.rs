@@ -9,11 +9,12 @@ use holdfast_ledger::{KvError, KvRead, Order, PolicyChange, Refusal, SourceRecor
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::{Domain, Timestamp};
 
+use super::contract::proof;
 use super::explain::{self, BY_MX, primary_text};
+use super::recipient_source::change::Shown;
 use super::state::{Colour, DomainState, Kind, PROTECTED, Service, States};
-use super::{PAGE, names, proof};
+use super::{PAGE, names};
 use crate::Error;
-use crate::recipient_source::change::Shown;
 
 pub struct Summary {
     pub name: Domain,

@@ -10,9 +10,10 @@ use bytes::Bytes;
 use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::{Cluster, history};
-use holdfast_ledger::inbox::Reading;
+use holdfast_ledger::customers::inbox::Reading;
+use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, Disposal, KvError, KvRead, level, names};
+use holdfast_ledger::{Command, Disposal, KvError, KvRead, level};
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient,
     ReversePath, Timestamp,
@@ -20,8 +21,8 @@ use holdfast_mail::{
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit::{commit, deadline};
-use crate::brand::Letterhead;
 use crate::mail_search::{self, Listed, State};
+use crate::provider::brand::Letterhead;
 use crate::{Error, Person};
 
 /// How long the cluster may take to accept the message.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use holdfast_cluster::{now, random_id};
 use holdfast_context::{Cluster, LEASE_TTL};
-use holdfast_ledger::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillReport};
+use holdfast_ledger::members::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillReport};
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
 use holdfast_mail::{Address, Domain, MessageId, NodeId};
 use holdfast_net::dns::Resolver;
@@ -16,8 +16,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use super::DRILL_LEASE;
-use super::plan;
+use super::{DRILL_LEASE, plan};
 use crate::drill::canary::CanarySender;
 use crate::drill::tally::{Tally, Timeline};
 

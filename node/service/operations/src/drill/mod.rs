@@ -39,13 +39,13 @@ use std::time::Duration;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
-use holdfast_ledger::drill::{
+use holdfast_ledger::members::drill::{
     DRILL_DOMAIN, Drill, DrillReport, DrillSchedule, DrillVerdict, drills, schedules,
 };
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;

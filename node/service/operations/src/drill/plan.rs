@@ -6,11 +6,11 @@ use std::time::Duration;
 use holdfast_cluster::membership::Fitness;
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
-use holdfast_ledger::drill::{
+use holdfast_ledger::level;
+use holdfast_ledger::members::drill::{
     DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
 };
-pub use holdfast_ledger::drill::{kind, kind_name};
-use holdfast_ledger::level;
+pub use holdfast_ledger::members::drill::{kind, kind_name};
 use holdfast_mail::{Domain, NodeId};
 
 use crate::Error;

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::drill::{DRILL_EVENT_OCTETS_MAX, DrillSchedule, DrillTime};
+use holdfast_ledger::members::drill::{DRILL_EVENT_OCTETS_MAX, DrillSchedule, DrillTime};
 use holdfast_mail::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;

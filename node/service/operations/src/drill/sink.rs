@@ -10,8 +10,7 @@ use std::sync::Arc;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::Receipt;
 use holdfast_context::Cluster;
-use holdfast_context::smtp_io::server::{SessionHandler, serve};
-use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_mail::MessageId;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
@@ -19,6 +18,7 @@ use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, Conne
 use holdfast_net::listen::Listener;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Named, Options, Question, Session};
+use holdfast_transport::smtp_io::server::{SessionHandler, serve};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 

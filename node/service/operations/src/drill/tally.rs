@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_ledger::drill::{DrillKind, DrillReport, DrillVerdict};
+use holdfast_ledger::members::drill::{DrillKind, DrillReport, DrillVerdict};
 
 /// A message of a drill. Times are milliseconds since the drill began.
 #[derive(Clone, Debug, Default)]

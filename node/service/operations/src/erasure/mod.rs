@@ -1,4 +1,4 @@
-//! Erases a customer. The ledger decides what goes (`ledger/src/apply/erasure/`).
+//! Erases a customer. The ledger decides what goes (`ledger/src/customers/erasure/`).
 //!
 //! 1. A person begins the erasure (`request.rs`).
 //! 2. The leader proposes its steps, until the state has nothing of the customer.
@@ -16,7 +16,7 @@ use holdfast_context::history::Whose;
 use holdfast_ledger::query::{self, LogPoint};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

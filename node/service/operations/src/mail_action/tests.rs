@@ -7,8 +7,7 @@ use holdfast_mail::{
 };
 
 use super::*;
-use crate::domains::backlog;
-use crate::domains::state::DomainState;
+use crate::domains::state::{DomainState, backlog};
 use crate::mail_search::{Found, Walk, finished};
 
 const HOUR_MS: u64 = 3_600_000;

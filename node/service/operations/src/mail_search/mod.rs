@@ -271,7 +271,7 @@ impl Wanted {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::account::AccountChange;
+    use holdfast_ledger::customers::account::AccountChange;
     use holdfast_ledger::{Batch, Command, Disposal, MemoryKv, Primary, apply_batch};
     use holdfast_mail::{Address, BodyRef, MessageId, Recipient, ReversePath};
 

@@ -6,9 +6,9 @@ use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_context::Cluster;
 use holdfast_mail::{Address, BodyType, Domain, Envelope, Recipient};
 
-use super::stationery::Paragraph;
+use super::branding::Paragraph;
 use crate::Error;
-use crate::brand::Letterhead;
+use crate::provider::brand::Letterhead;
 
 const SUBJECT: &str = "Your inbox for when your mail server is down";
 

@@ -2,17 +2,17 @@
 //!
 //! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
 //! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every door (`targets.rs`), the words of
-//! an event (`text.rs`), and its forms as a mail (`letter.rs`) and as a request (`webhook.rs`).
+//! an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`).
 //! `link.rs` mails the link to an inbox.
 
-pub mod letter;
+pub(crate) mod branding;
 pub mod link;
-pub(crate) mod stationery;
+pub mod message;
 pub mod targets;
 pub mod text;
 pub mod webhook;
 
-use holdfast_ledger::notice::{Event, EventKind};
+use holdfast_ledger::customers::notice::{Event, EventKind};
 use holdfast_mail::MessageId;
 
 /// The same in every attempt, and for every target.

@@ -5,14 +5,14 @@ use std::time::Duration;
 use axum::http::Uri;
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
-use holdfast_context::http_client::Scope;
-use holdfast_context::primary::dial::literal;
-use holdfast_ledger::mailing::{Mailbox, Mailing, Purpose};
-use holdfast_ledger::notice::{
+use holdfast_ledger::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
+use holdfast_ledger::customers::notice::{
     Event, EventKind, TARGET_OCTETS_MAX, Target, TargetKind, shown_address,
 };
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
 use holdfast_mail::{Address, Domain, MessageId, Timestamp};
+use holdfast_transport::http_client::Scope;
+use holdfast_transport::primary::dial::literal;
 use tokio::time::{Instant, sleep};
 
 use super::{event_id, event_type, text, webhook};

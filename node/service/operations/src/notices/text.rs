@@ -1,7 +1,7 @@
 //! What people read in a notice.
 
 use holdfast_ledger::Primary;
-use holdfast_ledger::notice::{Event, EventKind};
+use holdfast_ledger::customers::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{count, count_is, for_customers, grouped};

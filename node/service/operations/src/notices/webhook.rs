@@ -12,22 +12,22 @@ use base64::engine::general_purpose::STANDARD;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_context::Cluster;
-use holdfast_context::http_client::{
-    Certificates, Client, Error, UrlOrigin, REDIRECTS_MAX, Scope, redirected,
-};
-use holdfast_context::primary::own_nodes::OwnNodes;
-use holdfast_ledger::notice::{Event, EventKind, Target, TargetKind};
+use holdfast_ledger::customers::notice::{Event, EventKind, Target, TargetKind};
 use holdfast_ledger::{Command, level};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
+use holdfast_transport::http_client::{
+    Certificates, Client, Error, REDIRECTS_MAX, Scope, UrlOrigin, redirected,
+};
+use holdfast_transport::primary::own_nodes::OwnNodes;
 use serde_json::{Value, json};
 use sha2::Sha256;
 
 use super::text::Text;
-use super::{event_id, event_type, letter};
+use super::{event_id, event_type, message};
 use crate::audit::{commit, deadline};
-use crate::brand::{self, Brand};
+use crate::provider::brand::{self, Brand};
 
 const SECRET_PREFIX: &str = "whsec_";
 
@@ -193,7 +193,7 @@ impl Payload {
         let (headers, body) = match kind {
             TargetKind::Text => {
                 let kind = ("content-type", "text/plain; charset=utf-8".to_owned());
-                let title = ("title", letter::encoded(&text.subject));
+                let title = ("title", message::encoded(&text.subject));
                 (
                     vec![kind, title],
                     format!("{}\n\n{}\n", text.subject, text.body()),

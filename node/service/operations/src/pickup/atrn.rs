@@ -13,13 +13,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
-use holdfast_context::primary::dial::CONNECT_TIMEOUT;
-use holdfast_context::primary::reversed::ReversedConnections;
-use holdfast_context::smtp_io::by_line::ByLine;
-use holdfast_context::smtp_io::client::{Connection, Dialing};
-use holdfast_context::smtp_io::server;
-use holdfast_context::smtp_io::server::{Caller, Stream};
-use holdfast_ledger::account::{Account, Scopes};
+use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::{KvError, KvRead, Refusal, RouteTls, Stop, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::accept;
@@ -30,6 +24,12 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Named, Options, Question, Service, Session};
+use holdfast_transport::primary::dial::CONNECT_TIMEOUT;
+use holdfast_transport::primary::reversed::ReversedConnections;
+use holdfast_transport::smtp_io::by_line::ByLine;
+use holdfast_transport::smtp_io::client::{Connection, Dialing};
+use holdfast_transport::smtp_io::server;
+use holdfast_transport::smtp_io::server::{Caller, Stream};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::{oneshot, watch};
@@ -431,12 +431,7 @@ async fn deliver(
     let opened = async {
         // The customer's server may be slow to greet. The receive sessions must not end meanwhile.
         let mut renewals = interval(RENEW_EVERY);
-        let opening = Connection::reversed(
-            connection,
-            peer,
-            &dialing,
-            service.cluster.cache(),
-        );
+        let opening = Connection::reversed(connection, peer, &dialing, service.cluster.cache());
         tokio::pin!(opening);
         loop {
             tokio::select! {

@@ -13,7 +13,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, Stop, names, query};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, Reply, Stop, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;

@@ -3,8 +3,8 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_context::Cluster;
-use holdfast_ledger::account::is_account_name;
-use holdfast_ledger::colleague::{self, Invitation};
+use holdfast_ledger::customers::account::is_account_name;
+use holdfast_ledger::customers::colleague::{self, Invitation};
 use holdfast_ledger::{Command, Refusal};
 use holdfast_mail::Domain;
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;

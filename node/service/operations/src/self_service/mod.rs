@@ -8,9 +8,9 @@ mod pause;
 mod server;
 
 use holdfast_context::Cluster;
-use holdfast_ledger::Pause;
-use holdfast_ledger::allowance::Bound;
-use holdfast_ledger::{Command, KvError, KvRead, query, server_change};
+use holdfast_ledger::customers::allowance::Bound;
+use holdfast_ledger::customers::server_change;
+use holdfast_ledger::{Command, KvError, KvRead, Pause, query};
 use holdfast_mail::{Domain, Timestamp};
 
 use crate::domains::state::{DomainState, Kind};

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_context::primary::hosts::Host;
-use holdfast_ledger::server_change::{self, MAIL_PORTS};
+use holdfast_ledger::customers::server_change::{self, MAIL_PORTS};
 use holdfast_ledger::{Command, Primary, Refusal};
-use holdfast_mail::ip_scope::is_public;
+use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_transport::primary::hosts::Host;
 use tokio::time::timeout;
 
 use super::{Act, Error};
@@ -32,7 +32,7 @@ impl Act<'_> {
             return Err(Refusal::UnsoundServer.into());
         }
         self.check_addresses(&to.host).await?;
-        if crate::domain_check::leads_to_us(self.cluster, self.domain, Some(&to)).await {
+        if crate::domains::check::leads_to_us(self.cluster, self.domain, Some(&to)).await {
             return Err(Refusal::UnsoundServer.into());
         }
         Ok(to)

@@ -7,19 +7,20 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use holdfast_context::Cluster;
+use holdfast_ledger::customers::signing::Key;
 use holdfast_ledger::query;
-use holdfast_ledger::signing::Key;
+use holdfast_mail::Domain;
+use holdfast_mail::auth::dkim_record::Found;
+use holdfast_mail::auth::dmarc::{Policy, Request};
+use holdfast_mail::auth::dns::{Dns, DnsFailed};
+use holdfast_mail::auth::spf;
 use holdfast_mail::checkup::Finding;
-use holdfast_mail::dkim_record::Found;
-use holdfast_mail::dmarc::{Policy, Request};
-use holdfast_mail::dns::{Dns, DnsFailed};
-use holdfast_mail::{Domain, spf};
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use super::{DNS_TIME_MAX, Error, findings, publication};
-use crate::domains::node_addresses::Published;
+use crate::domains::setup::node_addresses::Published;
 
 /// Checks of one domain at this node within [`CHECKED_PERIOD`].
 static CHECKED: LazyLock<Mutex<RateLimit<Domain>>> = LazyLock::new(Mutex::default);

@@ -1,9 +1,9 @@
 //! The check of a domain's signing, in its customer's words.
 
+use holdfast_mail::auth::dkim_record::Found;
+use holdfast_mail::auth::dmarc::Request;
+use holdfast_mail::auth::dns::DnsFailed;
 use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_mail::dkim_record::Found;
-use holdfast_mail::dmarc::Request;
-use holdfast_mail::dns::DnsFailed;
 
 use super::check::{Check, Evidence, Record, Spf, Verdict};
 

@@ -1,10 +1,10 @@
 //! Looks for a key in the DNS. A waiting key signs only after it was found there.
 
 use holdfast_context::Cluster;
-use holdfast_ledger::signing::{Key, WaitingKey};
+use holdfast_ledger::customers::signing::{Key, WaitingKey};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
-use holdfast_mail::dkim_record::{self, Found};
-use holdfast_mail::dns::{Dns, DnsFailed};
+use holdfast_mail::auth::dkim_record::{self, Found};
+use holdfast_mail::auth::dns::{Dns, DnsFailed};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;

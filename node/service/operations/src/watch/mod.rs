@@ -16,9 +16,9 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use holdfast_context::Cluster;
-use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
+use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, level, query};
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 

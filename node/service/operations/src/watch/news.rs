@@ -7,8 +7,8 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use holdfast_cluster::random_id;
-use holdfast_ledger::inbox::Reading;
-use holdfast_ledger::notice::{Announced, Announcement, Event, EventKind};
+use holdfast_ledger::customers::inbox::Reading;
+use holdfast_ledger::customers::notice::{Announced, Announcement, Event, EventKind};
 use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
 use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_ledger::drill::DRILL_DOMAIN;
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, Timestamp};
 

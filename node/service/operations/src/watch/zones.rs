@@ -9,19 +9,19 @@ use futures::{StreamExt as _, stream};
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
 use holdfast_context::service::members_hash;
-use holdfast_ledger::drill::DRILL_DOMAIN;
-use holdfast_ledger::notice::DOMAINS_PER_COMMAND_MAX;
+use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, level, query};
 use holdfast_mail::checkup::protection;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
-use holdfast_system::rounds::Rounds;
+use holdfast_system::ticker::Rounds;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::PROPOSAL_TIME_MAX;
-use crate::domains::restored;
-use crate::{domain_check, domains};
+use crate::domains::setup::restored;
+use crate::domains::{self, check};
 
 const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
 
@@ -159,7 +159,7 @@ async fn check(cluster: &Cluster, resolver: &Resolver, domain: Domain) -> ZoneCh
     let members = members_hash(&cluster.members());
     let evidence = timeout(
         CHECK_TIME_MAX,
-        domain_check::zone_evidence(cluster, resolver, &domain),
+        check::zone_evidence(cluster, resolver, &domain),
     )
     .await;
     let evidence = evidence.unwrap_or_else(|_| Err("the DNS does not answer in time".to_owned()));

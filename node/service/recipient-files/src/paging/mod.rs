@@ -6,19 +6,19 @@
 //! | What does the name of a field mean? | `meaning.rs` |
 //! | What does an answer say outside its records? | `signs.rs`; `../json/outline.rs`, `text.rs` and `xml.rs` find the fields |
 //! | Is an answer a page of the list, or an error? | `page.rs` |
-//! | Which page is next, and is the list whole? | `pages.rs` |
+//! | Which page is next, and is the list whole? | `joining.rs` |
 //! | Why is it not? | `list.rs` |
 
+mod joining;
 mod list;
 pub(crate) mod meaning;
 mod page;
-mod pages;
 pub(crate) mod signs;
 pub(crate) mod tally;
 mod text;
 mod xml;
 
+pub use joining::{Pages, Step};
 pub use list::{Gap, List};
 pub use page::{Form, NoList, Page};
-pub use pages::{Pages, Step};
 pub use signs::{Field, Next};

@@ -2,9 +2,11 @@
 
 use std::net::SocketAddr;
 
-use holdfast_ledger::account::{AccessToken, AccountChange, Scopes};
-use holdfast_ledger::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
-use holdfast_ledger::drill::{DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule};
+use holdfast_ledger::customers::account::{AccessToken, AccountChange, Scopes};
+use holdfast_ledger::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
+use holdfast_ledger::members::drill::{
+    DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule,
+};
 use holdfast_ledger::{
     Command, Disposal, Member, NETWORKS_MAX, Observation, Origin, Outcome, PickupAcl, PlanChange,
     PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict,

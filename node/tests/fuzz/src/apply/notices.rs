@@ -1,6 +1,6 @@
 //! The commands about zones, events and notices.
 
-use holdfast_ledger::notice::{Announcement, Event, EventKind, Target, TargetKind};
+use holdfast_ledger::customers::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use holdfast_ledger::{Command, ReportFate, ReportOutcome, Seq, Zone, ZoneCheck};
 
 use super::Log;

@@ -1,9 +1,9 @@
 //! `holdfast dev --tour`: a sandbox with customers, one of them in an outage.
 //!
-//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`letters.rs`), the customers'
+//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`messages.rs`), the customers'
 //! servers, and a relay for all other mail. All of it is on loopback.
 
-mod letters;
+mod messages;
 mod name_server;
 
 use std::fs;
@@ -29,10 +29,10 @@ use super::ports::{self, loopback};
 use crate::client::{self, Client};
 use crate::demo::primary;
 use crate::domain::flags::Settings;
+use crate::domain::route::{Permission, Route};
 use crate::domain::{self, DomainChange, Known};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
-use crate::route::{Permission, Route};
 
 /// The customer in the outage.
 const DOMAIN: &str = "riverside.example";
@@ -187,7 +187,7 @@ impl Tour {
             let ports = Vec::from_iter(plan.nodes.iter().map(|node| loopback(node.smtp_port)));
             // A first start may have been interrupted.
             let known = client::answer(FAILED, client.domain_get(by_name(DOMAIN))).await?;
-            letters::send(self.plan.proxy, &ports, known.held_messages as usize)
+            messages::send(self.plan.proxy, &ports, known.held_messages as usize)
                 .await
                 .map_err(|error| Failure::new(FAILED, error))?;
             wait_for_outage(client).await?;

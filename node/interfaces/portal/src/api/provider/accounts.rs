@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use holdfast_ledger::account::{self, account_name};
+use holdfast_ledger::customers::account::{self, account_name};
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::LINK_TIME;
@@ -18,8 +18,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Operator, Owner, Reference, Removal, page_size, removal};
 use crate::Portal;
+use crate::api::failure::Failure;
 use crate::api::{JsonBody, NoBody, Page, Time, time};
-use crate::failure::Failure;
 use crate::web::Problem;
 
 #[derive(Serialize, JsonSchema)]

@@ -9,12 +9,13 @@ use holdfast_ledger::{Refusal, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
 use holdfast_operations::domains::change::{self, Change};
+use holdfast_operations::domains::contract::{cancellation, orders, proof, removal};
 use holdfast_operations::domains::names::{
     current_record, is_private_primary, parse, parse_primary,
 };
-use holdfast_operations::domains::node_addresses::Published;
+use holdfast_operations::domains::setup::node_addresses::Published;
+use holdfast_operations::domains::setup::restored;
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
-use holdfast_operations::domains::{cancellation, orders, proof, removal, restored};
 use holdfast_operations::{Error, Fix, erasure};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,8 +25,8 @@ use super::settings::Settings;
 use super::source::{NewSource, Source};
 use super::{Operator, Owner, Reference, Removal, cut, error, page_size, position, removal, text};
 use crate::Portal;
+use crate::api::failure::Failure;
 use crate::api::{DomainProblem, JsonBody, NoBody, Time, time};
-use crate::failure::Failure;
 
 #[derive(Serialize, JsonSchema)]
 pub(super) struct Domain {

@@ -6,7 +6,7 @@ use holdfast_mail::Domain;
 use holdfast_operations::domains::state::{self, Audience};
 use holdfast_operations::{Error, Fix, Kind};
 
-use crate::failure::Failure;
+use crate::api::failure::Failure;
 use crate::web::Problem;
 
 impl From<Error> for Failure {

@@ -16,11 +16,11 @@ use serde::{Deserialize, Serialize};
 
 use super::{Operator, Owner, Removal};
 use crate::Portal;
+use crate::api::failure::Failure;
 use crate::api::notices::{self, New, ShownTarget, TargetList};
 use crate::api::recipients::{self, ListChange, ListChanged};
 use crate::api::signing::{Signing, failure, shown};
 use crate::api::{JsonBody, NoBody};
-use crate::failure::Failure;
 
 /// How mail goes to the primary.
 #[derive(Deserialize, Serialize, JsonSchema)]

@@ -32,9 +32,9 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::description::{self, OPERATOR};
+use super::failure::Failure;
 use super::{Nothing, parameters, token};
 use crate::costs::{PROVIDER_CHANGE, PROVIDER_READ, PROVIDER_RECIPIENTS};
-use crate::failure::Failure;
 use crate::web::{ApiRoutes, Problem};
 use crate::{Client, Portal};
 use owner::{Owner, Reference};

@@ -2,14 +2,15 @@
 //!
 //! That happens when a billing system goes on after an order was refused, or repeats a request late.
 
-use holdfast_ledger::account::Account;
-use holdfast_ledger::{KvError, KvRead, names, query};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
 use crate::Portal;
-use crate::failure::Failure;
+use crate::api::failure::Failure;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

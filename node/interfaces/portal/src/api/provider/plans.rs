@@ -8,7 +8,7 @@ use holdfast_ledger::{Command, PlanChange, Refusal, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::operator_token::{PLANS, READ};
 use holdfast_operations::domains::settings::SETTINGS;
-use holdfast_operations::plans::{self, Wanted};
+use holdfast_operations::provider::plans::{self, Wanted};
 use holdfast_proto::with_plan_settings;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -16,8 +16,8 @@ use serde::{Deserialize, Serialize};
 use super::settings::Settings;
 use super::{Operator, Removal, removal};
 use crate::Portal;
+use crate::api::failure::Failure;
 use crate::api::{JsonBody, NoBody};
-use crate::failure::Failure;
 use crate::web::Problem;
 
 #[derive(Serialize, JsonSchema)]

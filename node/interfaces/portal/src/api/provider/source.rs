@@ -5,16 +5,16 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_operations::accounts::operator_token::DOMAINS;
-use holdfast_operations::recipient_source::change::{self, Shown};
+use holdfast_operations::domains::recipient_source::change::{self, Shown};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::domains::{self, Domain};
 use super::{Operator, Owner, text};
 use crate::Portal;
+use crate::api::failure::Failure;
 use crate::api::recipients::ListChanged;
 use crate::api::{JsonBody, NoBody, Time, time};
-use crate::failure::Failure;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

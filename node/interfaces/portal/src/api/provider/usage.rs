@@ -8,13 +8,13 @@ use axum::extract::{Path, State};
 use holdfast_ledger::query;
 use holdfast_operations::accounts::operator_token::READ;
 use holdfast_operations::domains::names;
-use holdfast_operations::usage;
+use holdfast_operations::provider::usage;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{Operator, Owner, page_size, position, text};
 use crate::Portal;
-use crate::failure::Failure;
+use crate::api::failure::Failure;
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]

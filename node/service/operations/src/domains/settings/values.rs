@@ -1,6 +1,6 @@
 //! Reads the values of settings as people type them, and writes them in the same form.
 
-use holdfast_context::notation;
+use holdfast_config::notation;
 use holdfast_mail::readable::exact_bytes;
 
 /// Reads a size in bytes; `none` is zero.

@@ -4,28 +4,31 @@
 //! evidence for all of this: senders find a node that takes mail, the log commits, a usual message fits, queued mail
 //! moves, nothing waits for a person, and nothing has expired unseen.
 
+pub mod backlog;
 mod problem;
+pub mod quota;
 mod stall;
 #[cfg(test)]
 pub(crate) mod tests;
 
 use std::time::Duration;
 
-use holdfast_context::primary::health;
 pub use holdfast_context::service::{Obstacle, Service};
-use holdfast_ledger::allowance::{self, Allowance};
-use holdfast_ledger::notice::shown_address;
+use holdfast_ledger::customers::allowance::{self, Allowance};
+use holdfast_ledger::customers::notice::shown_address;
+use holdfast_ledger::customers::server_change;
 use holdfast_ledger::query::{self, Hosts, Reach};
-use holdfast_ledger::{
-    KvError, KvRead, Order, Pause, Policy, Probation, Stop, level, server_change,
-};
+use holdfast_ledger::{KvError, KvRead, Order, Pause, Policy, Probation, Stop, level};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::readable::span;
 use holdfast_mail::{Domain, Timestamp, mutant};
+use holdfast_transport::primary::health;
 
-use super::backlog::{self, COUNTED_MAX, Expiring};
-use super::{explain, proof, quota, restored};
+use super::contract::proof;
+use super::explain;
+use super::setup::restored;
 use crate::mail_search::Tally;
+use backlog::{COUNTED_MAX, Expiring};
 pub use problem::{Audience, Colour, Kind, Problem};
 
 /// The word for a domain without a problem.

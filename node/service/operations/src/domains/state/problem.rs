@@ -2,17 +2,16 @@
 
 use std::time::Duration;
 
-use holdfast_ledger::CANCELLATION_TIME;
-use holdfast_ledger::Grace;
-use holdfast_ledger::allowance::{ACTS_PER_DAY, BOUNCES_PER_HOUR, Bound};
+use holdfast_ledger::customers::allowance::{ACTS_PER_DAY, BOUNCES_PER_HOUR, Bound};
 use holdfast_ledger::query::Shortened;
+use holdfast_ledger::{CANCELLATION_TIME, Grace};
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::readable::{count, for_customers, span};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Obstacle;
-use crate::domains::backlog::Expiring;
+use super::backlog::Expiring;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Colour {

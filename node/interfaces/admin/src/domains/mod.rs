@@ -1,0 +1,348 @@
+//! Customers' domains.
+
+pub(crate) mod recipients;
+pub(crate) mod route;
+pub(crate) mod setup;
+pub(crate) mod signing;
+pub(crate) mod source;
+pub(crate) mod verify_cache;
+pub(crate) mod zone;
+
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, Refusal, Route, level, query,
+};
+use holdfast_mail::{Domain, Network};
+use holdfast_operations::domains::change::{self, Change, Changed};
+use holdfast_operations::domains::check;
+use holdfast_operations::domains::contract::retired;
+use holdfast_operations::domains::explain::{self, BY_MX, REFUSED_MAX};
+use holdfast_operations::domains::lifetime::Shortened;
+use holdfast_operations::domains::names::{current_record, parse, parse_primary, record};
+use holdfast_operations::domains::state::{Audience, DomainState};
+use holdfast_operations::domains::summary::{Listing, Stage, Summary};
+use holdfast_operations::self_service::Act;
+use holdfast_operations::{Error, erasure};
+
+use super::{Call, Pieces, pages};
+
+pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
+    let problems = state.problems.iter().map(|it| wire::Problem {
+        word: it.kind.word().to_owned(),
+        since_ms: it.since.map_or(0, |since| since.0),
+        what: it.kind.what(now()),
+        fix: it.kind.fix(domain, Audience::Operator),
+    });
+    wire::DomainState {
+        word: state.word().to_owned(),
+        colour: state.colour().word().to_owned(),
+        problems: problems.collect(),
+    }
+}
+
+fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError> {
+    let mut domain = wire::Domain {
+        name: summary.name.own_name().to_string(),
+        state: Some(state_to_wire(&summary.name, &summary.state)),
+        primary: summary.primary,
+        reference: summary.reference,
+        plan: summary.plan,
+        extra_steps: summary.extra_steps,
+        policy: Some(summary.policy),
+        own: Some(summary.own),
+        source: summary.source.map(source::to_wire),
+        suspended_since_ms: summary.suspended.map_or(0, |since| since.0),
+        created_at_ms: summary.created_at.0,
+        held_messages: summary.open.messages,
+        held_bytes: summary.open.bytes,
+        now_ms: now().0,
+        ..wire::Domain::default()
+    };
+    let record = match summary.stage {
+        Stage::Proven(record) => record,
+        Stage::Ordered(proof) => {
+            let by_mx = domain.primary == BY_MX;
+            domain.route = Some(route::to_wire(&Route {
+                by_mx,
+                ..Route::default()
+            }));
+            domain.says = vec![format!(
+                "A billing system has ordered it as {:?}.",
+                domain.reference
+            )];
+            domain.proof = Some(setup::record(proof));
+            return Ok(domain);
+        }
+    };
+    let (name, used) = (&record.name, query::quota_used(view, &record.name)?);
+    Ok(wire::Domain {
+        shortened: Shortened::running(view, name, now())?
+            .as_ref()
+            .map(shortened_to_wire),
+        lost_names: query::loss(view, name)?.map_or(0, |loss| loss.names),
+        quota_used_messages: used.messages,
+        quota_used_bytes: used.bytes,
+        says: explain::sentences(view, &record, Audience::Operator)?,
+        refused_messages: query::refused(view, name, REFUSED_MAX)?.len() as u64,
+        route: Some(route::to_wire(&query::route(view, name)?)),
+        paused_until_ms: query::policy(view, name)?
+            .pause()
+            .map_or(0, |it| it.until.0),
+        askers: Some(pickup_acl_to_wire(&query::pickup_acl(view, name)?)),
+        ..domain
+    })
+}
+
+pub(super) fn shortened_to_wire(shortened: &Shortened) -> wire::Shortened {
+    let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(u64::MAX);
+    wire::Shortened {
+        messages: shortened.messages,
+        domains: shortened.domains,
+        in_grace: shortened.in_grace,
+        ending: shortened.ending,
+        lifetime_ms: ms(shortened.lifetime),
+        lifetime_before_ms: shortened.before.map_or(0, ms),
+        first_expires_ms: shortened.first.unwrap_or_else(now).0,
+        grace_until_ms: shortened.grace_until.map_or(0, |until| until.0),
+        says: shortened.sentences(),
+    }
+}
+
+fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupAcl {
+    match pickup_acl {
+        PickupAcl::Anybody => holdfast_proto::ledger::PickupAcl {
+            anybody: true,
+            networks: Vec::new(),
+        },
+        PickupAcl::Networks(networks) => holdfast_proto::ledger::PickupAcl {
+            anybody: false,
+            networks: networks.iter().map(ToString::to_string).collect(),
+        },
+    }
+}
+
+pub async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
+    let summary = Summary::of(cluster, name).await;
+    let summary = summary.map_err(|error| retired::explain(cluster, name, error))?;
+    // A running grace has the domain's whole queue read.
+    Ok(cluster.read_long(|view| to_wire(view, summary)).await?)
+}
+
+pub(super) async fn set(
+    call: &Call,
+    request: wire::DomainSetRequest,
+    route: wire::RouteSetRequest,
+) -> Result<wire::Domain, Error> {
+    let cluster = call.cluster()?;
+    let change = Change {
+        name: request.name.clone(),
+        primary: request.primary.clone(),
+        route: route::change(&route)?,
+        policy: request.policy.unwrap_or_default(),
+        plan: request.plan.clone(),
+        extra_steps: request.extra_steps,
+        follow_plan: request.follow_plan,
+        must_be_new: request.must_be_new,
+        must_exist: request.must_exist,
+        expire_now: request.expire_now,
+        dry_run: request.dry_run,
+    };
+    let purge_warning = retired::find(&cluster, &request.name)?.map(|_| {
+        "the name is added as a new customer's, which purges the finished mail of its cancelled owner".to_owned()
+    });
+    Ok(match change::set(&cluster, &call.person, change).await? {
+        Changed::Order(order) => {
+            to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
+        }
+        Changed::Domain {
+            name,
+            primary,
+            shortened,
+        } => wire::Domain {
+            name,
+            primary,
+            shortened: shortened.as_ref().map(shortened_to_wire),
+            warning: Vec::from_iter(
+                purge_warning
+                    .into_iter()
+                    .chain(primary_warning(&cluster, &request).await),
+            )
+            .join("; "),
+            ..wire::Domain::default()
+        },
+    })
+}
+
+/// A primary without an address is allowed, because a domain may be set up before its records.
+async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) -> Option<String> {
+    if !request.look_up_primary || request.primary == BY_MX {
+        return None;
+    }
+    let host = parse_primary(&request.primary).ok()?.host;
+    check::has_no_address(cluster, &host).await.then(|| {
+        format!(
+            "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
+             --primary HOST",
+            request.name
+        )
+    })
+}
+
+/// Sets the clients that may ask for a domain's queued mail.
+pub(super) async fn set_pickup_acl(
+    call: &Call,
+    request: wire::AskersSetRequest,
+) -> Result<wire::Empty, Error> {
+    let domain = parse(&call.cluster()?, &request.domain)?;
+    if request.networks.len() > NETWORKS_MAX {
+        return Err(Error::wrong(format!(
+            "at most {NETWORKS_MAX} networks may ask for one domain"
+        )));
+    }
+    let pickup_acl = if request.anybody {
+        PickupAcl::Anybody
+    } else {
+        let network = |text: &String| {
+            Network::parse(text).map_err(|why| Error::wrong(format!("{text:?}: {why}")))
+        };
+        let networks = request.networks.iter().map(network);
+        PickupAcl::Networks(networks.collect::<Result<_, _>>()?)
+    };
+    call.propose(Command::SetPickupAcl { domain, pickup_acl })
+        .await?;
+    Ok(wire::Empty {})
+}
+
+pub(super) async fn restart_probation(
+    call: &Call,
+    request: &wire::DomainName,
+) -> Result<wire::Domain, Error> {
+    let cluster = call.cluster()?;
+    let domain = current_record(&cluster, &request.name).await?.name;
+    let policy = query::policy(&cluster.view(), &domain)?;
+    if policy.probation == Probation::For(Duration::ZERO) {
+        return Err(Error::conflict(format!(
+            "the domain has no probation, so every refusal counts\nfix: holdfast domain set {domain} --probation 10m"
+        )));
+    }
+    if !request.dry_run {
+        call.propose(Command::RestartProbation { domain }).await?;
+    }
+    get(&cluster, &request.name).await
+}
+
+pub(super) async fn pause(
+    call: &Call,
+    request: wire::DomainPauseRequest,
+) -> Result<wire::Domain, Error> {
+    let cluster = call.cluster()?;
+    let domain = current_record(&cluster, &request.name).await?.name;
+    let act = Act::new(&cluster, &call.person, &domain);
+    match request.for_ms {
+        Some(ms) => act.pause(Duration::from_millis(ms)).await?,
+        None => act.end_pause().await?,
+    }
+    get(&cluster, &request.name).await
+}
+
+pub(super) async fn cancel_server_change(
+    call: &Call,
+    request: wire::DomainName,
+) -> Result<wire::Domain, Error> {
+    if request.dry_run {
+        return Err(Error::wrong("this call has no dry run"));
+    }
+    let cluster = call.cluster()?;
+    let domain = current_record(&cluster, &request.name).await?.name;
+    let act = Act::new(&cluster, &call.person, &domain);
+    act.cancel_server_change().await?;
+    get(&cluster, &request.name).await
+}
+
+pub(super) async fn erase(
+    call: &Call,
+    request: wire::DomainName,
+) -> Result<wire::DomainEraseReply, Error> {
+    let found = erasure::erase(
+        &call.cluster()?,
+        &call.person,
+        &request.name,
+        request.dry_run,
+    )
+    .await?;
+    let node = |(name, is_wiped)| wire::domain_erase_reply::Node { name, is_wiped };
+    Ok(wire::DomainEraseReply {
+        is_order: found.is_order,
+        is_protected: found.is_protected,
+        accounts: found.accounts,
+        open_messages: found.open.messages,
+        open_bytes: found.open.bytes,
+        finished_messages: found.finished_messages,
+        began_at_ms: found.began_at.map_or(0, |at| at.0),
+        ended_at_ms: found.ended_at.map_or(0, |at| at.0),
+        nodes: found.nodes.into_iter().map(node).collect(),
+        is_complete: found.is_complete,
+    })
+}
+
+pub(super) fn list(call: &Call) -> Result<wire::DomainList, Error> {
+    let domains = pages::whole(reader(call.cluster()?, Listing::default()))?;
+    Ok(wire::DomainList { domains })
+}
+
+/// With a filter, the list also has orders.
+pub(super) fn in_pages(
+    call: &Call,
+    filter: Option<wire::DomainFilter>,
+) -> Result<Pieces<wire::DomainList>, Error> {
+    let (cluster, has_orders) = (call.cluster()?, filter.is_some());
+    let wire::DomainFilter { state, plan } = filter.unwrap_or_default();
+    let listing = Listing {
+        reference: None,
+        state,
+        plan,
+        has_orders,
+        after: None,
+    };
+    listing.check(&cluster.view())?;
+    let page = |domains| wire::DomainList { domains };
+    Ok(pages::send(reader(cluster, listing), page))
+}
+
+fn reader(
+    cluster: Cluster,
+    mut listing: Listing,
+) -> impl FnMut() -> Result<Vec<wire::Domain>, Error> {
+    move || {
+        // Each page has its own view, so that a slow reader keeps no old state alive.
+        let view = cluster.view();
+        let page = listing.next(&view, &cluster.service())?.into_iter();
+        page.map(|summary| Ok(to_wire(&view, summary)?)).collect()
+    }
+}
+
+pub fn outages(cluster: &Cluster, name: &str) -> Result<wire::OutageList, Error> {
+    if cluster.level() < level::EVENTS {
+        return Err(Refusal::NotFinalized.into());
+    }
+    let all = query::outages(&cluster.view(), &record(cluster, name)?.name)?;
+    let outages = all.into_iter().rev().map(|it| wire::Outage {
+        since_ms: it.since.0,
+        until_ms: it.until.map_or(0, |until| until.0),
+        down_ms: it.downtime(now()).as_millis() as u64,
+        returns: it.returns,
+        messages: it.messages(),
+        delivered: it.delivered,
+        bounced: it.bounced,
+        dropped: it.dropped,
+        waiting: it.waiting,
+        why: it.why,
+    });
+    Ok(wire::OutageList {
+        outages: outages.collect(),
+    })
+}

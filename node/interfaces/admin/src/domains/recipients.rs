@@ -1,0 +1,85 @@
+//! The list of a domain's recipients.
+
+use holdfast_admin_proto as wire;
+use holdfast_ledger::{KvError, KvRead, Refusal, query};
+use holdfast_mail::Domain;
+use holdfast_operations::Error;
+use holdfast_operations::domains::recipients::{Change, Changed};
+use holdfast_operations::domains::{names, recipients};
+
+use crate::{Call, Pieces, pages};
+
+/// Names sent at a time.
+const PAGE: usize = 1_000;
+
+pub(crate) async fn set(
+    call: &Call,
+    request: wire::RecipientsSetRequest,
+) -> Result<wire::RecipientsSetReply, Error> {
+    let cluster = call.cluster()?;
+    let (domain, change) = parse(call, &request)?;
+    recipients::change(&cluster, &call.person, &domain, change)
+        .await
+        .map(reply)
+}
+
+pub(crate) async fn preview(
+    call: &Call,
+    request: wire::RecipientsSetRequest,
+) -> Result<wire::RecipientsSetReply, Error> {
+    let (domain, change) = parse(call, &request)?;
+    recipients::preview(&call.cluster()?, &domain, &change)
+        .await
+        .map(reply)
+}
+
+fn parse(call: &Call, request: &wire::RecipientsSetRequest) -> Result<(Domain, Change), Error> {
+    let domain = names::parse(&call.cluster()?, &request.domain)?;
+    let names = |list: &[String]| {
+        let parse = |text: &String| recipients::parse(text, &domain);
+        let parsed = list.iter().map(parse).collect::<Result<Vec<_>, _>>();
+        parsed.map_err(Error::wrong)
+    };
+    let change = Change {
+        add: names(&request.add)?,
+        remove: names(&request.remove)?,
+        clear: request.clear,
+        is_confirmed: request.confirm_removal,
+    };
+    Ok((domain, change))
+}
+
+pub(crate) fn reply(changed: Changed) -> wire::RecipientsSetReply {
+    wire::RecipientsSetReply {
+        added: changed.added,
+        removed: changed.removed,
+        kept: changed.kept,
+        lost: changed.lost,
+        confirmed: changed.confirmed,
+    }
+}
+
+type Pages = Pieces<wire::Recipients>;
+type Read = fn(&dyn KvRead, &Domain, Option<&str>, usize) -> Result<Vec<String>, KvError>;
+
+pub(crate) fn list(call: &Call, name: &str) -> Result<Pages, Error> {
+    in_pages(call, name, query::recipients)
+}
+
+/// The names that the list has lost, and that are still accepted.
+pub(crate) fn lost(call: &Call, name: &str) -> Result<Pages, Error> {
+    in_pages(call, name, query::lost_names)
+}
+
+fn in_pages(call: &Call, name: &str, read: Read) -> Result<Pages, Error> {
+    let cluster = call.cluster()?;
+    let (view, domain) = (cluster.view(), names::parse(&cluster, name)?);
+    if query::domain(&view, &domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    Ok(pages::after(move |after: Option<String>| {
+        let names = read(&view, &domain, after.as_deref(), PAGE)?;
+        let last = names.get(PAGE - 1).cloned();
+        Ok((wire::Recipients { names }, last))
+    }))
+}

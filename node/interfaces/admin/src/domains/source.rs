@@ -1,0 +1,51 @@
+//! Where a domain's list of recipients comes from.
+
+use holdfast_admin_proto as wire;
+use holdfast_ledger::Source;
+use holdfast_operations::Error;
+use holdfast_operations::domains::recipient_source::change::{self, NewSource, Shown};
+
+use crate::{Call, domains, hex};
+
+pub(crate) async fn set(
+    call: &Call,
+    request: wire::SourceSetRequest,
+) -> Result<wire::Domain, Error> {
+    let source = request.source.map(|asked| NewSource {
+        key: asked.key,
+        source: Source {
+            url: asked.url,
+            user: asked.user,
+            secret: asked.secret,
+            private: asked.private,
+            every_ms: asked.every_ms,
+            plain: asked.plain,
+            authority: asked.authority,
+            client_certificate: asked.client_certificate,
+            next_servers: asked.next_servers,
+            whole: asked.whole,
+            ..Source::default()
+        },
+    });
+    change::set(&call.cluster()?, &call.person, &request.domain, source).await?;
+    domains::get(&call.cluster()?, &request.domain).await
+}
+
+pub(crate) fn to_wire(shown: Shown) -> wire::Source {
+    wire::Source {
+        url: shown.source.url,
+        user: shown.source.user,
+        secret: String::new(),
+        private: shown.source.private,
+        every_ms: shown.source.every_ms,
+        key: hex(&shown.source.key),
+        plain: shown.source.plain,
+        authority: shown.source.authority,
+        client_certificate: String::new(),
+        has_client_certificate: shown.has_client_certificate,
+        next_servers: shown.source.next_servers,
+        whole: shown.source.whole,
+        fetched_at_ms: shown.fetched_at.map_or(0, |at| at.0),
+        error: shown.error.unwrap_or_default(),
+    }
+}

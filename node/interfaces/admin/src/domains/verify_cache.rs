@@ -1,0 +1,71 @@
+//! What the primary said about its recipients when it was asked.
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::now;
+use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, query};
+use holdfast_operations::Error;
+use holdfast_operations::domains::{names, recipients};
+
+use crate::{Call, Pieces, pages};
+
+/// Names sent at a time.
+const PAGE: usize = 500;
+
+pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Error> {
+    let cluster = call.cluster()?;
+    let view = cluster.view();
+    let domain = names::parse(&cluster, domain)?;
+    if query::domain(&view, &domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    let policy = query::policy(&view, &domain)?;
+    let members = cluster.members();
+    let shown = move |(name, known): (String, holdfast_ledger::CachedAnswer)| wire::Known {
+        name,
+        takes: known.takes,
+        at_ms: known.at.0,
+        node: members
+            .iter()
+            .find(|member| member.id == known.node)
+            .map_or_else(|| known.node.to_string(), |member| member.name.clone()),
+        status: match known.status(&policy, now()) {
+            RecipientStatus::Taken => "taken",
+            RecipientStatus::Refused => "refused",
+            RecipientStatus::TakenUnlessRefused => "taken, to be asked again",
+            RecipientStatus::Unknown => "to be asked again",
+        }
+        .to_owned(),
+        reply: known.reply,
+    };
+    let mut anyone = query::cached_answer(&view, &domain, "")?;
+    Ok(pages::after(move |after: Option<String>| {
+        let page = query::cached_answers(&view, &domain, after.as_deref(), PAGE)?;
+        let last = page.get(PAGE - 1).map(|(name, _)| name.clone());
+        let first = anyone.take().map(|known| (String::new(), known));
+        let (list, now_ms) = (first.into_iter().chain(page).map(&shown).collect(), now().0);
+        Ok((wire::Knowns { list, now_ms }, last))
+    }))
+}
+
+pub(crate) async fn forget(
+    call: &Call,
+    request: wire::UnlearnRequest,
+) -> Result<wire::Empty, Error> {
+    let domain = names::parse(&call.cluster()?, &request.domain)?;
+    let names = request.names.iter();
+    let names = names.map(|text| recipients::parse(text, &domain));
+    let names = names.collect::<Result<Vec<_>, _>>();
+    let names = names.map_err(Error::wrong)?;
+    if names.len() > RECIPIENTS_PER_COMMAND_MAX {
+        return Err(Error::wrong(format!(
+            "more than {RECIPIENTS_PER_COMMAND_MAX} names at once; nothing was forgotten"
+        )));
+    }
+    let what = match names.len() {
+        0 => format!("{domain}: all that the primary said of recipients forgotten"),
+        count => format!("{domain}: what the primary said of {count} recipients forgotten"),
+    };
+    let command = Command::ForgetAnswers { domain, names };
+    call.propose_and_note(command, what).await?;
+    Ok(wire::Empty {})
+}

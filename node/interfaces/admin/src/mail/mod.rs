@@ -1,0 +1,261 @@
+//! What operators do with mail, and how they select it.
+
+pub mod listing;
+pub(crate) mod message;
+
+use std::collections::BTreeSet;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, Disposal, Refusal, Reply, query};
+use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_operations::domains::names;
+use holdfast_operations::mail_action::{self, Action, Selection};
+use holdfast_operations::mail_search::{self, Found, State, Walk, Wanted};
+use holdfast_operations::{Error, is_no_rehearsal};
+
+use super::{Call, pages};
+
+/// Messages read from the view at a time.
+pub(super) const PAGE: usize = 256;
+
+pub(super) async fn dispose(
+    call: &Call,
+    request: wire::MailDisposeRequest,
+) -> Result<wire::MailDisposeReply, Error> {
+    let cluster = call.cluster()?;
+    let how = mail_action::named(&request.how).ok_or_else(|| {
+        Error::wrong(format!(
+            "{:?} is not one of requeue, discard, bounce, hold, release, delete, undelete, redeliver, dismiss, purge",
+            request.how
+        ))
+    })?;
+    let which = request.which.unwrap_or_else(|| wire::MailListRequest {
+        domain: request.domain,
+        ..wire::MailListRequest::default()
+    });
+    let states = match (request.held, how) {
+        (false, _) => wanted(&which)?.states,
+        (true, Disposal::Discard) => State::OPEN.to_vec(),
+        // Deleted mail is mostly spam with forged senders.
+        (true, Disposal::Bounce) => vec![State::Queued, State::Refused, State::OnHold],
+        (true, _) => {
+            let text = format!("`held` has no meaning with {}", request.how);
+            return Err(Error::wrong(text));
+        }
+    };
+    // A script may name the person that it acts for. The caller is named too.
+    let caller = &call.person;
+    let by = match &request.by[..] {
+        "" => caller.who.clone(),
+        by => format!("{by} ({})", caller.who),
+    };
+    let action = Action {
+        how,
+        states,
+        by: format!("{by}, at {}", cluster.me().name),
+        dry_run: request.dry_run,
+    };
+    let now_ms = now().0;
+    let selection = if request.ids.is_empty() {
+        Selection::Search(chosen(&which)?)
+    } else {
+        Selection::Ids(named(&cluster, &request.ids, how.is_for_finished_mail())?)
+    };
+    let only = only(&cluster, &which.domain).await?;
+    let done = mail_action::run(&cluster, caller, &action, only.as_ref(), selection).await?;
+    Ok(wire::MailDisposeReply {
+        messages: done.messages,
+        bytes: done.bytes,
+        now_ms,
+        without_content: done.without_content,
+        needs_upgrade: done.needs_upgrade,
+        forged: done.forged,
+    })
+}
+
+/// The ids, if the cluster has all of these messages. Finished ones count only on request.
+fn named(
+    cluster: &Cluster,
+    ids: &[String],
+    may_be_finished: bool,
+) -> Result<Vec<MessageId>, Error> {
+    let view = cluster.view();
+    let known = |text: &String| {
+        let id = id(text)?;
+        let is_open = !mail_search::places(&view, id)?.is_empty();
+        let is_finished = !query::finished_message(&view, id)?.is_empty();
+        if is_open || is_finished && may_be_finished {
+            Ok(id)
+        } else if is_finished {
+            Err(Error::not_found(format!(
+                "message {id} is finished\nfix: `holdfast mail show {id}` tells its fate, and `holdfast mail \
+                 redeliver {id}` queues it again"
+            )))
+        } else {
+            Err(gone(id))
+        }
+    };
+    ids.iter().map(known).collect()
+}
+
+pub(super) fn id(text: &str) -> Result<MessageId, Error> {
+    text.parse::<MessageId>().map_err(|_| {
+        Error::wrong(format!(
+            "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
+        ))
+    })
+}
+
+/// The cluster does not have the message.
+pub(super) fn gone(id: MessageId) -> Error {
+    Error::not_found(format!(
+        "no message {id} is queued, refused, on hold, deleted or listed as finished\nfix: `holdfast mail trace {id}` \
+         tells what became of it"
+    ))
+}
+
+/// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
+/// mail.
+fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Error> {
+    let filter = wire::MailListRequest {
+        received_before_ms: 0,
+        limit: 0,
+        with_progress: false,
+        ..which.clone()
+    };
+    if filter == wire::MailListRequest::default() {
+        return Err(Error::wrong(
+            "name messages, or say which: by domain, state, sender, recipient, age, size or reply",
+        ));
+    }
+    wanted(which)
+}
+
+pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Error> {
+    let state = |text: &String| {
+        State::named(text).ok_or_else(|| {
+            let all = State::OPEN.into_iter().chain(State::FINISHED);
+            let words = all.map(State::word).collect::<Vec<_>>().join(", ");
+            Error::wrong(format!("{text:?} is not one of {words}"))
+        })
+    };
+    let ago = |ms: u64| (ms > 0).then(|| Timestamp(now().0.saturating_sub(ms)));
+    let seen = (request.received_before_ms > 0).then_some(Timestamp(request.received_before_ms));
+    let older = ago(request.older_than_ms);
+    Ok(Wanted {
+        states: request.states.iter().map(state).collect::<Result<_, _>>()?,
+        from: request.from.clone(),
+        to: request.to.clone(),
+        text: String::new(),
+        received_before: [seen, older].into_iter().flatten().min(),
+        received_after: ago(request.newer_than_ms),
+        larger_than: request.larger_than,
+        smaller_than: (request.smaller_than > 0).then_some(request.smaller_than),
+        reply: request.reply.clone(),
+        ended_after: (request.ended_since_ms > 0).then_some(Timestamp(request.ended_since_ms)),
+        ended_before: seen,
+        only_missed: request.missed,
+    })
+}
+
+/// The domain, if the request names one. A domain without a record may have mail too.
+pub(super) async fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Error> {
+    if domain.is_empty() {
+        return Ok(None);
+    }
+    let (view, domain) = (cluster.view(), names::parse(cluster, domain)?);
+    let is_known = query::domain(&view, &domain)?.is_some()
+        || query::parent_domain(&view, &domain)?.is_some()
+        || query::counts(&view, &domain)?.messages > 0
+        || !query::finished(&view, &domain, None, 1)?.is_empty()
+        || has_notification(cluster, &domain).await?;
+    if !is_known {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    Ok(Some(domain))
+}
+
+async fn has_notification(cluster: &Cluster, domain: &Domain) -> Result<bool, Error> {
+    let mut walk = Walk::new(Wanted::default(), Some(domain.clone()));
+    while let Some(page) = walk.next_in(cluster, PAGE).await? {
+        if !page.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Starts delivery for a domain, or for the domains of the selected mail.
+pub(super) async fn deliver(
+    call: &Call,
+    request: wire::DeliverRequest,
+) -> Result<wire::DeliverReply, Error> {
+    is_no_rehearsal(&call.cluster()?)?;
+    let cluster = call.cluster()?;
+    let mut domains = BTreeSet::new();
+    if !request.domain.is_empty() {
+        domains.insert(names::parse(&cluster, &request.domain)?);
+    } else if !request.ids.is_empty() {
+        for id in named(&cluster, &request.ids, false)? {
+            let places = mail_search::places(&cluster.view(), id)?;
+            let queued = (places.into_iter()).filter(|(_, mail)| mail.state == State::Queued);
+            domains.extend(queued.map(|(domain, _)| domain));
+        }
+        if domains.is_empty() {
+            return Err(Error::not_found(
+                "none of it waits for delivery\nfix: `holdfast mail release` for mail on hold, `holdfast mail \
+                 requeue` for what was refused, `holdfast mail undelete` for what was deleted",
+            ));
+        }
+    } else {
+        let which = request.which.unwrap_or_default();
+        let wanted = Wanted {
+            states: vec![State::Queued],
+            ..chosen(&which)?
+        };
+        let mut walk = Walk::new(wanted, only(&cluster, &which.domain).await?);
+        while let Some(page) = walk.next_in(&cluster, 1).await? {
+            if let Some(Found::Mail { domain, .. }) = page.into_iter().next() {
+                domains.insert(domain);
+                walk.skip_domain();
+            }
+        }
+    }
+    let is_alone = domains.len() == 1;
+    let mut reply = wire::DeliverReply::default();
+    for domain in domains {
+        // One customer's pause must not keep the other domains from starting.
+        if let Some(stop) = cluster.may_leave(&domain)?.stop() {
+            if is_alone {
+                return Err(stop.refusal().into());
+            }
+            continue;
+        }
+        reply.domains.push(domain.to_string());
+        if request.dry_run {
+            reply.messages += query::pending(&cluster.view(), &domain)?;
+            continue;
+        }
+        let flush = Command::Flush {
+            domain,
+            via: "operator".into(),
+        };
+        match call.propose(flush).await? {
+            Reply::Flushed { messages } => reply.messages += messages,
+            other => return Err(Error::broken(format!("an unexpected reply: {other:?}"))),
+        }
+    }
+    Ok(reply)
+}
+
+/// The domains in pages. The first page has the number of messages.
+pub(super) fn in_pages(reply: wire::DeliverReply) -> Vec<wire::DeliverReply> {
+    let mut messages = reply.messages;
+    let page = |domains| wire::DeliverReply {
+        messages: std::mem::take(&mut messages),
+        domains,
+    };
+    pages::cut(reply.domains).into_iter().map(page).collect()
+}

@@ -1,0 +1,340 @@
+//! `holdfast node drain` and `undrain`: taking a node's duties away for maintenance, and giving them back.
+
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::membership::{Fitness, Unfit};
+use holdfast_cluster::{Duties, membership};
+use holdfast_context::Cluster;
+use holdfast_ledger::Command;
+use holdfast_mail::NodeId;
+use holdfast_mail::readable::count;
+use holdfast_operations::Error;
+use tokio::time::{Instant, sleep};
+
+use super::progress::{Reporter, Steps};
+use super::{find_node, name_of};
+use crate::Call;
+
+/// How often to look whether the node is free, or back.
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How long this node may take to apply what the cluster has committed.
+const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// How long an undrained node may take to say that it is in service.
+const BACK_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// Drains a node or ends that, and reports what the command waits for.
+pub(crate) fn set_drained(
+    call: &Call,
+    request: &wire::NodeRequest,
+    drained: bool,
+) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
+    let node = find_node(&cluster, &request.node)?;
+    let (reporter, steps) = Reporter::new(node);
+    let (call, dry_run) = (call.clone(), request.dry_run);
+    tokio::spawn(async move {
+        let outcome = change(&call, &cluster, &reporter, drained, dry_run).await;
+        reporter.end(outcome).await;
+    });
+    Ok(steps)
+}
+
+async fn change(
+    call: &Call,
+    cluster: &Cluster,
+    reporter: &Reporter,
+    drained: bool,
+    dry_run: bool,
+) -> Result<(), Error> {
+    let node = reporter.node;
+    let name = name_of(cluster, node);
+    let is_drained = || cluster.drained_since(node).is_some();
+    let is_done = is_drained() == drained;
+    let would = match (drained, is_done) {
+        (true, _) => would_drain(cluster, node, &name, is_done).await?,
+        (false, true) => format!("{name} is not drained"),
+        (false, false) => format!("{name} would take mail again, and its share of the work"),
+    };
+    if dry_run {
+        reporter.report(would, true).await;
+        return Ok(());
+    }
+    if !is_done {
+        if cluster.is_cut_off() {
+            return Err(Error::conflict(
+"this node has a bad link with the leader, and can change nothing\nfix: type the command on a node that \
+                 `holdfast status` does not call cut off".to_owned()));
+        }
+        call.propose(Command::SetDrained { node, drained }).await?;
+        // The entry is committed. This node applies it a moment later.
+        let until = Instant::now() + APPLY_TIME_MAX;
+        while is_drained() != drained && Instant::now() < until {
+            sleep(LOOK_EVERY).await;
+        }
+    }
+    let until = Instant::now() + BACK_TIME_MAX;
+    loop {
+        let (step, done) = if drained {
+            is_free(cluster, node, &name).await?
+        } else {
+            is_back(cluster, node, &name, until).await
+        };
+        let is_listening = reporter.report(step, done).await;
+        // If the operator has gone, the node goes on by itself.
+        if done || !is_listening {
+            return Ok(());
+        }
+        sleep(LOOK_EVERY).await;
+    }
+}
+
+/// What draining the node would do. An error says why the cluster cannot do without it.
+async fn would_drain(
+    cluster: &Cluster,
+    node: NodeId,
+    name: &str,
+    is_drained: bool,
+) -> Result<String, Error> {
+    if !is_drained {
+        // Before the quorum: a node that a drill has stopped need not be brought back.
+        cluster.members_may_leave().map_err(Error::conflict)?;
+    }
+    let reports = cluster.reports().await;
+    let judged: Vec<_> = Fitness::without(&reports, node).collect();
+    let own = judged.iter().find(|(report, _)| report.member.id == node);
+    let own = own.map(|(_, fitness)| fitness);
+    let members: Vec<MemberState> = judged
+        .iter()
+        .map(|(report, fitness)| MemberState {
+            id: report.member.id,
+            name: report.member.name.clone(),
+            voter: report.member.voter,
+            fault: own
+                .map_or(fitness.fault(), |own| fitness.fault_in_place_of(own))
+                .cloned(),
+            drained: cluster.drained_since(report.member.id).is_some(),
+        })
+        .collect();
+    let left = may_stop(&members, node).map_err(Error::conflict)?;
+    // A node that does not answer is stopped already, and keeps its disk.
+    if own.is_some_and(Fitness::answers) {
+        membership::may_spare(cluster, &reports, node).map_err(Error::conflict)?;
+    }
+    Ok(if is_drained {
+        format!("{name} is drained already")
+    } else {
+        format!(
+            "{name} can be drained and stopped: {left} of {} voters go on without it",
+            voters(&members).count()
+        )
+    })
+}
+
+/// What a drained node still has to do, and whether that is nothing.
+async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Error> {
+    let duties = cluster.duties(node).await?;
+    if cluster.drained_since(node).is_none() {
+        return Err(Error::conflict(format!(
+            "{name} was undrained in the meantime"
+        )));
+    }
+    if !duties.is_free() {
+        return Ok((waiting(&duties), false));
+    }
+    let silent = match duties.served {
+        Some(_) => "",
+        None => " (it does not answer)",
+    };
+    Ok((format!("{name} has no work any more{silent}"), true))
+}
+
+/// What the command waits for.
+fn waiting(duties: &Duties) -> String {
+    let mut left = Vec::new();
+    if duties.unaware {
+        left.push("to learn of it".to_owned());
+    }
+    if duties.leads {
+        left.push("to hand over leadership".to_owned());
+    }
+    match duties.served {
+        None => left.push("until its leases have expired, because it does not answer".to_owned()),
+        Some(0) => {}
+        Some(1) => left.push("for 1 connection to end".to_owned()),
+        Some(count) => left.push(format!("for {count} connections to end")),
+    }
+    match duties.leases {
+        0 => {}
+        1 => left.push("to finish delivering for 1 domain".to_owned()),
+        count => left.push(format!("to finish delivering for {count} domains")),
+    }
+    if duties.sends_bounces {
+        left.push("to hand over the sending of notifications".to_owned());
+    }
+    format!("waiting {}", left.join(", "))
+}
+
+/// Whether the node is in service again, or takes too long to say so.
+async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) -> (String, bool) {
+    let all = cluster.reports().await;
+    let found = all.into_iter().find(|report| report.member.id == node);
+    let status = match found {
+        Some(report) => report.status,
+        None => Err("it is not in the cluster yet".to_owned()),
+    };
+    match status {
+        Ok(status) if !status.drained => (format!("{name} is in service"), true),
+        _ if Instant::now() >= until => (
+            format!("{name} does not answer; it goes into service when it is back"),
+            true,
+        ),
+        Ok(_) => ("waiting for it to catch up".to_owned(), false),
+        Err(why) => (format!("waiting for it to answer: {why}"), false),
+    }
+}
+
+/// A member, as far as it matters to the quorum.
+#[derive(Clone, Debug)]
+struct MemberState {
+    id: NodeId,
+    name: String,
+    voter: bool,
+    /// Why it cannot stand in for the node that stops.
+    fault: Option<Unfit>,
+    drained: bool,
+}
+
+fn voters(members: &[MemberState]) -> impl Iterator<Item = &MemberState> {
+    members.iter().filter(|member| member.voter)
+}
+
+/// How many voters are left when `node` is stopped, along with the nodes that are drained already. An error says why
+/// the cluster would stop, and what to do first.
+fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
+    let all = voters(members).count();
+    let quorum = all / 2 + 1;
+    let others = || voters(members).filter(|other| other.id != node);
+    let left = others().filter(|other| other.fault.is_none() && !other.drained);
+    let left = left.count();
+    let is_voter = voters(members).any(|voter| voter.id == node);
+    if left >= quorum || !is_voter {
+        return Ok(left);
+    }
+    let (mut why, mut first) = (Vec::new(), Vec::new());
+    for other in others() {
+        let name = &other.name;
+        if let Some(fault) = &other.fault {
+            why.push(format!("{name} {fault}"));
+            first.push(fault.fix(name));
+        } else if other.drained {
+            why.push(format!("{name} is drained"));
+            first.push(format!("undrain {name} (holdfast node undrain {name})"));
+        }
+    }
+    if why.is_empty() {
+        why.push(format!("the cluster has {}", count(all as u64, "voter")));
+        first.push("let another node join (holdfast cluster invite)".to_owned());
+    }
+    Err(format!(
+        "{}: with this node stopped too, {left} of {all} voters would be left, and {quorum} are needed to accept \
+         mail. Nothing was changed\nfix: {} first, and then try again",
+        why.join(", and "),
+        first.join(", or ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn member(id: u64, answers: bool, drained: bool) -> MemberState {
+        MemberState {
+            id: NodeId(id),
+            name: format!("n{id}"),
+            voter: true,
+            fault: (!answers).then(|| Unfit::Silent("no answer".into())),
+            drained,
+        }
+    }
+
+    #[test]
+    fn a_node_is_drained_only_where_the_others_are_a_quorum_without_it() {
+        let well = [1, 2, 3].map(|id| member(id, true, false));
+        assert_eq!(may_stop(&well, NodeId(2)), Ok(2));
+
+        let down = [
+            member(1, true, false),
+            member(2, true, false),
+            member(3, false, false),
+        ];
+        let why = may_stop(&down, NodeId(2)).unwrap_err();
+        assert!(why.contains("n3 does not answer"), "{why}");
+        assert!(
+            why.contains("1 of 3 voters would be left, and 2 are needed"),
+            "{why}"
+        );
+        assert!(why.contains("\nfix: bring back n3 first"), "{why}");
+        // The one that is down may be drained itself: it is to stay away.
+        assert_eq!(may_stop(&down, NodeId(3)), Ok(2));
+
+        let drained = [
+            member(1, true, true),
+            member(2, true, false),
+            member(3, true, false),
+        ];
+        let why = may_stop(&drained, NodeId(2)).unwrap_err();
+        assert!(why.contains("n1 is drained"), "{why}");
+        assert!(why.contains("holdfast node undrain"), "{why}");
+        // The command may be typed again.
+        assert_eq!(may_stop(&drained, NodeId(1)), Ok(2));
+
+        let mut full = well;
+        full[2].fault = Some(Unfit::Full);
+        let why = may_stop(&full, NodeId(2)).unwrap_err();
+        assert!(why.contains("\nfix: free disk space on n3 first"), "{why}");
+
+        let two = [member(1, true, false), member(2, true, false)];
+        let why = may_stop(&two, NodeId(1)).unwrap_err();
+        assert!(why.contains("let another node join"), "{why}");
+    }
+
+    #[test]
+    fn a_learner_counts_in_no_quorum() {
+        let mut members = [1, 2, 3, 4].map(|id| member(id, true, false));
+        members[3].voter = false;
+        assert_eq!(may_stop(&members, NodeId(4)), Ok(3));
+        members[2].fault = Some(Unfit::Behind);
+        assert!(
+            may_stop(&members, NodeId(1)).is_err(),
+            "the learner does not vote"
+        );
+    }
+
+    #[test]
+    fn what_is_waited_for_is_said_in_words() {
+        let duties = Duties {
+            leads: true,
+            leases: 2,
+            served: Some(1),
+            ..Duties::default()
+        };
+        assert!(!duties.is_free());
+        assert_eq!(
+            waiting(&duties),
+            "waiting to hand over leadership, for 1 connection to end, to finish delivering for 2 domains"
+        );
+        let gone = Duties {
+            served: None,
+            leases: 1,
+            ..Duties::default()
+        };
+        assert_eq!(
+            waiting(&gone),
+            "waiting until its leases have expired, because it does not answer, to finish delivering for 1 domain"
+        );
+        assert!(Duties { leases: 0, ..gone }.is_free());
+    }
+}

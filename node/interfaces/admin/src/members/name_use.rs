@@ -1,0 +1,119 @@
+//! The domains whose MX records have the name of a node that is about to stop or leave.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use futures::{StreamExt, stream};
+use holdfast_admin_proto as wire;
+use holdfast_context::Cluster;
+use holdfast_ledger::{KvError, Member, query};
+use holdfast_mail::Domain;
+use holdfast_net::dns::{Exchangers, Resolver, ascii};
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// Questions to the DNS at a time, and how long an operator waits for all of them.
+const LOOK_UPS_MAX: usize = 64;
+const TIME_MAX: Duration = Duration::from_secs(15);
+
+/// A name server that is silent for so long is not asked about any domain.
+const RESOLVER_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Domains that are read at a time, and that the answer names.
+const PAGE: usize = 1024;
+const NAMED_MAX: usize = 20;
+
+/// Asks the DNS for as many domains as the time allows. For the others, the last regular check counts.
+pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
+    let mut found = wire::NameUse {
+        smtp_name: name_of(node),
+        ..wire::NameUse::default()
+    };
+    let resolver = cluster.resolver();
+    let (others, has_dns) = tokio::join!(
+        holdfast_operations::domains::check::in_service(cluster),
+        resolver.answers(RESOLVER_TIME_MAX)
+    );
+    let others: Vec<Member> = others.into_iter().filter(|it| it.id != node.id).collect();
+    found.is_taken_over = (others.iter()).any(|other| name_of(other) == found.smtp_name);
+    if found.is_taken_over {
+        return Ok(found);
+    }
+    let former = query::former_names(&cluster.view())?;
+    let former = if has_dns { &former[..] } else { &[] };
+    let (its_names, other_names) = tokio::join!(
+        names_of(resolver, std::slice::from_ref(node), former),
+        names_of(resolver, &others, former)
+    );
+    let has_one = |hosts: &[String], names: &[String]| hosts.iter().any(|it| names.contains(it));
+    let until = Instant::now() + if has_dns { TIME_MAX } else { Duration::ZERO };
+    let look = |domain: Domain| async move {
+        if Instant::now() >= until {
+            return (domain, None);
+        }
+        let hosts = match timeout_at(until, resolver.exchangers(domain.as_str())).await {
+            Ok(Ok(Exchangers::Mx(all))) => Some(all.into_iter().map(|mx| mx.host).collect()),
+            Ok(Ok(_)) => Some(Vec::new()),
+            Ok(Err(_)) | Err(_) => None,
+        };
+        (domain, hosts)
+    };
+    let mut after = None;
+    loop {
+        let page = query::domains(&cluster.view(), after.as_ref(), PAGE)?;
+        let page: Vec<Domain> = page.into_iter().map(|record| record.name).collect();
+        let Some(last) = page.last() else {
+            return Ok(found);
+        };
+        after = Some(last.clone());
+        let mut answers = stream::iter(page).map(look).buffered(LOOK_UPS_MAX);
+        while let Some((domain, hosts)) = answers.next().await {
+            let recorded = || query::zone(&cluster.view(), &domain);
+            let hosts = match hosts {
+                None => recorded()?.and_then(|record| Some(record.zone?.nodes)),
+                hosts => hosts,
+            };
+            match hosts {
+                Some(hosts) if has_one(&hosts, &its_names) => {
+                    found.domains += 1;
+                    if !has_one(&hosts, &other_names) {
+                        found.alone += 1;
+                        if found.first_alone.len() < NAMED_MAX {
+                            found.first_alone.push(domain.to_string());
+                        }
+                    }
+                }
+                Some(_) => {}
+                None => found.unknown += 1,
+            }
+        }
+        tokio::task::yield_now().await;
+    }
+}
+
+/// As in MX records.
+fn name_of(node: &Member) -> String {
+    ascii(&node.smtp_name).to_ascii_lowercase()
+}
+
+/// The nodes' names, and the `former` names that lead to their addresses: zones keep those after a node is renamed.
+async fn names_of(resolver: &Resolver, nodes: &[Member], former: &[String]) -> Vec<String> {
+    let mut names: Vec<String> = nodes.iter().map(name_of).collect();
+    if former.is_empty() {
+        return names;
+    }
+    let addresses = |name: String| async move {
+        let found = timeout(RESOLVER_TIME_MAX, resolver.look_up(&name)).await;
+        found.map(|found| found.known).unwrap_or_default()
+    };
+    let (theirs, of_former) = tokio::join!(
+        join_all(names.iter().cloned().map(addresses)),
+        join_all(former.iter().cloned().map(addresses))
+    );
+    let theirs = theirs.concat();
+    for (name, addresses) in former.iter().zip(of_former) {
+        if addresses.iter().any(|address| theirs.contains(address)) {
+            names.push(ascii(name));
+        }
+    }
+    names
+}

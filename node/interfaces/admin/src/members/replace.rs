@@ -1,0 +1,195 @@
+//! `holdfast node replace`: finds the nodes, and reports the progress.
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::membership::replace;
+use holdfast_cluster::membership::replace::{Plan, Stage};
+use holdfast_context::Cluster;
+use holdfast_ledger::query;
+use holdfast_mail::NodeId;
+use holdfast_operations::{Error, Fix};
+use tokio::sync::mpsc;
+
+use super::find_node;
+use super::progress::Steps;
+use crate::Call;
+
+pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<Steps, Error> {
+    let cluster = call.cluster()?;
+    let new = find_node(&cluster, &request.with).map_err(|error| {
+        let fix =
+            "on a member: holdfast cluster invite; on the new node: holdfast cluster join TOKEN";
+        error.with(Fix::Operator(fix.to_owned()))
+    })?;
+    let dead = find_dead(&cluster, &request.dead)?;
+    let (progress, out) = mpsc::channel(64);
+    if replace::is_done(&cluster, dead, new)? {
+        let done = wire::Progress {
+            step: format!(
+                "{} is no longer a member, and {} votes: nothing is left to do",
+                request.dead, request.with
+            ),
+            done: true,
+            node_id: new.0,
+            ..wire::Progress::default()
+        };
+        // There is room for it.
+        let _gone = progress.try_send(Ok(done));
+        return Ok(out);
+    }
+    let person = call.person.clone();
+    tokio::spawn(async move {
+        let (from, to) = (request.dead.clone(), request.with.clone());
+        let dry_run = request.dry_run;
+        let outcome = if request.dry_run {
+            replace::plan(&cluster, dead, new)
+                .await
+                .map(|plan| would(&plan, &request.dead, &request.with))
+        } else {
+            let (stages, reports) = mpsc::channel(16);
+            let forwarding = tokio::spawn(forward_progress(reports, progress.clone(), request));
+            let outcome = replace::replace(&cluster, dead, new, stages).await;
+            let _all_reported = forwarding.await;
+            outcome.map(|()| String::new())
+        };
+        if outcome.is_ok() && !dry_run {
+            let done = format!("{from} replaced with {to}");
+            person.notes(&cluster, done).await;
+            // The operator's next command at this node must not find the old member.
+            cluster.read_barrier().await;
+        }
+        let last = outcome
+            .map(|step| wire::Progress {
+                step,
+                done: true,
+                node_id: new.0,
+                ..wire::Progress::default()
+            })
+            .map_err(Error::from);
+        let _gone = progress.send(last).await;
+    });
+    Ok(out)
+}
+
+/// The node that is replaced. It may be removed already, so that the command can be typed again.
+fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
+    let unknown = match find_node(cluster, text) {
+        Ok(node) => return Ok(node),
+        Err(unknown) => unknown,
+    };
+    let view = cluster.view();
+    if let Ok(id) = text.parse()
+        && query::is_removed(&view, NodeId(id))?
+    {
+        return Ok(NodeId(id));
+    }
+    query::removed_as(&view, text)?.ok_or(unknown)
+}
+
+async fn forward_progress(
+    mut stages: mpsc::Receiver<Stage>,
+    progress: mpsc::Sender<Result<wire::Progress, Error>>,
+    request: wire::NodeReplaceRequest,
+) {
+    let mut missing_most = 0;
+    while let Some(stage) = stages.recv().await {
+        if let Stage::Fetches { missing } = stage {
+            missing_most = missing.max(missing_most);
+        }
+        let step = sentence(&stage, &request.dead, &request.with, missing_most);
+        if progress.send(Ok(step)).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn sentence(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wire::Progress {
+    let mut progress = wire::Progress::default();
+    progress.step = match stage {
+        Stage::OneRegion(region) => concentrated(region),
+        Stage::NoLeader => "no node leads just now; it goes on as soon as one does".into(),
+        Stage::NoAnswer(why) => format!("{new} does not answer ({why}); it goes on when it does"),
+        Stage::CatchesUp { have, all } => {
+            (progress.done_units, progress.all_units) = (*have.min(all), *all);
+            progress.unit = "entries".into();
+            format!("{new} catches up")
+        }
+        Stage::Fetches { missing } => {
+            (progress.done_units, progress.all_units) = (missing_most - missing, missing_most);
+            progress.unit = "bodies".into();
+            format!("{new} fetches bodies")
+        }
+        Stage::Swapped => format!("{new} votes, {dead} does not"),
+        Stage::Revoked => format!("{dead}'s certificate is refused from now on"),
+    };
+    progress
+}
+
+fn concentrated(region: &str) -> String {
+    format!(
+        "warning: region {region} then has a majority of the voters: if it fails, the cluster stops, and a commit \
+         may be on disk in that region only"
+    )
+}
+
+fn would(plan: &Plan, dead: &str, new: &str) -> String {
+    let first = if plan.votes_already {
+        format!("{new} votes already; {dead} would be removed")
+    } else {
+        format!(
+            "{new} lacks {} entries and {} bodies; with them it would vote in the place of {dead}",
+            plan.entries_behind, plan.bodies_missing
+        )
+    };
+    let warning = plan.one_region.as_deref().map(concentrated);
+    let warning = warning.map(|text| format!("; {text}")).unwrap_or_default();
+    format!("{first}, whose certificate would be refused from then on{warning}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_stage_is_a_sentence_and_bodies_are_counted_from_the_most_that_lacked() {
+        let progress = |stage| {
+            let it = sentence(&stage, "n1", "n4", 12);
+            (it.step, it.done_units, it.all_units, it.unit)
+        };
+        assert_eq!(
+            progress(Stage::Fetches { missing: 5 }),
+            ("n4 fetches bodies".into(), 7, 12, "bodies".into())
+        );
+        // It may be ahead of what the asked node has.
+        assert_eq!(
+            progress(Stage::CatchesUp { have: 9, all: 8 }),
+            ("n4 catches up".into(), 8, 8, "entries".into())
+        );
+        assert_eq!(progress(Stage::Swapped).0, "n4 votes, n1 does not");
+    }
+
+    #[test]
+    fn a_dry_run_says_what_would_be() {
+        let mut plan = Plan {
+            votes_already: true,
+            entries_behind: 0,
+            bodies_missing: 0,
+            one_region: None,
+        };
+        assert_eq!(
+            would(&plan, "n1", "n4"),
+            "n4 votes already; n1 would be removed, whose certificate would be refused from then on"
+        );
+        plan.votes_already = false;
+        plan.bodies_missing = 3;
+        plan.one_region = Some("eu".into());
+        let text = would(&plan, "n1", "n4");
+        assert!(
+            text.starts_with("n4 lacks 0 entries and 3 bodies;"),
+            "{text}"
+        );
+        assert!(
+            text.contains("warning: region eu then has a majority"),
+            "{text}"
+        );
+    }
+}

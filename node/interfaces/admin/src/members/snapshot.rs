@@ -1,0 +1,84 @@
+//! `holdfast snapshot save`: a copy of everything that this node has. And what is different in a restored cluster.
+
+use std::io::{self, Write};
+
+use holdfast_admin_proto as wire;
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, level, query};
+use holdfast_operations::{Error, is_no_rehearsal};
+use tokio::sync::mpsc;
+
+use crate::{Call, Pieces};
+
+/// Octets of one piece.
+const PIECE_BYTES: usize = 256 << 10;
+
+/// Refuses a copy of a node that is cut off or behind, because it would lack mail that the other nodes have accepted.
+fn is_complete_here(cluster: &Cluster) -> Result<(), Error> {
+    if cluster.has_quorum() && cluster.is_current() {
+        return Ok(());
+    }
+    Err(Error::conflict(
+        "this node has no leader or is behind, so its backup could lack mail that was accepted\n\
+         fix: ask another node (--node); or stop this node and copy what it has: holdfast snapshot save --stopped",
+    ))
+}
+
+/// `holdfast cluster nodes-back`
+pub(crate) async fn nodes_back(call: &Call) -> Result<wire::NodesBackReply, Error> {
+    is_no_rehearsal(&call.cluster()?)?;
+    let cluster = call.cluster()?;
+    let restored = query::restored(&cluster.view())?;
+    let was_waiting = restored.is_some_and(|it| it.awaits_nodes(cluster.time()));
+    if was_waiting && cluster.level() < level::RECOVERY_ENDS {
+        return Err(Error::conflict(
+            "the backup is from an older version, and the upgrade is not finalized\n\
+             fix: holdfast cluster finalize-upgrade; or wait until a day after the restore",
+        ));
+    }
+    if was_waiting {
+        call.propose(Command::EndRecovery).await?;
+    }
+    Ok(wire::NodesBackReply { was_waiting })
+}
+
+pub(crate) async fn save(call: &Call) -> Result<Pieces<wire::Piece>, Error> {
+    let cluster = call.cluster()?;
+    is_complete_here(&cluster)?;
+    let note = "a copy of everything taken".to_owned();
+    call.person.notes(&cluster, note).await;
+    let (pieces, out) = mpsc::channel(8);
+    tokio::spawn(async move {
+        let pipe = Pipe {
+            pieces: pieces.clone(),
+            bytes: Vec::with_capacity(PIECE_BYTES),
+        };
+        let written = holdfast_system::blocking(move || cluster.copy(pipe)).await;
+        if let Err(error) = written.and_then(|written| written) {
+            // A copy without its end is refused when it is restored.
+            let _gone = pieces.send(Err(Error::broken(error.to_string()))).await;
+        }
+    });
+    Ok(out)
+}
+
+struct Pipe {
+    pieces: mpsc::Sender<Result<wire::Piece, Error>>,
+    bytes: Vec<u8>,
+}
+
+impl Write for Pipe {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.bytes.extend_from_slice(bytes);
+        if self.bytes.len() >= PIECE_BYTES {
+            self.flush()?;
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        let bytes = std::mem::take(&mut self.bytes).into();
+        let sent = self.pieces.blocking_send(Ok(wire::Piece { bytes }));
+        sent.map_err(|_| io::Error::other("the operator has disconnected"))
+    }
+}

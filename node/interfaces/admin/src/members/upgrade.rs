@@ -1,0 +1,93 @@
+//! `holdfast cluster finalize-upgrade`: raising the feature level when every node knows the new one.
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::NodeReport;
+use holdfast_ledger::Command;
+use holdfast_operations::Error;
+
+use crate::Call;
+
+/// Raises the cluster's feature level to the highest that any member knows, if all do.
+pub(crate) async fn finalize(
+    call: &Call,
+    request: &wire::FinalizeRequest,
+) -> Result<wire::FinalizeReply, Error> {
+    let cluster = call.cluster()?;
+    let before = cluster.level();
+    let members = cluster.members();
+    let reports = cluster.reports().await;
+    let known: Vec<(String, Result<u32, String>)> = members
+        .iter()
+        .map(|member| {
+            let found = reports.iter().find(|report| report.member.id == member.id);
+            let level = match found {
+                Some(NodeReport {
+                    status: Ok(status), ..
+                }) => Ok(status.level.max(1)),
+                Some(NodeReport {
+                    status: Err(why), ..
+                }) => Err(why.clone()),
+                None => Err("it has joined and is not in the log yet".to_owned()),
+            };
+            (member.name.clone(), level)
+        })
+        .collect();
+    let level = all_know(&known, before).map_err(Error::conflict)?;
+    if level > before && !request.dry_run {
+        let command = Command::RaiseLevel {
+            level,
+            members: members.iter().map(|member| member.id).collect(),
+        };
+        call.propose(command).await?;
+    }
+    Ok(wire::FinalizeReply { before, level })
+}
+
+/// The highest level, if every member knows it; otherwise an error says which do not.
+fn all_know(members: &[(String, Result<u32, String>)], before: u32) -> Result<u32, String> {
+    let newest = members
+        .iter()
+        .filter_map(|(_, level)| level.as_ref().ok())
+        .max()
+        .map_or(before, |newest| before.max(*newest));
+    let behind: Vec<String> = members
+        .iter()
+        .filter_map(|(name, level)| match level {
+            Ok(level) if *level >= newest => None,
+            Ok(level) => Some(format!("{name} knows level {level} only")),
+            Err(why) => Some(format!("{name} does not answer ({why})")),
+        })
+        .collect();
+    if behind.is_empty() {
+        return Ok(newest);
+    }
+    Err(format!(
+        "not every node knows feature level {newest}: {}. The cluster stays at level {before}, which is safe for as \
+         long as it takes\nfix: upgrade or bring back these nodes, and then try again",
+        behind.join(", ")
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_level_goes_up_only_when_every_member_knows_it() {
+        let of = |levels: &[Result<u32, &str>]| -> Vec<(String, Result<u32, String>)> {
+            let known = levels.iter().map(|it| it.map_err(str::to_owned));
+            known
+                .zip(1..)
+                .map(|(level, n)| (format!("n{n}"), level))
+                .collect()
+        };
+        assert_eq!(all_know(&of(&[Ok(3), Ok(3), Ok(3)]), 2), Ok(3));
+        assert_eq!(all_know(&of(&[Ok(2), Ok(2)]), 2), Ok(2));
+        let why = all_know(&of(&[Ok(3), Ok(2), Err("no route")]), 2).unwrap_err();
+        assert!(
+            why.contains("n2 knows level 2 only, n3 does not answer (no route)"),
+            "{why}"
+        );
+        assert!(why.contains("stays at level 2"), "{why}");
+    }
+}

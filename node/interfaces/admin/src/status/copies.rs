@@ -1,0 +1,106 @@
+//! What operators read about the copies of the bodies: how many there are, and which messages have none.
+
+use std::collections::BTreeSet;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::{NodeReport, membership};
+use holdfast_context::Cluster;
+use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_mail::MessageId;
+use holdfast_mail::readable::count;
+use holdfast_operations::Error;
+
+use crate::hex;
+
+/// Messages that are named.
+const SHOWN: usize = 20;
+
+/// Damaged messages are counted up to this number.
+pub const DAMAGED_COUNTED: usize = 1000;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Copies {
+    /// The fewest good copies of a message that is not damaged. `None`: there is no mail.
+    pub(crate) fewest: Option<u32>,
+    /// No node that answers can read these, and they are not marked as damaged.
+    pub(crate) unreadable: Vec<String>,
+    pub(crate) damaged: Vec<wire::Damaged>,
+    pub(crate) damaged_count: u64,
+}
+
+impl Copies {
+    pub(crate) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+        let answered = reports
+            .iter()
+            .filter_map(|report| report.status.as_ref().ok());
+        let unreadable = answered.flat_map(|status| &status.unreadable);
+        let unreadable: BTreeSet<_> = unreadable
+            .filter_map(|id| MessageId::from_bytes(id))
+            .collect();
+        let all = query::damaged(view, None, DAMAGED_COUNTED)?;
+        let mut damaged = Vec::new();
+        for (id, since) in all.iter().take(SHOWN) {
+            damaged.extend(query::envelope(view, *id)?.map(|envelope| wire::Damaged {
+                id: id.to_string(),
+                since_ms: since.0,
+                from: envelope.reverse_path.as_str().to_owned(),
+                domains: envelope.domains().iter().map(ToString::to_string).collect(),
+            }));
+        }
+        // A node may not have heard of the mark yet.
+        let unmarked = unreadable
+            .iter()
+            .filter(|id| all.iter().all(|it| it.0 != **id));
+        Ok(Self {
+            fewest: membership::copies_min(view, reports)?,
+            unreadable: unmarked.take(SHOWN).map(ToString::to_string).collect(),
+            damaged,
+            damaged_count: all.len() as u64,
+        })
+    }
+
+    /// The fewest good copies of any message.
+    pub(crate) fn min(&self) -> Option<u32> {
+        let has_none = self.damaged_count > 0 || !self.unreadable.is_empty();
+        has_none.then_some(0).or(self.fewest)
+    }
+
+    /// What a person must look at, if anything.
+    pub(crate) fn attention(&self) -> Option<String> {
+        if let Some(first) = self.unreadable.first() {
+            let others = if self.unreadable.len() > 1 {
+                " and others"
+            } else {
+                ""
+            };
+            return Some(format!(
+                "no node that answers can read message {first}{others}."
+            ));
+        }
+        let number = u32::try_from(self.damaged_count)
+            .ok()
+            .filter(|it| *it > 0)?;
+        let is_all = self.damaged_count < DAMAGED_COUNTED as u64;
+        Some(format!(
+            "no node that answers has a good copy of {}{}; other mail goes on.",
+            count(number.into(), "damaged message"),
+            if is_all { "" } else { " or more" }
+        ))
+    }
+}
+
+/// Reads all bodies of this node.
+pub(crate) async fn check(cluster: &Cluster) -> Result<wire::CheckBodiesReply, Error> {
+    let checked = cluster
+        .check_bodies()
+        .await
+        .map_err(|error| Error::broken(format!("this node cannot check its bodies: {error}")))?;
+    Ok(wire::CheckBodiesReply {
+        node_id: cluster.me().id.0,
+        applied: checked.applied,
+        good: checked.good,
+        hash: hex(&checked.hash),
+        bad: checked.bad,
+        first_bad: checked.first_bad.iter().map(ToString::to_string).collect(),
+    })
+}

@@ -1,0 +1,441 @@
+//! What the cluster can lose, and the sentences of `holdfast status` about its health.
+
+use std::collections::BTreeMap;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
+use holdfast_ledger::level;
+use holdfast_mail::readable::count;
+
+/// Fills in `current` and `spare` if the node that has answered is of a release without these fields.
+pub fn judge_for_older_node(status: &mut wire::StatusReply) {
+    let is_older =
+        |node: &wire::NodeStatus| node.id == status.node_id && node.level < level::BLOCKS;
+    if !status.nodes.iter().any(is_older) || status.nodes.iter().any(|node| node.current) {
+        return;
+    }
+    for node in &mut status.nodes {
+        node.current = node.reachable && node.lag <= ENTRIES_BEHIND_MAX;
+        node.spare = node.current && !node.disk_low;
+    }
+}
+
+/// Whether a new node is still copying the cluster's data. What it lacks meanwhile is no fault.
+#[must_use]
+pub fn is_joining(node: &wire::NodeStatus) -> bool {
+    node.role == "learner" && node.reachable && !node.disk_low
+}
+
+/// Whether a member that the cluster should be able to count on is no spare.
+pub(crate) fn has_lost_some(nodes: &[wire::NodeStatus]) -> bool {
+    nodes.iter().any(|node| !node.spare && !is_joining(node))
+}
+
+/// How many more voters may fail before the quorum is lost.
+pub(crate) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
+    Tolerance::of(nodes, None).nodes
+}
+
+/// How many more nodes or regions may fail, so that there is still a quorum, and a copy of every message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Tolerance {
+    pub(crate) nodes: u32,
+    pub(crate) regions: u32,
+    /// No region has a majority of the voters.
+    pub(crate) placement_safe: bool,
+    /// The fewest good copies of a message, if they allow less than the quorum does.
+    few_copies: Option<u32>,
+    /// Some messages have no good copy already.
+    pub(crate) has_exceptions: bool,
+    has_bad_links: bool,
+}
+
+impl Tolerance {
+    pub(crate) fn of(nodes: &[wire::NodeStatus], copies: Option<u32>) -> Self {
+        let voters: Vec<&wire::NodeStatus> =
+            nodes.iter().filter(|node| node.role != "learner").collect();
+        let majority = voters.len() / 2 + 1;
+        let alive = voters.iter().filter(|node| node.spare).count();
+        let mut alive_by_region: BTreeMap<&str, usize> = BTreeMap::new();
+        let mut all_by_region: BTreeMap<&str, usize> = BTreeMap::new();
+        for voter in &voters {
+            *all_by_region.entry(&voter.region).or_default() += 1;
+            *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.spare);
+        }
+        // The largest regions fail first.
+        let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
+        sizes.sort_unstable_by(|a, b| b.cmp(a));
+        let by_quorum = u32::try_from(alive.saturating_sub(majority)).unwrap_or(0);
+        let few_copies = copies.filter(|copies| by_quorum > 0 && *copies <= by_quorum);
+        let nodes = few_copies.map_or(by_quorum, |copies| copies.saturating_sub(1));
+        let mut left = nodes as usize;
+        let mut regions = 0;
+        for size in sizes {
+            if size == 0 || left < size {
+                break;
+            }
+            left -= size;
+            regions += 1;
+        }
+        Self {
+            nodes,
+            regions,
+            few_copies,
+            has_exceptions: false,
+            has_bad_links: voters.iter().any(|node| !node.broken_links.is_empty()),
+            placement_safe: all_by_region.values().all(|size| *size < majority),
+        }
+    }
+
+    /// What the cluster can lose.
+    pub(crate) fn says(self, lost_some: bool) -> String {
+        let nodes = count(self.nodes.into(), "node");
+        match (self.nodes, self.regions) {
+            (0, _) if self.few_copies.is_some() => {
+                "must not lose a node now: a message may have no second good copy".to_owned()
+            }
+            (0, _) if self.has_bad_links => {
+                "has no spare node: if one fails, mail may stop; repair the links".to_owned()
+            }
+            (0, _) if lost_some => {
+                "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
+            }
+            (0, _) => "has no spare node: if one fails, no mail is accepted; add a node".to_owned(),
+            (_, 0) => format!("can lose {nodes}, but no whole region"),
+            (_, regions) => format!("can lose {nodes}, or {}", count(regions.into(), "region")),
+        }
+    }
+}
+
+/// Whether the voters with disk space are no quorum. Then every node answers 452.
+pub(crate) fn lacks_room(nodes: &[wire::NodeStatus]) -> bool {
+    let voters = || nodes.iter().filter(|node| node.role != "learner");
+    let with_room = voters().filter(|node| node.reachable && !node.disk_low);
+    voters().any(|node| node.disk_low) && with_room.count() <= voters().count() / 2
+}
+
+pub(crate) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> String {
+    let named = |which: fn(&wire::NodeStatus) -> bool| {
+        let nodes = nodes.iter().filter(|node| !is_joining(node) && which(node));
+        nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
+    };
+    let down = named(|node| !node.reachable);
+    let links = broken_links(nodes);
+    if !quorum && !links.is_empty() {
+        let silent = down.iter().map(|name| format!("{name} does not answer"));
+        return format!(
+            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {}.",
+            Vec::from_iter(links.into_iter().chain(silent)).join("; ")
+        );
+    }
+    if !quorum {
+        return format!(
+            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. Not answering: {}.",
+            if down.is_empty() {
+                "none; a leader is being elected".into()
+            } else {
+                down.join(", ")
+            }
+        );
+    }
+    let placement = if tolerance.placement_safe || nodes.len() < 3 {
+        ""
+    } else {
+        " One region has a majority of the voters: a commit may be on disk in that region only."
+    };
+    let drained = named(|node| node.drained);
+    let drained = if drained.is_empty() {
+        String::new()
+    } else {
+        format!(" Drained: {}.", drained.join(", "))
+    };
+    let joining = nodes.iter().filter(|node| is_joining(node));
+    let joining: String = joining
+        .map(|node| [" ", &node.name, " is joining."].concat())
+        .collect();
+    let low = named(|node| node.disk_low);
+    if lacks_room(nodes) {
+        let silent = if down.is_empty() {
+            String::new()
+        } else {
+            format!(" Not answering: {}.", down.join(", "))
+        };
+        return format!(
+            "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
+             is lost. The disk is nearly full at {}.{silent}{placement}{drained}",
+            low.join(", ")
+        );
+    }
+    let closed = named(|node| node.closed && !node.drained);
+    let fetching = named(|node| node.bodies_missing > 0);
+    let checking = named(|node| node.bodies_unchecked);
+    let behind = named(|node| node.reachable && !node.current && !node.cut_off);
+    let cut_off = named(|node| node.cut_off);
+    let faults = [
+        (&down, "not answering"),
+        (&low, "taking no new mail, because the disk is nearly full"),
+        (&closed, "taking no mail, because port 25 is not served"),
+        (&cut_off, "taking no mail, because of a bad link"),
+        (&behind, "behind the log"),
+        (&fetching, "fetching missing bodies"),
+        (&checking, "checking the bodies after a start"),
+    ];
+    let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
+    let faults = faults.map(|(nodes, what)| format!("{} {what}", nodes.join(", ")));
+    let faults = Vec::from_iter(links.into_iter().chain(faults));
+    let well = match (faults.is_empty(), tolerance.nodes) {
+        (false, _) => format!("Degraded: {}.", faults.join("; ")),
+        (true, 0) => "Works.".to_owned(),
+        (true, _) => "Healthy.".to_owned(),
+    };
+    let spare = tolerance.says(has_lost_some(nodes));
+    let cluster = if tolerance.has_exceptions && tolerance.nodes > 0 {
+        "For all other mail, the cluster"
+    } else {
+        "The cluster"
+    };
+    format!("{well} {cluster} {spare}.{placement}{drained}{joining}")
+}
+
+fn broken_links(nodes: &[wire::NodeStatus]) -> Vec<String> {
+    let links = nodes.iter().flat_map(|node| &node.broken_links);
+    links.map(|link| link.text.clone()).collect()
+}
+
+/// There is a quorum, and entries do not commit.
+pub(crate) fn stall(nodes: &[wire::NodeStatus]) -> String {
+    let newest = nodes.iter().map(|node| node.last_log).max();
+    let late = nodes
+        .iter()
+        .filter(|node| !node.current || Some(node.last_log) < newest);
+    let late: Vec<&str> = late.map(|node| node.name.as_str()).collect();
+    let links = broken_links(nodes);
+    let who = if !links.is_empty() {
+        format!("{}.", links.join("; "))
+    } else if late.is_empty() {
+        "A disk may be too slow.".to_owned()
+    } else {
+        format!("Behind or not answering: {}.", late.join(", "))
+    };
+    format!(
+        "Stalled: the nodes have a leader, but entries do not commit. No mail is accepted (senders keep it and try \
+         again) or delivered. {who}"
+    )
+}
+
+/// A cluster is not simply healthy while mail has expired and only this says so.
+pub(crate) fn with_missed(health: String, missed: u64) -> String {
+    let says = format!(
+        "{} expired, and no sender was notified (holdfast mail list --missed).",
+        count(missed, "message")
+    );
+    with_attention(health, (missed > 0).then_some(says))
+}
+
+pub(crate) fn with_attention(health: String, what: Option<String>) -> String {
+    let Some(what) = what else {
+        return health;
+    };
+    let says = format!("Needs attention: {what}");
+    match health.split_once(' ') {
+        Some(("Healthy." | "Works.", rest)) => format!("{says} {rest}"),
+        _ => format!("{health} {says}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(region: &str, reachable: bool) -> wire::NodeStatus {
+        wire::NodeStatus {
+            region: region.into(),
+            reachable,
+            current: reachable,
+            spare: reachable,
+            role: "voter".into(),
+            ..wire::NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn a_cluster_whose_disks_leave_no_quorum_says_that_no_mail_is_taken() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+            name: region.into(),
+            ..node(region, true)
+        });
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
+        assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
+        (nodes[0].disk_low, nodes[0].spare) = (true, false);
+        let one = text(&nodes);
+        let full = "Degraded: eu taking no new mail, because the disk is nearly full. ";
+        assert!(one.starts_with(full) && !lacks_room(&nodes), "{one}");
+        assert!(
+            one.contains("has no spare node: if one more fails"),
+            "{one}"
+        );
+        nodes[1].reachable = false;
+        let none = text(&nodes);
+        assert!(lacks_room(&nodes));
+        assert!(
+            none.starts_with("No disk space: no mail is accepted"),
+            "{none}"
+        );
+        assert!(
+            none.contains("nearly full at eu. Not answering: us."),
+            "{none}"
+        );
+    }
+
+    #[test]
+    fn it_is_said_what_the_cluster_can_lose() {
+        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
+        let three = ["eu", "us", "ap"].map(|region| node(region, true));
+        assert_eq!(
+            text(&three),
+            "Healthy. The cluster can lose 1 node, or 1 region."
+        );
+        assert_eq!(
+            text(&three[..1]),
+            "Works. The cluster has no spare node: if one fails, no mail is accepted; add a node."
+        );
+        let mut closed = three.clone();
+        (closed[2].name, closed[2].closed) = ("n3".into(), true);
+        assert!(text(&closed).starts_with("Degraded: n3 taking no mail, because port 25"));
+        let mut slow = three.clone();
+        (slow[2].name, slow[2].current, slow[2].spare) = ("n3".into(), false, false);
+        assert!(text(&slow).starts_with("Degraded: n3 behind the log. The cluster has no spare"));
+        let new = wire::NodeStatus {
+            name: "n4".into(),
+            role: "learner".into(),
+            bodies_missing: 7,
+            ..slow[2].clone()
+        };
+        assert_eq!(
+            text(&[&three[..], &[new]].concat()),
+            "Healthy. The cluster can lose 1 node, or 1 region. n4 is joining."
+        );
+        let mut degraded = three;
+        degraded[0] = node("eu", false);
+        degraded[0].name = "n1".into();
+        assert_eq!(
+            text(&degraded),
+            "Degraded: n1 not answering. The cluster has no spare node: if one more fails, no mail is accepted; bring \
+             a node back, or add one."
+        );
+    }
+
+    #[test]
+    fn a_node_can_be_lost_only_if_every_message_has_a_copy_elsewhere() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+            name: region.into(),
+            ..node(region, true)
+        });
+        nodes[0].bodies_missing = 20;
+        let text = |nodes: &[_], copies| health(true, nodes, Tolerance::of(nodes, Some(copies)));
+        assert_eq!(
+            text(&nodes, 2),
+            "Degraded: eu fetching missing bodies. The cluster can lose 1 node, or 1 region."
+        );
+        nodes[1].bodies_unchecked = true;
+        assert_eq!(
+            text(&nodes, 1),
+            "Degraded: eu fetching missing bodies; us checking the bodies after a start. The cluster must not lose \
+             a node now: a message may have no second good copy."
+        );
+        let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));
+        let may_fail = [5, 3, 2].map(|copies| Tolerance::of(&five, Some(copies)));
+        assert_eq!(
+            may_fail.map(|it| (it.nodes, it.regions)),
+            [(2, 1), (2, 1), (1, 0)]
+        );
+    }
+
+    #[test]
+    fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
+        let text = |nodes: &[_], missed| {
+            with_missed(health(true, nodes, Tolerance::of(nodes, None)), missed)
+        };
+        assert!(text(&nodes, 0).starts_with("Healthy."));
+        let says = "Needs attention: 2 messages expired, and no sender was notified (holdfast mail list --missed).";
+        let spare = "The cluster can lose 1 node, or 1 region.";
+        assert_eq!(text(&nodes, 2), format!("{says} {spare}"));
+        nodes[0].reachable = false;
+        let degraded = text(&nodes, 2);
+        assert!(degraded.starts_with("Degraded") && degraded.ends_with(says));
+    }
+
+    #[test]
+    fn the_answer_of_a_release_is_judged_by_its_count_of_entries() {
+        let at = |level| {
+            let node = |(id, lag)| wire::NodeStatus {
+                id,
+                lag,
+                level,
+                reachable: true,
+                ..wire::NodeStatus::default()
+            };
+            let mut status = wire::StatusReply {
+                node_id: 1,
+                nodes: [(1, 0), (2, 5_000)].map(node).into(),
+                ..wire::StatusReply::default()
+            };
+            judge_for_older_node(&mut status);
+            Vec::from_iter(status.nodes.iter().map(|node| node.spare))
+        };
+        assert_eq!(at(level::BLOCKS - 1), [true, false]);
+        assert_eq!(at(level::BLOCKS), [false, false]);
+    }
+
+    #[test]
+    fn three_regions_tolerate_one_and_two_regions_none() {
+        let three = [node("eu", true), node("us", true), node("ap", true)];
+        assert_eq!(
+            Tolerance::of(&three, None),
+            Tolerance {
+                nodes: 1,
+                regions: 1,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false,
+                has_bad_links: false
+            }
+        );
+        let two = [node("eu", true), node("eu", true), node("us", true)];
+        assert_eq!(
+            Tolerance::of(&two, None),
+            Tolerance {
+                nodes: 1,
+                regions: 0,
+                placement_safe: false,
+                few_copies: None,
+                has_exceptions: false,
+                has_bad_links: false
+            }
+        );
+        let degraded = [node("eu", true), node("us", false), node("ap", true)];
+        assert_eq!(
+            Tolerance::of(&degraded, None),
+            Tolerance {
+                nodes: 0,
+                regions: 0,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false,
+                has_bad_links: false
+            }
+        );
+        assert_eq!(
+            Tolerance::of(&[], None),
+            Tolerance {
+                nodes: 0,
+                regions: 0,
+                placement_safe: true,
+                few_copies: None,
+                has_exceptions: false,
+                has_bad_links: false
+            }
+        );
+    }
+}

@@ -1,0 +1,37 @@
+//! The nodes' incidents, with the words for programs and the alerts that belong to them.
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::NodeReport;
+use holdfast_cluster_proto::{Incident, IncidentKind};
+
+pub(crate) fn of(reports: &[NodeReport]) -> Vec<wire::Incident> {
+    let to_wire = |incident: Incident| {
+        let (kind, alert) = match incident.kind() {
+            IncidentKind::NodeSetBack => ("node_set_back", ""),
+            IncidentKind::NodeCloned => ("node_cloned", "HoldfastStrayNode"),
+            IncidentKind::FormerNode => ("former_node", "HoldfastStrayNode"),
+            IncidentKind::StateDiffers => ("state_differs", "HoldfastStatesDiffer"),
+            IncidentKind::DiskEvicts => ("disk_evicts", ""),
+            // Of a newer version.
+            IncidentKind::Unknown => ("incident", ""),
+        };
+        let about = reports.iter().find(|it| it.member.id.0 == incident.node);
+        wire::Incident {
+            kind: kind.into(),
+            alert: alert.into(),
+            node: about.map(|it| it.member.name.clone()).unwrap_or_default(),
+            text: incident.text,
+        }
+    };
+    holdfast_cluster::incidents(reports)
+        .into_iter()
+        .map(to_wire)
+        .collect()
+}
+
+/// The sentence of `status` about those that need a person.
+pub(crate) fn attention(incidents: &[wire::Incident]) -> Option<String> {
+    let urgent = incidents.iter().filter(|it| !it.alert.is_empty());
+    let texts = Vec::from_iter(urgent.map(|it| it.text.as_str()));
+    (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))
+}

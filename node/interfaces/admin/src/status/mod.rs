@@ -1,0 +1,503 @@
+//! The answer to `holdfast status`.
+
+pub mod blocked;
+pub(crate) mod copies;
+pub(crate) mod health;
+pub(crate) mod incidents;
+pub(crate) mod oldest_mail;
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_admin_proto as wire;
+use holdfast_cluster::membership::{Fitness, Unfit};
+use holdfast_cluster::{BrokenLink, NodeReport, broken_links, membership, now};
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::{KvError, KvRead, level};
+use holdfast_mail::readable::count_is;
+use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_operations::Error;
+use holdfast_operations::domains::state::DomainState;
+use holdfast_operations::mail_search::{Tally, finished};
+use holdfast_operations::watch::Surveys;
+
+use super::{drills, hex};
+use crate::members::rotation;
+use copies::Copies;
+use health::{Tolerance, has_lost_some, health, lacks_room, stall, with_attention, with_missed};
+use oldest_mail::OldestMail;
+
+/// Domains that are listed: those with the oldest mail.
+const DOMAINS_SHOWN: usize = 20;
+
+pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::StatusReply, Error> {
+    let members: BTreeMap<NodeId, _> = cluster
+        .members()
+        .into_iter()
+        .map(|member| (member.id, member))
+        .collect();
+    let reports = cluster.reports_with_tries().await;
+    let links = broken_links(&reports);
+    let Consensus {
+        leader,
+        quorum,
+        stalled,
+    } = Consensus::of(cluster, &reports, &links);
+    let newest = reports
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
+        .map(|log| log.index)
+        .max()
+        .unwrap_or(0);
+    let mut term = 0;
+    let mut nodes = Vec::new();
+    let blocked = membership::blocked(&cluster.view(), &reports)?;
+    for (report, fitness) in Fitness::of_all(&reports) {
+        let NodeReport {
+            member: place,
+            status,
+            round_trip: rtt,
+            answered_at: answered,
+            ..
+        } = report;
+        let blocked = blocked.iter().filter(|it| it.node == place.id.0);
+        let member = members.get(&place.id);
+        let from_here = links.iter().filter(|link| link.from.id == place.id);
+        let mut node = wire::NodeStatus {
+            id: place.id.0,
+            name: place.name.clone(),
+            region: place.region.clone(),
+            role: match (leader == Some(place.id), place.voter) {
+                (true, _) => "leader",
+                (false, true) => "voter",
+                (false, false) => "learner",
+            }
+            .into(),
+            smtp_name: member.map(|m| m.smtp_name.clone()).unwrap_or_default(),
+            smtp_address: member.map(|m| m.smtp_address.clone()).unwrap_or_default(),
+            cluster_address: member
+                .map(|m| m.cluster_address.clone())
+                .unwrap_or_default(),
+            drained: cluster.drained_since(place.id).is_some(),
+            current: fitness.is_current(),
+            spare: fitness.is_spare(),
+            bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
+            blocked: blocked.map(blocked_at).collect(),
+            broken_links: from_here.map(broken_link).collect(),
+            ..wire::NodeStatus::default()
+        };
+        match status {
+            Ok(status) => {
+                term = term.max(status.term);
+                node.reachable = true;
+                node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
+                node.applied = status.applied.as_ref().map_or(0, |log| log.index);
+                node.lag = newest.saturating_sub(node.applied);
+                node.behind_ms = status.behind_ms;
+                node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
+                node.disk_free_bytes = status.disk_free_bytes;
+                node.disk_total_bytes = status.disk_total_bytes;
+                node.level = status.level.max(1);
+                node.version = status.version.clone();
+                node.wan_profile = status.wan_profile.clone();
+                node.bodies_missing = status.bodies_missing;
+                node.bodies_unchecked = status.bodies_unchecked;
+                node.certificate_ends_ms = status.certificate_ends_ms;
+                node.certificate_late = status.certificate_late;
+                let tally = status.tally.unwrap_or_default();
+                node.accepted = tally.accepted;
+                node.delivered = tally.delivered;
+                node.held = tally.held;
+                node.disk_low = status.disk_low;
+                node.closed = status.closed;
+                node.cut_off = status.cut_off;
+                if place.id != cluster.me().id {
+                    node.clock_ahead_ms = clock_ahead(status.clock_ms, *answered, *rtt);
+                }
+            }
+            Err(why) => node.error = why.clone(),
+        }
+        nodes.push(node);
+    }
+    let view = cluster.view();
+    let copies = Copies::of(&view, &reports)?;
+    let mut tolerance = Tolerance::of(&nodes, copies.fewest);
+    tolerance.has_exceptions = copies.min() == Some(0);
+    let total = query::total(&view)?;
+    cluster.note_reports(&reports);
+    let service = cluster.service();
+    let held = cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
+    let held = held.await?;
+    let domains = held.domains.into_iter();
+    let domains = domains.map(|of| of_domain(&view, &reports, of));
+    let domains = domains.collect::<Result<Vec<_>, _>>()?;
+    let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
+    let missed = missed.await?.into_iter();
+    let has_fates = cluster.level() >= level::FATES;
+    let finished = query::finished_total(&view)?;
+    let health = if quorum && stalled {
+        stall(&nodes)
+    } else {
+        health(quorum, &nodes, tolerance)
+    };
+    let health = with_attention(with_missed(health, finished.missed), copies.attention());
+    let incidents = incidents::of(&reports);
+    let health = with_attention(health, incidents::attention(&incidents));
+    let survey = surveys.recent(cluster).await?;
+    let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
+    let lost = lost.map(|lost| {
+        let domains = count_is(lost, "domain");
+        format!("{domains} no longer protected (holdfast domain list --state unprotected).")
+    });
+    let mut health = with_attention(health, lost);
+    let rehearsal = query::is_rehearsal(&view)?;
+    if rehearsal {
+        health = format!(
+            "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
+        );
+    }
+    let drill = cluster.drill_under_way()?;
+    let drill = drill.map_or_else(String::new, |drill| {
+        running_drill(&drills::to_wire(cluster, drill))
+    });
+    let rotation = query::rotation(&view)?;
+    let certificates = rotation::health(rotation.as_ref(), &nodes, holdfast_system::now());
+    Ok(wire::StatusReply {
+        cluster_id: hex(&cluster.cluster_id()),
+        node_id: cluster.me().id.0,
+        leader: leader.map_or(0, |node| node.0),
+        term,
+        quorum,
+        nodes_may_fail: tolerance.nodes,
+        regions_may_fail: tolerance.regions,
+        no_room: lacks_room(&nodes),
+        rehearsal,
+        stalled,
+        incidents,
+        copies_min: copies.min(),
+        unreadable: copies.unreadable,
+        damaged: copies.damaged,
+        damaged_messages: copies.damaged_count,
+        health: [health, drill, certificates]
+            .into_iter()
+            .filter(|sentence| !sentence.is_empty())
+            .collect::<Vec<_>>()
+            .join(" "),
+        rotation: rotation.as_ref().map(rotation::to_wire),
+        nodes,
+        held_messages: total.messages,
+        held_bytes: total.bytes,
+        domains,
+        domains_more: held.more,
+        // A message for two domains counts once.
+        waiting_messages: held.waiting.min(total.messages),
+        returned: returned(&reports),
+        clients_unknown: clients_unknown(&reports),
+        drills: drills::last_of_each(cluster)?,
+        placement_safe: tolerance.placement_safe,
+        now_ms: now().0,
+        level: cluster.level(),
+        protection: survey.map(|it| wire::Protection {
+            unprotected: it.unprotected,
+            lost: it.lost,
+            unchecked: it.unchecked,
+        }),
+        finished: has_fates.then_some(finished),
+        fates: has_fates.then_some(query::fates(&view)?),
+        missed: missed
+            .map(|(domain, messages)| wire::Missed {
+                domain: domain.to_string(),
+                messages,
+            })
+            .collect(),
+    })
+}
+
+/// Whether the cluster commits entries, and under which leader.
+struct Consensus {
+    leader: Option<NodeId>,
+    quorum: bool,
+    stalled: bool,
+}
+
+impl Consensus {
+    fn of(cluster: &Cluster, reports: &[NodeReport], links: &[BrokenLink]) -> Self {
+        let commits = |report: &NodeReport| report.links.as_ref().map(|row| row.commits);
+        // What such a node knows itself is not true of the cluster.
+        if cluster.is_cut_off() {
+            let mut committing = reports.iter().filter(|it| commits(it) == Some(true));
+            let leader = committing.find_map(|it| Some(NodeId(it.status.as_ref().ok()?.leader)));
+            return Self {
+                leader,
+                quorum: true,
+                stalled: false,
+            };
+        }
+        let (leader, quorum) = (cluster.leader(), cluster.has_quorum());
+        // The leader knows it first. With bad links it knows it before an entry waits.
+        let of_leader = reports.iter().find(|it| Some(it.member.id) == leader);
+        let is_stalled = |report: &NodeReport| {
+            report.status.as_ref().is_ok_and(|it| it.stalled)
+                || quorum && !links.is_empty() && commits(report) == Some(false)
+        };
+        Self {
+            leader,
+            quorum,
+            stalled: cluster.is_stalled() || of_leader.is_some_and(is_stalled),
+        }
+    }
+}
+
+fn broken_link(link: &BrokenLink) -> wire::BrokenLink {
+    wire::BrokenLink {
+        to: link.to.name.clone(),
+        lack: link.lack().into(),
+        text: link.to_string(),
+        fix: link.fix(),
+    }
+}
+
+fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> wire::BlockedAt {
+    wire::BlockedAt {
+        destination: block.destination.clone(),
+        why: block.why.clone(),
+        since_ms: block.since_ms,
+        is_refused: block.is_refused,
+    }
+}
+
+fn of_domain(
+    view: &dyn KvRead,
+    reports: &[NodeReport],
+    (oldest, domain, known, tally): (QueueEntry, Domain, DomainState, Tally),
+) -> Result<wire::DomainStatus, KvError> {
+    let (now, domain) = (now(), &domain);
+    let counts = query::counts(view, domain)?;
+    // No node tries to deliver for a domain that has only mail on hold.
+    let (lease, tried) = if oldest.on_hold {
+        (None, Tried::default())
+    } else {
+        (query::lease(view, domain)?, Tried::of(reports, domain))
+    };
+    let mut state = known.brief(&tally, now);
+    // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
+    if known.down().is_none() && tried.failed > 0 {
+        let and = if state.is_empty() { "" } else { ", " };
+        state = format!("not reached{and}{state}: {}", tried.why);
+    }
+    let expiring = known.expiring();
+    Ok(wire::DomainStatus {
+        domain: domain.to_string(),
+        messages: counts.messages,
+        bytes: counts.bytes,
+        oldest_ms: oldest.message.at().0,
+        lease_node: lease.as_ref().map_or(0, |lease| lease.node.0),
+        lease_epoch: lease.map_or(0, |lease| lease.epoch),
+        next_try_ms: tried.next_ms,
+        last_reply: oldest.last_reply,
+        state,
+        waiting: tally.queued,
+        refused: tally.refused,
+        down_since_ms: known.down().map_or(0, |(since, _)| since.0),
+        tries: tried.failed,
+        expiring: expiring.map_or(0, |it| it.messages),
+        expires_ms: expiring.map_or(0, |it| it.first.0),
+        expiring_unnotified: expiring.map_or(0, |it| it.unnotified),
+    })
+}
+
+/// The tries of all nodes to reach a domain's primary.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Tried {
+    /// Failed tries since the last session.
+    pub(super) failed: u32,
+    /// The error of the node with the most tries.
+    pub(super) why: String,
+    /// 0: now, or not known.
+    pub(super) next_ms: u64,
+}
+
+impl Tried {
+    pub(super) fn of(reports: &[NodeReport], domain: &Domain) -> Self {
+        let answered = reports
+            .iter()
+            .filter_map(|report| report.status.as_ref().ok());
+        let all = answered.flat_map(|status| &status.tries);
+        let tries: Vec<_> = all.filter(|it| it.domain == domain.as_str()).collect();
+        let most = tries.iter().max_by_key(|it| it.tries);
+        let now = now().0;
+        let next = tries.iter().map(|it| it.at_ms).filter(|at| *at > now);
+        Self {
+            failed: tries.iter().map(|it| it.tries).sum(),
+            why: most.map(|it| it.why.clone()).unwrap_or_default(),
+            next_ms: next.min().unwrap_or(0),
+        }
+    }
+}
+
+/// Expired mail that was given back. The domains with the latest expiry come first.
+fn returned(reports: &[NodeReport]) -> Vec<wire::Returned> {
+    let mut of: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
+    let answered = reports
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    for one in answered.flat_map(|status| &status.returned) {
+        let (messages, last) = of.entry(&one.domain).or_default();
+        *messages += one.messages;
+        *last = one.last_ms.max(*last);
+    }
+    let list = of
+        .into_iter()
+        .map(|(domain, (messages, last_ms))| wire::Returned {
+            domain: domain.to_owned(),
+            messages,
+            last_ms,
+        });
+    let mut list: Vec<_> = list.collect();
+    list.sort_by_key(|one| Reverse(one.last_ms));
+    list.truncate(DOMAINS_SHOWN);
+    list
+}
+
+/// The primaries that do not learn the original clients of their mail, each with one node's reason.
+fn clients_unknown(reports: &[NodeReport]) -> Vec<wire::ClientUnknown> {
+    let answered = reports
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    let all = answered.flat_map(|status| &status.clients_unknown);
+    let by_domain: BTreeMap<&str, &str> = all.map(|one| (&*one.domain, &*one.why)).collect();
+    let to_wire = |(domain, why): (&str, &str)| wire::ClientUnknown {
+        domain: domain.to_owned(),
+        why: why.to_owned(),
+    };
+    by_domain.into_iter().map(to_wire).collect()
+}
+
+/// How far another node's clock is ahead, milliseconds. The node sent its time `theirs`, and the answer came at `at`.
+/// Older versions send zero.
+fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
+    if theirs == 0 {
+        return 0;
+    }
+    let asked = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
+    let ours = at.0.saturating_sub(asked);
+    let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);
+    if theirs < ours { -apart } else { apart }
+}
+
+/// Says that a drill is running, because its failures look like real ones.
+fn running_drill(drill: &wire::Drill) -> String {
+    let nodes = if drill.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" of {}", drill.nodes.join(", "))
+    };
+    format!(
+        "A drill is running, {}{nodes}: failures may be part of it (holdfast drill stop ends it).",
+        drill.kind
+    )
+}
+
+/// What would follow if `node` left. An error says why the leader would refuse to remove the node.
+pub(super) async fn without(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    node: NodeId,
+) -> Result<String, Error> {
+    membership::may_go(cluster, node)
+        .await
+        .map_err(Error::conflict)?;
+    let now = status(cluster, surveys).await?;
+    let mut nodes: Vec<wire::NodeStatus> = now
+        .nodes
+        .into_iter()
+        .filter(|other| other.id != node.0)
+        .collect();
+    for (report, fitness) in Fitness::without(&cluster.reports().await, node) {
+        if let Some(other) = nodes.iter_mut().find(|it| it.id == report.member.id.0) {
+            other.spare = fitness.is_spare();
+        }
+    }
+    let tolerance = Tolerance::of(&nodes, None);
+    Ok(format!(
+        "dry run: nothing was changed. Without it the cluster {}",
+        tolerance.says(has_lost_some(&nodes))
+    ))
+}
+
+/// Whether the data of a node that has left may be deleted. It may have the last copy of some mail while another node does
+/// not answer or is behind.
+pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
+    let reports = cluster.reports().await;
+    let is_whole = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
+    if is_whole && membership::others_have_all(&reports, node) {
+        "left; the other nodes hold all mail, and its data directory may be deleted".to_owned()
+    } else {
+        "left; keep its data directory until `holdfast status` says that all other nodes answer and have \
+                  caught up: it may hold the last copy of some mail"
+            .to_owned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domains_tries_are_those_of_all_nodes() {
+        let place = |id: u64| holdfast_cluster::RaftMember {
+            id: NodeId(id),
+            name: format!("n{id}"),
+            region: String::new(),
+            voter: true,
+        };
+        let report = |id: u64, tries: u32, at_ms: u64, why: &str| {
+            let one = holdfast_cluster_proto::Try {
+                domain: "example.org".into(),
+                at_ms,
+                tries,
+                why: why.into(),
+            };
+            let status = holdfast_cluster_proto::MemberStatus {
+                tries: vec![one],
+                ..Default::default()
+            };
+            NodeReport {
+                member: place(id),
+                status: Ok(status),
+                links: None,
+                round_trip: Duration::ZERO,
+                answered_at: Timestamp(0),
+            }
+        };
+        let soon = now().plus(Duration::from_secs(60)).0;
+        let reports = [
+            report(1, 3, soon + 5, "timed out"),
+            report(2, 9, soon, "connection refused"),
+            // The node is delivering.
+            report(3, 0, 1, ""),
+        ];
+        let tried = Tried::of(&reports, &Domain::parse("example.org").unwrap());
+        assert_eq!((tried.failed, tried.next_ms), (12, soon));
+        assert_eq!(tried.why, "connection refused");
+        let other = Domain::parse("other.example").unwrap();
+        assert_eq!(Tried::of(&reports, &other), Tried::default());
+    }
+
+    #[test]
+    fn a_running_drill_is_named_with_its_nodes() {
+        let drill = |nodes: &[&str]| wire::Drill {
+            kind: "node-loss".into(),
+            nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
+            ..wire::Drill::default()
+        };
+        let text = running_drill(&drill(&["n2", "n3"]));
+        assert!(
+            text.starts_with("A drill is running, node-loss of n2, n3: "),
+            "{text}"
+        );
+        assert!(running_drill(&drill(&[])).starts_with("A drill is running, node-loss: "));
+    }
+}

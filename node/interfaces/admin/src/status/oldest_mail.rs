@@ -1,0 +1,112 @@
+//! The domains with the oldest mail, for `holdfast status`.
+
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::{KvError, KvRead};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::state::{DomainState, Service, States};
+use holdfast_operations::mail_search::{self, Tally};
+
+/// Domains read from the view at a time.
+const PAGE: usize = 1024;
+
+/// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
+pub(crate) struct OldestMail {
+    /// Each with its oldest message.
+    pub(crate) domains: Vec<(QueueEntry, Domain, DomainState, Tally)>,
+    /// How many more domains there are.
+    pub(crate) more: u64,
+    /// The queued messages of all domains.
+    pub(crate) waiting: u64,
+}
+
+impl OldestMail {
+    /// Reads the queues only of the `limit` domains that are shown, and of those whose counts do not tell enough.
+    pub(crate) fn of(
+        view: &dyn KvRead,
+        service: &Service,
+        limit: usize,
+        now: Timestamp,
+    ) -> Result<Self, KvError> {
+        let (mut first, mut after) = (Vec::new(), None);
+        let (mut all, mut waiting) = (0, 0);
+        loop {
+            let page = query::open_mail(view, after.as_ref(), PAGE)?;
+            after = page.get(PAGE - 1).map(|mail| mail.domain.clone());
+            for mail in page {
+                waiting += mail.queued;
+                let place = match mail.oldest {
+                    Some(seq) => Some((false, seq)),
+                    None => oldest(view, &mail.domain)?.map(|row| (row.on_hold, row.seq)),
+                };
+                if let Some(place) = place {
+                    all += 1;
+                    first.push((place, mail.domain));
+                }
+            }
+            first.sort();
+            first.truncate(limit);
+            if after.is_none() {
+                break;
+            }
+        }
+        let more = all - first.len() as u64;
+        let (mut domains, mut states) = (Vec::new(), States::new(view, service, now));
+        for (_, domain) in first {
+            if let Some(oldest) = oldest(view, &domain)? {
+                let (state, tally) = (states.of(&domain)?, mail_search::tally(view, &domain)?);
+                domains.push((oldest, domain, state, tally));
+            }
+        }
+        Ok(Self {
+            domains,
+            more,
+            waiting,
+        })
+    }
+}
+
+fn oldest(view: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
+    let queued = query::queued(view, domain, None, 1)?.into_iter();
+    let both = queued.chain(query::refused(view, domain, 1)?);
+    match both.min_by_key(|row| row.seq) {
+        None => query::oldest_on_hold(view, domain),
+        oldest => Ok(oldest),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_fixtures::ledger::{Counting, TestState};
+    use holdfast_ledger::level;
+
+    use super::*;
+
+    /// The oldest mail is in the domains that come last by name. Returns the number of reads.
+    fn find_the_oldest_of_3000_domains(level: u32) -> usize {
+        let mut state = TestState::at_level(level);
+        for name in (1000..4000)
+            .rev()
+            .map(|number| format!("d{number}.example"))
+        {
+            state.add(&name);
+            state.accept(&name);
+        }
+        let view = Counting::new(&state.kv);
+        let found = OldestMail::of(&view, &Service::default(), 2, state.now).unwrap();
+        let names: Vec<_> = found.domains.iter().map(|it| it.1.as_str()).collect();
+        assert_eq!(names, ["d3999.example", "d3998.example"]);
+        assert_eq!((found.more, found.waiting), (2998, 3000));
+        view.calls.get()
+    }
+
+    #[test]
+    fn the_queues_of_domains_that_are_not_shown_are_not_read() {
+        let reads = find_the_oldest_of_3000_domains(level::NEWEST);
+        assert!(reads < 100, "{reads}");
+    }
+
+    #[test]
+    fn the_same_domains_are_shown_before_an_upgrade_is_finalized() {
+        find_the_oldest_of_3000_domains(level::FIRST);
+    }
+}

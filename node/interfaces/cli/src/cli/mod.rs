@@ -1,0 +1,261 @@
+//! The top-level commands, and the options of every command. Each noun's own commands are in its file.
+
+pub(crate) mod generate;
+pub(crate) mod help;
+pub(crate) mod values;
+
+use std::path::{Path, PathBuf};
+
+use clap::error::ErrorKind;
+use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
+
+use crate::access::Access;
+use crate::access::audit::Audit;
+use crate::cluster::Cluster;
+use crate::cluster::snapshot::Snapshot;
+use crate::customers::account::Account;
+use crate::customers::brand::Brand;
+use crate::customers::plan::Plan;
+use crate::customers::usage::Usage;
+use crate::demo::Demo;
+use crate::dev::Dev;
+use crate::doctor;
+use crate::domain::Domain;
+use crate::drill::Drill;
+use crate::events::Events;
+use crate::events::notify::Notify;
+use crate::messages::Mail;
+use crate::node::Node;
+use crate::node::config::Config;
+use crate::node::serve::Serve;
+use crate::output::Format;
+use crate::status::Status;
+
+const EXIT_CODES: &str = "\
+Exit codes: 0 success; 1 error; 2 wrong usage; 3 the answer names a problem; 4 no answer in time, so the change \
+may still be made; 5 refused by a safety check; 6 not found; 7 (only `serve`) the node was removed from its cluster; \
+70 (only `serve`) the node stopped to protect its data, and its log says why.";
+
+const FIRST_STEPS: &str = "\
+To see what Holdfast does: `holdfast dev --tour`. `holdfast COMMAND -h` has the usual options, and `--help` all.
+
+If something is wrong: `holdfast status` shows the state of the cluster, `holdfast events` lists the problems and \
+their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks one machine.";
+
+/// A backup MX that loses nothing: several nodes keep the mail while a primary is down.
+#[derive(Debug, Parser)]
+#[command(name = "holdfast", version, after_help = FIRST_STEPS, after_long_help = format!("{FIRST_STEPS}\n\n{EXIT_CODES}"), max_term_width = 100)]
+pub(crate) struct Cli {
+    #[command(flatten, next_help_heading = "Options for every command")]
+    pub(crate) global: Global,
+    #[command(subcommand)]
+    pub(crate) command: Command,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Global {
+    /// Admin socket of the node to ask [default: that of --config, then $HOLDFAST_SOCKET, then
+    /// /run/holdfast/admin.sock]
+    #[arg(long, global = true, value_name = "PATH")]
+    pub(crate) socket: Option<PathBuf>,
+    /// Ask a node on another machine, by its admin.listen [default: $HOLDFAST_NODE]
+    #[arg(
+        id = "remote_node",
+        long = "node",
+        global = true,
+        value_name = "HOST:PORT",
+        conflicts_with = "socket"
+    )]
+    pub(crate) node: Option<String>,
+    /// Identity file for --node, from `holdfast access grant` [default: $HOLDFAST_IDENTITY, then
+    /// ~/.config/holdfast/identity.pem]
+    #[arg(
+        id = "remote_identity",
+        long = "identity",
+        global = true,
+        value_name = "FILE"
+    )]
+    pub(crate) identity: Option<PathBuf>,
+    /// Configuration file of the node to run or to ask
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) config: Option<PathBuf>,
+    /// If what the command adds or creates exists already, change nothing and succeed
+    #[arg(long, global = true)]
+    pub(crate) if_missing: bool,
+    /// Output format
+    #[arg(
+        short,
+        long,
+        global = true,
+        value_name = "FORMAT",
+        default_value = "table"
+    )]
+    output: FormatArg,
+    /// Print JSON, as --output json does
+    #[arg(long, global = true)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
+enum FormatArg {
+    Table,
+    Json,
+}
+
+impl Global {
+    /// The file in `--config`. Without one, ends the process as clap does.
+    pub(crate) fn needed_config(&self, why: &str) -> &Path {
+        let Some(file) = &self.config else {
+            Cli::command()
+                .error(ErrorKind::MissingRequiredArgument, why)
+                .exit();
+        };
+        file
+    }
+
+    pub(crate) fn format(&self) -> Format {
+        if self.json || self.output == FormatArg::Json {
+            Format::Json
+        } else {
+            Format::Table
+        }
+    }
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Command {
+    /// Run the node whose file --config names, until SIGTERM
+    Serve(Serve),
+    /// Check configuration files
+    #[command(subcommand)]
+    Config(Config),
+    /// Check this machine, and print a fix for each problem
+    ///
+    /// It checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault).
+    #[command(after_help = doctor::EXAMPLES)]
+    Doctor,
+    /// Show the state of the cluster and its mail
+    Status(Status),
+    /// Show the cluster on a screen that updates itself
+    ///
+    /// It has health, nodes, rates, and domains with mail. q quits, space pauses, arrows and PgUp/PgDn scroll.
+    Top,
+    /// List the current problems of nodes, primaries, mail and quotas
+    ///
+    /// Exit 3 if there is one. With --follow, also changes from now on.
+    Events(Events),
+    /// Create a cluster, and change its members
+    #[command(subcommand)]
+    Cluster(Cluster),
+    /// Prepare a node for maintenance, or replace a lost node
+    #[command(subcommand)]
+    Node(Node),
+    /// Protect domains, and manage their settings, recipients and primaries
+    #[command(subcommand)]
+    Domain(Domain),
+    /// List mail, follow a message, and deliver, hold, delete or bounce mail
+    #[command(subcommand)]
+    Mail(Mail),
+    /// Have mailboxes and webhooks told of outages, and of mail at risk
+    Notify(Notify),
+    /// Manage customers' accounts for the portal, and their tokens
+    #[command(subcommand)]
+    Account(Account),
+    /// Show or set the name, logo, colour and contact that customers see
+    ///
+    /// What is not named stays, and an empty text removes it.
+    Brand(Brand),
+    /// Manage plans: what customers pay for, and what their domains get
+    #[command(subcommand)]
+    Plan(Plan),
+    /// Show what domains used in a month, and what is to be paid for it
+    Usage(Usage),
+    /// Save, check and restore backups of the whole cluster
+    #[command(subcommand)]
+    Snapshot(Snapshot),
+    /// Rehearse failures with test messages, and measure their effect
+    #[command(subcommand)]
+    Drill(Drill),
+    /// Let operators and billing systems use nodes from other machines
+    #[command(subcommand)]
+    Access(Access),
+    /// Show who changed what, when, and from where
+    Audit(Audit),
+    /// Run a sandbox cluster on this machine until interrupted
+    Dev(Dev),
+    /// Kill the leader of a test cluster, and count the mail that arrives (half a minute)
+    Demo(Demo),
+    /// Write man pages and shell completions, for packages
+    #[command(hide = true)]
+    Generate { dir: PathBuf },
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+
+    #[test]
+    fn the_command_tree_is_sound() {
+        Cli::command().debug_assert();
+    }
+
+    #[test]
+    fn every_example_can_be_typed() {
+        let mut lines = Vec::new();
+        examples_of(&Cli::command(), &mut lines);
+        assert!(lines.len() > 40, "{lines:?}");
+        for line in lines {
+            let typed = line.split(" | ").next().unwrap();
+            let typed = typed.split("   #").next().unwrap();
+            let mut words = Vec::new();
+            for (at, part) in typed.replace('\'', "\"").split('"').enumerate() {
+                match at % 2 {
+                    1 => words.push(part.to_owned()),
+                    _ => words.extend(part.split_whitespace().map(str::to_owned)),
+                }
+            }
+            let parsed = Cli::try_parse_from(words);
+            assert!(parsed.is_ok(), "{line}: {}", parsed.unwrap_err());
+        }
+    }
+
+    fn examples_of(command: &clap::Command, lines: &mut Vec<String>) {
+        let text = command.get_after_help().map(ToString::to_string);
+        let text = text.unwrap_or_default().replace("\\\n", "");
+        let examples = text.lines().filter(|line| line.starts_with("  holdfast "));
+        lines.extend(examples.map(str::to_owned));
+        for inner in command.get_subcommands() {
+            examples_of(inner, lines);
+        }
+    }
+
+    #[test]
+    fn json_has_two_options_that_can_stand_anywhere() {
+        for line in [
+            "--json status",
+            "status --json",
+            "status -o json",
+            "-o json status",
+        ] {
+            let cli = Cli::parse_from(std::iter::once("holdfast").chain(line.split(' ')));
+            assert_eq!(cli.global.format(), Format::Json, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_domain_follows_its_plan_or_has_its_own_quota() {
+        let parse = |line: &str| {
+            let line = format!("holdfast domain set example.org {line}");
+            Cli::try_parse_from(line.split(' ')).is_ok()
+        };
+        assert!(parse("--plan basic --follow-plan"));
+        assert!(parse("--plan basic --extra-steps 2 --quota 1GB"));
+        assert!(!parse("--follow-plan --quota 1GB"));
+        assert!(!parse("--follow-plan --when-full never"));
+        assert!(!parse("--follow-plan --probe 1m"));
+        assert!(!parse("--follow-plan --ping yes"));
+        assert!(!parse("--extra-steps -1"));
+    }
+}

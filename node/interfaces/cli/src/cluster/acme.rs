@@ -1,0 +1,284 @@
+//! `holdfast cluster acme …`: one certificate for all nodes.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use holdfast_admin_proto::{AcmeDirectory, AcmeNewKeyRequest, AcmeReply, AcmeSetRequest, Empty};
+use serde_json::json;
+
+use crate::cli::values::duration_ms;
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output};
+
+const USE: &str = r#"Example:
+  holdfast cluster acme use --directory https://acme-v02.api.letsencrypt.org/directory \
+      --contact mailto:ops@holdfast.example --agree"#;
+
+const NEW_KEY: &str = r#"Example:
+  holdfast cluster acme new-key --after 7d"#;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Acme {
+    /// Order the certificate by ACME (RFC 8555), now, before it expires, and after each change of the nodes'
+    /// names. Each name must lead to a node with `acme.listen` on port 80. After an order has failed, the same
+    /// command orders again at once
+    #[command(after_help = USE)]
+    Use {
+        /// The authority's directory, an https:// URL
+        #[arg(long, value_name = "URL")]
+        directory: String,
+        /// A contact for the authority, such as mailto:ops@example.org; can be repeated
+        #[arg(long = "contact", value_name = "URL")]
+        contacts: Vec<String>,
+        /// Agree to the authority's terms of service, for all orders
+        #[arg(long, required = true)]
+        agree: bool,
+        /// PEM file with the only authorities to trust for the directory's own certificate [default: those
+        /// that this machine trusts]
+        #[arg(long, value_name = "FILE")]
+        ca_file: Option<PathBuf>,
+        /// Only say whether it is possible
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Show the certificate, its TLSA records, the next order, and why the last one failed
+    Show,
+    /// Replace the certificate's private key at a later time, and print the TLSA records to publish until then.
+    /// Without this, a renewed certificate keeps its key
+    #[command(after_help = NEW_KEY)]
+    NewKey {
+        /// When the new key is used, at least 1d: as long as resolvers keep the old TLSA records
+        #[arg(long, value_name = "TIME", value_parser = duration_ms, default_value = "7d")]
+        after: u64,
+        /// Only say what would happen
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Stop ordering, and delete the account and the certificate with its key
+    Stop {
+        /// Only say what would happen
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+pub(crate) async fn run(
+    client: &mut Client,
+    command: Acme,
+    output: Output,
+) -> Result<Exit, Failure> {
+    match command {
+        Acme::Use {
+            directory,
+            contacts,
+            agree: _,
+            ca_file,
+            dry_run,
+        } => {
+            let authorities = ca_file.as_deref().map(read).transpose()?;
+            let asked = AcmeSetRequest {
+                directory: Some(AcmeDirectory {
+                    url: directory.clone(),
+                    contacts,
+                    authorities: authorities.unwrap_or_default(),
+                }),
+                dry_run,
+            };
+            set(client, "the orders were not changed", asked).await?;
+            if output.is_json() {
+                let done = json!({"directory": directory, "dry_run": dry_run});
+                output.json("cluster-acme-use/v1", &done)?;
+            } else if dry_run {
+                output.line("The certificate can be ordered there. Nothing was changed.")?;
+            } else {
+                output.line(format!(
+                    "The cluster orders a certificate for the names of all nodes at {directory}."
+                ))?;
+                eprintln!(
+                    "Each name must lead to a node that has [acme] listen on port 80 in its file. To see the progress: \
+                     holdfast cluster acme show"
+                );
+            }
+        }
+        Acme::Show => show(client, output).await?,
+        Acme::NewKey { after, dry_run } => new_key(client, after, dry_run, output).await?,
+        Acme::Stop { dry_run } => {
+            let asked = AcmeSetRequest {
+                directory: None,
+                dry_run,
+            };
+            set(client, "the orders were not changed", asked).await?;
+            if output.is_json() {
+                output.json("cluster-acme-stop/v1", &json!({"dry_run": dry_run}))?;
+            } else if dry_run {
+                output.line("The cluster would stop ordering. Nothing was changed.")?;
+            } else {
+                output.line("The cluster has stopped ordering, and deleted the account and the certificate with its key.")?;
+                eprintln!(
+                    "Nodes without smtp.tls_cert and smtp.tls_key show self-signed certificates from now on. Senders \
+                     that check certificates keep their mail."
+                );
+            }
+        }
+    }
+    Ok(Exit::Done)
+}
+
+fn read(file: &Path) -> Result<String, Failure> {
+    let unfit = |why: String| {
+        let why = format!("{}: {why}", file.display());
+        Failure::new("nothing was changed", why)
+            .fix("name a PEM file with the authority's certificates with --ca-file")
+    };
+    let text = fs::read_to_string(file).map_err(|error| unfit(error.to_string()))?;
+    // Without a certificate, the node would trust all authorities of its machine.
+    if !text.contains("-----BEGIN CERTIFICATE-----") {
+        return Err(unfit("the file has no certificate".to_owned()));
+    }
+    Ok(text)
+}
+
+async fn set(client: &mut Client, failed: &str, asked: AcmeSetRequest) -> Result<(), Failure> {
+    client::answer(failed, client.acme_set(client::request(asked))).await?;
+    Ok(())
+}
+
+/// `after_ms`: when the new key is used.
+async fn new_key(
+    client: &mut Client,
+    after_ms: u64,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let asked = AcmeNewKeyRequest { after_ms, dry_run };
+    let next = client::answer(
+        "the certificate keeps its key",
+        client.acme_new_key(client::request(asked)),
+    )
+    .await?;
+    let use_at = time(next.use_at_ms).unwrap_or_default();
+    if output.is_json() {
+        let done = json!({"use_at": use_at, "tlsa": next.tlsa, "dry_run": dry_run});
+        output.json("cluster-acme-new-key/v1", &done)?;
+        return Ok(());
+    }
+    if dry_run {
+        output.line(format!(
+            "The certificate would have another key from {use_at} on. Nothing was changed."
+        ))?;
+        return Ok(());
+    }
+    for record in &next.tlsa {
+        output.line(record)?;
+    }
+    eprintln!(
+        "The certificate has another key from {use_at} on. If you publish TLSA records, add these now, and keep the old \
+         ones until then."
+    );
+    Ok(())
+}
+
+async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
+    let shown = client::answer(
+        "the orders could not be read",
+        client.acme_show(client::request(Empty {})),
+    )
+    .await?;
+    if output.is_json() {
+        let certificate = shown.certificate.as_ref().map(|certificate| {
+            json!({
+                "directory": certificate.directory,
+                "names": certificate.names,
+                "issued_at": output::rfc3339(certificate.issued_at_ms),
+                "ends_at": output::rfc3339(certificate.ends_at_ms),
+            })
+        });
+        let directory = shown.directory.as_ref();
+        output.json(
+            "cluster-acme/v1",
+            &json!({
+                "directory": directory.map(|it| &it.url),
+                "contacts": directory.map(|it| &it.contacts),
+                "own_authorities": directory.is_some_and(|it| !it.authorities.is_empty()),
+                "has_account": shown.has_account,
+                "names": shown.names,
+                "certificate": certificate,
+                "tries": shown.tries,
+                "tried_at": time(shown.tried_at_ms),
+                "why": (!shown.why.is_empty()).then_some(&shown.why),
+                "due_at": time(shown.due_at_ms),
+                "tlsa": shown.tlsa,
+                "next_key": shown.next_key.as_ref().map(|next| json!({
+                    "use_at": time(next.use_at_ms),
+                    "tlsa": next.tlsa,
+                })),
+            }),
+        )?;
+        return Ok(());
+    }
+    let Some(directory) = &shown.directory else {
+        eprintln!("The cluster orders no certificate. To begin: holdfast cluster acme use --help");
+        return Ok(());
+    };
+    let mut table = output::table(&["WHAT", "VALUE"], &[]);
+    let mut row = |what: &str, value: String| {
+        table.add_row(vec![what.to_owned(), value]);
+    };
+    row("directory", directory.url.clone());
+    row("contacts", directory.contacts.join(", "));
+    if !directory.authorities.is_empty() {
+        row(
+            "trusted",
+            "only the authorities in the --ca-file".to_owned(),
+        );
+    }
+    row("nodes' names", shown.names.join(", "));
+    let at = |ms| time(ms).unwrap_or_default();
+    match &shown.certificate {
+        Some(certificate) => {
+            row("certificate for", certificate.names.join(", "));
+            row("ordered at", certificate.directory.clone());
+            row("issued", at(certificate.issued_at_ms));
+            row("ends", at(certificate.ends_at_ms));
+        }
+        None => row("certificate", "none yet".to_owned()),
+    }
+    row("next order", next(&shown));
+    if let Some(next) = &shown.next_key {
+        row("another key from", at(next.use_at_ms));
+    }
+    output.table(&table)?;
+    let next_tlsa = shown.next_key.iter().flat_map(|next| &next.tlsa);
+    for record in shown.tlsa.iter().chain(next_tlsa) {
+        output.line(record)?;
+    }
+    if !shown.why.is_empty() {
+        eprintln!(
+            "The order at {} failed: {}\nThe old certificate stays in force. Fix the problem; the cluster then orders \
+             again by itself, or at once after `holdfast cluster acme use`.",
+            at(shown.tried_at_ms),
+            shown.why
+        );
+    }
+    Ok(())
+}
+
+/// None for zero, which means that there is no such time.
+fn time(ms: u64) -> Option<String> {
+    output::rfc3339(ms).filter(|_| ms > 0)
+}
+
+fn next(shown: &AcmeReply) -> String {
+    let due = time(shown.due_at_ms);
+    match (due, shown.tries, shown.why.is_empty()) {
+        (None, ..) => "now".to_owned(),
+        (Some(due), 0, _) => due,
+        (Some(due), _, true) => format!("under way; if it fails, again at {due}"),
+        (Some(due), tries, false) => format!(
+            "{due}, after {}",
+            output::count(tries.into(), "failed order")
+        ),
+    }
+}

@@ -1,0 +1,434 @@
+//! `holdfast cluster …`: the cluster and its members.
+
+pub(crate) mod acme;
+mod dns;
+pub(crate) mod recover;
+pub(crate) mod snapshot;
+
+use std::io::Read;
+use std::time::Duration;
+
+use clap::Subcommand;
+use holdfast_admin_proto::{
+    Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, RotateCaRequest,
+    StatusReply, TransferRequest,
+};
+use serde_json::json;
+
+use crate::cli::{Global, values};
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::node::name_use::{self, Absence};
+use crate::output::confirm::{confirmed, must_ask};
+use crate::output::progress::{follow, on_stderr};
+use crate::output::{self, Output};
+use crate::status;
+use acme::Acme;
+use recover::Recover;
+
+const INVITE: &str = r#"Examples:
+  holdfast cluster invite
+  holdfast cluster invite --ttl 30m | tail -n 1 | ssh nyc1 holdfast cluster join -"#;
+
+const JOIN: &str = r#"Example:
+  holdfast cluster join TOKEN"#;
+
+const LEAVE: &str = r#"Examples:
+  holdfast cluster leave nyc1 --dry-run
+  holdfast cluster leave nyc1
+  holdfast cluster leave nyc1 --yes"#;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Cluster {
+    /// Create a cluster with this node as its first member
+    Init,
+    /// Print a token with which one more node can join
+    #[command(after_help = INVITE)]
+    Invite {
+        /// How long the token is valid
+        #[arg(long, value_name = "TIME", default_value = "1h", value_parser = ttl)]
+        ttl: Duration,
+    },
+    /// Join the cluster that made the token
+    #[command(after_help = JOIN)]
+    Join {
+        /// The token, or - to read it from standard input, so that process lists do not show it
+        #[arg(required = true)]
+        token: Vec<String>,
+    },
+    /// Remove a node for good; its id is never used again
+    #[command(after_help = LEAVE)]
+    Leave(Leave),
+    /// Show the nodes, and how many of them can fail
+    Status,
+    /// Print an SPF record with the addresses of all nodes, for your own zone
+    ///
+    /// Customers include its name in theirs.
+    Dns,
+    /// Replace the cluster's certificate authority while the cluster runs
+    ///
+    /// If you interrupt the command, the change goes on, and the same command shows its progress.
+    RotateCa {
+        /// Remove the old authority, after every node has moved to the new one
+        #[arg(long)]
+        finish: bool,
+        /// Only say what would happen
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Order one certificate for the names of all nodes
+    ///
+    /// It is for STARTTLS and the portal. The cluster renews it.
+    #[command(subcommand)]
+    Acme(Acme),
+    /// Make another node the leader
+    TransferLeader {
+        /// Name or id [default: the node with the newest log]
+        node: Option<String>,
+        /// Only say what would happen
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Create a new cluster from a stopped node, after a quorum is lost for good
+    #[command(subcommand)]
+    Recover(Recover),
+    /// Say that all nodes are back after a restore or a recovery
+    ///
+    /// Customers are then told about their zones again.
+    NodesBack,
+    /// Start to use what a new version brings, after every node runs it
+    ///
+    /// Older versions cannot run in the cluster after that.
+    FinalizeUpgrade {
+        /// Only say whether it is possible
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Leave {
+    /// Name or id
+    node: String,
+    /// Only say what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+/// A forgotten token must not stay a way into the cluster.
+const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+
+fn ttl(text: &str) -> Result<Duration, String> {
+    let span = values::time_span(text)
+        .map_err(|why| why.or("not a time span such as 30m, 1h or 1h30m"))?;
+    if span < Duration::from_secs(1) || span > TTL_MAX {
+        return Err("must be between 1s and 24h".to_owned());
+    }
+    Ok(span)
+}
+
+pub(crate) async fn run(
+    global: &Global,
+    command: Cluster,
+    output: Output,
+) -> Result<Exit, Failure> {
+    // The data of a stopped node needs no connection.
+    if let Cluster::Recover(command) = command {
+        return recover::run(global, command, output).await;
+    }
+    let mut client = client::connect(global).await?;
+    match command {
+        // Done above.
+        Cluster::Recover(_) => {}
+        Cluster::Init => init(&mut client, output).await?,
+        Cluster::Invite { ttl } => invite(&mut client, ttl, output).await?,
+        Cluster::Join { token } => join(&mut client, token.join(" "), output).await?,
+        Cluster::Leave(command) => leave(&mut client, command, output).await?,
+        Cluster::Status => {
+            let exit = status::show(&mut client, output, status::Part::Nodes).await?;
+            if !output.is_json() {
+                dns::dependents(&mut client).await;
+            }
+            return Ok(exit);
+        }
+        Cluster::Dns => dns::publish(&mut client, output).await?,
+        Cluster::RotateCa { finish, dry_run } => {
+            rotate_ca(&mut client, RotateCaRequest { dry_run, finish }, output).await?;
+        }
+        Cluster::Acme(command) => return acme::run(&mut client, command, output).await,
+        Cluster::TransferLeader { node, dry_run } => {
+            transfer_leader(&mut client, node, dry_run, output).await?;
+        }
+        Cluster::NodesBack => nodes_back(&mut client, output).await?,
+        Cluster::FinalizeUpgrade { dry_run } => {
+            finalize_upgrade(&mut client, dry_run, output).await?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn nodes_back(client: &mut Client, output: Output) -> Result<(), Failure> {
+    let asked = client.nodes_back(client::request(Empty {}));
+    let done = client::answer("the zones are not checked yet", asked).await?;
+    if output.is_json() {
+        let value = json!({"was_waiting": done.was_waiting});
+        return Ok(output.json("cluster-nodes-back/v1", &value)?);
+    }
+    Ok(output.line(if done.was_waiting {
+        "Zones are checked again. Customers whose zones name a node that is not back are told to change them."
+    } else {
+        "The cluster does not wait for nodes. Nothing was changed."
+    })?)
+}
+
+async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
+    let asked = client.init(client::request(InitRequest {}));
+    let made = client::answer("no cluster was created", asked)
+        .await
+        .map_err(|failure| failure.or_perhaps("the cluster may have been created"))?;
+    if output.is_json() {
+        let value = json!({"cluster_id": made.cluster_id, "node_id": made.node_id});
+        return Ok(output.json("cluster-init/v1", &value)?);
+    }
+    output.line(format!(
+        "Cluster {} created. This node is its first member, with id {}.",
+        made.cluster_id, made.node_id
+    ))?;
+    eprintln!("One node has no spare. Add two nodes in other regions: holdfast cluster invite");
+    Ok(())
+}
+
+async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<(), Failure> {
+    let ttl_seconds = ttl.as_secs();
+    let asked = client.invite(client::request(InviteRequest { ttl_seconds }));
+    let made = client::answer("no token was created", asked).await?;
+    let expires_at = output::rfc3339(made.expires_at_ms);
+    if output.is_json() {
+        let value = json!({"token": made.token, "expires_at": expires_at});
+        return Ok(output.json("cluster-invite/v1", &value)?);
+    }
+    output.line(&made.token)?;
+    eprintln!(
+        "On the new node, type: holdfast cluster join TOKEN\nThe token works once, until {}. Keep it secret.",
+        expires_at.unwrap_or_default()
+    );
+    if !made.notice.is_empty() {
+        eprintln!("{}", output::plain(&made.notice));
+    }
+    Ok(())
+}
+
+async fn join(client: &mut Client, token: String, output: Output) -> Result<(), Failure> {
+    let token = read_token(token)?;
+    let begun = client.join(client::request(JoinRequest { token })).await;
+    let node_id = follow("this node did not join", begun, on_stderr)
+        .await
+        .map_err(|failure| {
+            failure.or_perhaps("this node may have joined, and does not take mail yet")
+        })?;
+    if output.is_json() {
+        return Ok(output.json("cluster-join/v1", &json!({"node_id": node_id}))?);
+    }
+    Ok(output.line(format!(
+        "This node has joined the cluster, with id {node_id}."
+    ))?)
+}
+
+/// A token takes a few hundred bytes.
+const TOKEN_BYTES_MAX: u64 = 16 << 10;
+
+fn read_token(argument: String) -> Result<String, Failure> {
+    if argument != "-" {
+        return Ok(argument);
+    }
+    let mut text = String::new();
+    std::io::stdin()
+        .lock()
+        .take(TOKEN_BYTES_MAX)
+        .read_to_string(&mut text)
+        .map_err(|error| Failure::new("the token could not be read", error))?;
+    Ok(text.trim().to_owned())
+}
+
+async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<(), Failure> {
+    let Leave { node, dry_run, yes } = command;
+    let failed = format!("{node} was not removed");
+    name_use::warn(client, &node, Absence::ForGood).await;
+    let asked = |dry_run| {
+        client::request(LeaveRequest {
+            node: node.clone(),
+            dry_run,
+        })
+    };
+    if !dry_run {
+        // A refusal comes before any question or progress.
+        let mut without = String::new();
+        let keep_line = |line: &str| line.clone_into(&mut without);
+        follow(&failed, client.leave(asked(true)).await, keep_line).await?;
+        if must_ask(yes) {
+            let status = status::ask(client).await?;
+            if !confirmed(&what_leaves(&status, &node, &without))? {
+                return Ok(output.line("Nothing was changed.")?);
+            }
+        }
+    }
+    follow(&failed, client.leave(asked(dry_run)).await, on_stderr)
+        .await
+        .map_err(|failure| failure.or_perhaps(format!("{node} may have been removed")))?;
+    if output.is_json() {
+        let value = json!({"node": node, "dry_run": dry_run});
+        return Ok(output.json("cluster-leave/v1", &value)?);
+    }
+    Ok(output.line(if dry_run {
+        format!("{node} can be removed. Nothing was changed.")
+    } else {
+        format!("{node} was removed from the cluster.")
+    })?)
+}
+
+/// The node that a name or an id stands for, and the consequences.
+fn what_leaves(status: &StatusReply, node: &str, without: &str) -> String {
+    let mut nodes = status.nodes.iter();
+    let found = nodes.find(|known| known.name == node || known.id.to_string() == node);
+    let named = found.map_or_else(
+        || node.to_owned(),
+        |found| {
+            let here = if found.id == status.node_id {
+                ", the node that answers this command"
+            } else {
+                ""
+            };
+            format!(
+                "{} (id {}, region {}{here})",
+                found.name, found.id, found.region
+            )
+        },
+    );
+    let without = without.trim_start_matches("dry run: nothing was changed. ");
+    format!(
+        "{named} leaves the cluster for good. To join again, it needs an empty data directory and a new token. \
+         {without}."
+    )
+}
+
+async fn rotate_ca(
+    client: &mut Client,
+    asked: RotateCaRequest,
+    output: Output,
+) -> Result<(), Failure> {
+    let RotateCaRequest { dry_run, finish } = asked;
+    let failed = if finish {
+        "the old certificate authority was not removed"
+    } else {
+        "the certificate authority is not replaced yet"
+    };
+    let mut last = String::new();
+    let show = |line: &str| {
+        on_stderr(line);
+        line.clone_into(&mut last);
+    };
+    follow(failed, client.rotate_ca(client::request(asked)).await, show).await?;
+    if output.is_json() {
+        let value = json!({"finished": finish && !dry_run, "dry_run": dry_run, "says": last});
+        return Ok(output.json("cluster-rotate-ca/v1", &value)?);
+    }
+    Ok(output.line(match (dry_run, finish) {
+        (true, _) => "Nothing was changed.",
+        (false, true) => "The new certificate authority is the only one.",
+        (false, false) => "Both certificate authorities are trusted.",
+    })?)
+}
+
+async fn transfer_leader(
+    client: &mut Client,
+    node: Option<String>,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let asked = client::request(TransferRequest {
+        node: node.unwrap_or_default(),
+        dry_run,
+    });
+    let begun = client.transfer_leader(asked).await;
+    follow("the leader was not changed", begun, on_stderr).await?;
+    let status = status::ask(client).await?;
+    let leader = status::leader(&status).map(|node| node.name.as_str());
+    if output.is_json() {
+        let value = json!({"leader": leader, "dry_run": dry_run});
+        return Ok(output.json("cluster-transfer-leader/v1", &value)?);
+    }
+    Ok(output.line(if dry_run {
+        "Nothing was changed.".to_owned()
+    } else {
+        format!("The leader is {}.", leader.unwrap_or("not known yet"))
+    })?)
+}
+
+async fn finalize_upgrade(
+    client: &mut Client,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let asked = client.finalize_upgrade(client::request(FinalizeRequest { dry_run }));
+    let made = client::answer("the upgrade was not finalized", asked).await?;
+    let (before, level) = (made.before, made.level);
+    if output.is_json() {
+        let value = json!({"before": before, "level": level, "dry_run": dry_run});
+        return Ok(output.json("cluster-finalize-upgrade/v1", &value)?);
+    }
+    Ok(output.line(match (before == level, dry_run) {
+        (true, _) => format!(
+            "Nothing to finalize: the cluster is at feature level {level}, the highest that its nodes support."
+        ),
+        (false, true) => format!(
+            "Every node supports feature level {level}; the cluster is at level {before}. Nothing was changed."
+        ),
+        (false, false) => format!(
+            "The cluster is at feature level {level} now. Versions that support only level {before} cannot run in it \
+             any more."
+        ),
+    })?)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_admin_proto::NodeStatus;
+
+    use super::*;
+
+    #[test]
+    fn a_tokens_life_is_bounded() {
+        assert_eq!(ttl("1h"), Ok(Duration::from_secs(3600)));
+        assert_eq!(ttl("30m"), Ok(Duration::from_secs(1800)));
+        for text in ["0s", "25h", "-1h", "soon", ""] {
+            assert!(ttl(text).is_err(), "{text}");
+        }
+    }
+
+    /// An id may stand for another node than the operator thinks.
+    #[test]
+    fn the_question_before_a_removal_names_the_node_and_the_consequences() {
+        let status = StatusReply {
+            node_id: 1,
+            nodes: vec![NodeStatus {
+                id: 1,
+                name: "fra1".into(),
+                region: "eu".into(),
+                ..NodeStatus::default()
+            }],
+            ..StatusReply::default()
+        };
+        assert_eq!(
+            what_leaves(
+                &status,
+                "1",
+                "dry run: nothing was changed. Without it the cluster can lose 1 node"
+            ),
+            "fra1 (id 1, region eu, the node that answers this command) leaves the cluster for good. To join again, it \
+             needs an empty data directory and a new token. Without it the cluster can lose 1 node."
+        );
+    }
+}

@@ -1,0 +1,312 @@
+//! `holdfast snapshot …`: copies of the whole cluster.
+
+use std::fs::{self, File};
+use std::io::{self, IsTerminal, Read, Seek, Write};
+use std::os::fd::AsRawFd;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
+use std::panic::resume_unwind;
+use std::path::{Path, PathBuf};
+use std::thread;
+
+use clap::Subcommand;
+use holdfast_admin_proto::Empty;
+use holdfast_cluster::recovery::copy::{self, Contents};
+use holdfast_cluster::recovery::offline::{self, Purpose};
+use serde_json::{Value, json};
+
+use super::recover::{hex, report};
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::node::stopped::{Data, not_done, with_suffix};
+use crate::output::{self, Output};
+
+const NO_BACKUP: &str = "no backup was made";
+
+const SAVE: &str = r#"Examples:
+  holdfast snapshot save /root/holdfast.backup
+  holdfast snapshot save - | gpg --encrypt --recipient ops >backup.gpg
+  holdfast snapshot save --stopped /root/n3.backup --config /etc/holdfast/holdfast.toml   # as root"#;
+
+const RESTORE: &str = r#"Examples, as root, with the node stopped:
+  holdfast snapshot restore holdfast.backup --config /etc/holdfast/holdfast.toml
+  holdfast snapshot restore holdfast.backup --rehearsal --config /etc/holdfast/holdfast.toml
+  gpg --decrypt backup.gpg | holdfast snapshot restore - --config /etc/holdfast/holdfast.toml"#;
+
+const NOT_RESTORED: &str = "nothing was restored";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Snapshot {
+    /// Write a backup of all domains, accounts, keys and mail to a file. Guard the file as you guard the mail
+    #[command(after_help = SAVE)]
+    Save {
+        /// The file to write, which must not exist yet; - for standard output
+        file: PathBuf,
+        /// Save the data of the stopped node in --config instead
+        #[arg(long)]
+        stopped: bool,
+    },
+    /// Check a backup, and show what it has (exit 3 if it is damaged)
+    Inspect {
+        /// The backup; - for standard input
+        file: PathBuf,
+    },
+    /// Create a new cluster from a backup, in the empty data directory of the node in --config. Its mail is on
+    /// hold until you release it, because the old cluster may have delivered it
+    #[command(after_help = RESTORE)]
+    Restore {
+        /// The backup; - for standard input
+        file: PathBuf,
+        /// A backup of another node of the same cluster, for data that the first one lacks
+        #[arg(long, value_name = "FILE")]
+        with: Vec<PathBuf>,
+        /// Deliver the mail at once; mail that was delivered after the backup arrives twice
+        #[arg(long)]
+        deliver: bool,
+        /// Only try the backup: the new cluster opens all data, but never accepts mail, and sends and fetches nothing
+        #[arg(long, conflicts_with = "deliver")]
+        rehearsal: bool,
+    },
+}
+
+pub(crate) async fn run(
+    global: &Global,
+    command: Snapshot,
+    output: Output,
+) -> Result<Exit, Failure> {
+    match command {
+        Snapshot::Save {
+            file,
+            stopped: false,
+        } if is_standard(&file) => save_to_pipe(global).await?,
+        Snapshot::Save { file, .. } if is_standard(&file) => {
+            let (out, data) = (pipe_out()?, Data::of(global, NO_BACKUP)?);
+            let saved = data.read(NO_BACKUP).and_then(|stopped| {
+                let saved = stopped.write(out);
+                saved.map_err(|error| not_done(NO_BACKUP, &error))
+            });
+            data.hand_back(saved)?;
+        }
+        Snapshot::Save {
+            file,
+            stopped: false,
+        } => save(global, &file, output).await?,
+        Snapshot::Save {
+            file,
+            stopped: true,
+        } => {
+            let data = Data::of(global, NO_BACKUP)?;
+            let saved = data.read(NO_BACKUP).and_then(|stopped| {
+                let saved = stopped.save(&file);
+                saved.map_err(|error| not_done(NO_BACKUP, &error))
+            });
+            data.hand_back(saved)?;
+            show(&file, &checked(&file)?, output)?;
+        }
+        Snapshot::Inspect { file } => show(&file, &checked(&file)?, output)?,
+        Snapshot::Restore {
+            file,
+            with,
+            deliver,
+            rehearsal,
+        } => {
+            let purpose = if rehearsal {
+                Purpose::Rehearsal
+            } else {
+                Purpose::Recovery
+            };
+            let data = Data::of(global, NOT_RESTORED)?;
+            let failed = |error| not_done(NOT_RESTORED, &error);
+            offline::must_be_empty(&data.dir).map_err(failed)?;
+            let spooled = is_pipe(&file).then(|| spool(&file, &data.dir));
+            let spooled = spooled.transpose()?;
+            let file = spooled.as_ref().map_or(file, path_of);
+            let restored = offline::restore(&data.options(), &file, &with, deliver, purpose).await;
+            let restored = data.hand_back(restored.map_err(failed))?;
+            report(&restored, deliver, output)?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// From a running node.
+async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failure> {
+    let mut client = client::connect(global).await?;
+    let not_written = |error| {
+        Failure::new(NO_BACKUP, format!("{}: {error}", file.display()))
+            .fix("name a new file, on a disk with space for all mail")
+    };
+    if file.exists() {
+        return Err(not_written(io::Error::other("the file exists")));
+    }
+    let part = Part(with_suffix(file, ".part"));
+    let mut out = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&part.0)
+        .map_err(not_written)?;
+    receive(&mut client, |bytes| {
+        out.write_all(bytes).map_err(not_written)
+    })
+    .await?;
+    out.sync_all().map_err(not_written)?;
+    // A copy that was cut off has no end mark.
+    let contents = checked(&part.0)?;
+    fs::rename(&part.0, file).map_err(not_written)?;
+    show(file, &contents, output)
+}
+
+/// From a running node to standard output. The copy is checked on its way, and only the exit code tells the result.
+async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
+    let mut out = pipe_out()?;
+    let mut client = client::connect(global).await?;
+    let (from, mut to_check) = io::pipe()?;
+    let check = thread::spawn(move || copy::inspect(from));
+    let received = receive(&mut client, |bytes| {
+        // A check that has ended says why.
+        let _ended = to_check.write_all(bytes);
+        Ok(out.write_all(bytes)?)
+    });
+    received.await?;
+    out.flush()?;
+    drop(to_check);
+    let checked = check.join().unwrap_or_else(|panic| resume_unwind(panic));
+    checked.map_err(|error| Failure::new("the output cannot be used", error))?;
+    Ok(())
+}
+
+fn pipe_out() -> Result<io::Stdout, Failure> {
+    if io::stdout().is_terminal() {
+        return Err(Failure::new(NO_BACKUP, "standard output is a terminal")
+            .exit(Exit::Usage)
+            .fix("name a file, or pipe the output into a program"));
+    }
+    Ok(io::stdout())
+}
+
+/// Stores a copy that comes through a pipe, because a restore checks all of it before it uses any. The file is on the
+/// disk that gets the mail anyway. It has no name, so it is gone when the process ends.
+fn spool(pipe: &Path, data_dir: &Path) -> Result<File, Failure> {
+    let mut input = open(pipe).map_err(|error| unusable(pipe, &error))?;
+    let dir = data_dir.ancestors().find(|dir| dir.is_dir());
+    let path = (dir.unwrap_or(data_dir)).join(format!("arriving-copy.{}", std::process::id()));
+    let mut store = || {
+        let mut options = File::options();
+        options.read(true).write(true).create_new(true).mode(0o600);
+        let mut file = options.open(&path)?;
+        fs::remove_file(&path)?;
+        io::copy(&mut input, &mut file)?;
+        file.rewind()?;
+        Ok(file)
+    };
+    let file = store().map_err(|error: io::Error| {
+        Failure::new(NOT_RESTORED, format!("{}: {error}", path.display()))
+            .fix("run the command as root; from a pipe, it needs space for twice the backup")
+    })?;
+    copy::inspect(&file).map_err(|error| unusable(pipe, &error))?;
+    Ok(file)
+}
+
+/// The path at which this process can open a file without a name again.
+fn path_of(file: &File) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+async fn receive(
+    client: &mut Client,
+    mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
+) -> Result<(), Failure> {
+    let failed = |status| Failure::from_status(NO_BACKUP, &status);
+    let begun = client.snapshot_save(client::request(Empty {})).await;
+    let mut pieces = begun.map_err(failed)?.into_inner();
+    while let Some(piece) = pieces.message().await.map_err(failed)? {
+        write(&piece.bytes)?;
+    }
+    Ok(())
+}
+
+fn is_standard(file: &Path) -> bool {
+    file == Path::new("-")
+}
+
+/// Whether the file can be read only once.
+fn is_pipe(file: &Path) -> bool {
+    is_standard(file) || fs::metadata(file).is_ok_and(|it| it.file_type().is_fifo())
+}
+
+/// An unfinished copy, which is removed after an error.
+struct Part(PathBuf);
+
+impl Drop for Part {
+    fn drop(&mut self) {
+        // A finished copy has another name.
+        let _gone = fs::remove_file(&self.0);
+    }
+}
+
+/// Reads and checks a copy.
+fn checked(file: &Path) -> Result<Contents, Failure> {
+    let read = open(file).and_then(copy::inspect);
+    read.map_err(|error| unusable(file, &error))
+}
+
+fn open(file: &Path) -> io::Result<Box<dyn Read>> {
+    if !is_standard(file) {
+        return Ok(Box::new(File::open(file)?));
+    }
+    if io::stdin().is_terminal() {
+        let text = "it is a terminal; name a file, or pipe the backup in";
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
+    }
+    Ok(Box::new(io::stdin()))
+}
+
+fn unusable(file: &Path, error: &io::Error) -> Failure {
+    let exit = match error.kind() {
+        io::ErrorKind::NotFound => Exit::NotFound,
+        io::ErrorKind::InvalidInput => Exit::Usage,
+        _ => Exit::Unhealthy,
+    };
+    let name = if is_standard(file) {
+        "standard input".to_owned()
+    } else {
+        file.display().to_string()
+    };
+    Failure::new(format!("{name} cannot be used"), error).exit(exit)
+}
+
+fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure> {
+    let head = &contents.head;
+    if output.is_json() {
+        output.json("snapshot/v1", &as_json(file, contents))?;
+        return Ok(());
+    }
+    output.line(format!(
+        "{}: cluster {} up to entry {}, written by {} at {}; {} rows, {}, {}. The backup is complete.",
+        file.display(),
+        hex(&head.cluster_id),
+        head.index,
+        output::plain(&head.node),
+        output::rfc3339(head.at_ms / 1000 * 1000).unwrap_or_default(),
+        contents.rows,
+        output::count(contents.bodies.len() as u64, "message body"),
+        output::bytes(contents.bytes)
+    ))?;
+    Ok(())
+}
+
+fn as_json(file: &Path, contents: &Contents) -> Value {
+    let head = &contents.head;
+    json!({
+        "file": file,
+        "cluster_id": hex(&head.cluster_id),
+        "node": head.node,
+        "at": output::rfc3339(head.at_ms),
+        "entry": head.index,
+        "rows": contents.rows,
+        "bodies": contents.bodies.len(),
+        "bytes": contents.bytes,
+    })
+}

@@ -1,0 +1,388 @@
+//! `holdfast plan …`: what is on offer.
+
+use std::collections::BTreeMap;
+
+use clap::{Args, Subcommand};
+use holdfast_admin_proto::{Plan as Shown, PlanName, PlanSetRequest};
+use holdfast_operations::domains::settings;
+use holdfast_proto::ledger::Policy;
+use holdfast_proto::with_plan_settings;
+use serde_json::{Value, json};
+use tonic::{Code, Status};
+
+use super::money::{self, Money};
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::domain::change_line;
+use crate::domain::flags::{self, Settings};
+use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output};
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Plan {
+    /// Offer a new plan
+    #[command(after_help = ADD)]
+    Add {
+        /// Letters, digits and ._-
+        name: String,
+        /// What a month costs: "5.00 EUR", …
+        #[arg(long, value_name = "MONEY", value_parser = money::parse)]
+        price: Money,
+        #[command(flatten)]
+        offer: Offer,
+    },
+    /// Change what a plan offers, at once for all domains that are on it; what is not named stays as it
+    /// is, and the current month is billed at the new price
+    Set {
+        /// The plan
+        name: String,
+        /// What a month costs: "5.00 EUR", …
+        #[arg(long, value_name = "MONEY", value_parser = money::parse)]
+        price: Option<Money>,
+        #[command(flatten)]
+        offer: Offer,
+        #[arg(long, help = EXPIRE_NOW)]
+        expire_now: bool,
+        /// Only say what would change
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// All plans
+    List,
+    /// One plan
+    Show {
+        /// The plan
+        name: String,
+    },
+    /// Remove a plan; refused while a domain is on it
+    Remove {
+        /// The plan
+        name: String,
+    },
+}
+
+const ADD: &str = r#"Example:
+  holdfast plan add basic --price "5.00 EUR" --quota 1GB --step 1GB --step-price "2.00 EUR""#;
+
+/// What a plan gives its domains; what is not named stays as it is, or is as for a domain on no
+/// plan.
+#[derive(Args, Clone, Debug)]
+pub(crate) struct Offer {
+    #[command(flatten)]
+    settings: Settings<true>,
+    /// What one step of extra quota adds: 1GB, …; `none`: there are no steps [unless set: none]
+    #[arg(long, value_name = "BYTES", value_parser = settings::parse_size)]
+    step: Option<u64>,
+    /// What a month of one step costs: "2.00 EUR", …
+    #[arg(long, value_name = "MONEY", value_parser = money::parse)]
+    step_price: Option<Money>,
+    /// How many of our hosts `domain dns` tells to put into the domain's MX records [unless set: 3]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
+    hosts: Option<u32>,
+    /// Whether its customers can turn on reading and answering mail in the portal [unless set: yes]
+    #[arg(long, value_name = "yes|no", value_parser = clap::builder::BoolishValueParser::new(), hide_possible_values = true)]
+    reading: Option<bool>,
+}
+
+pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Result<Exit, Failure> {
+    match command {
+        Plan::Add { name, price, offer } => {
+            let plan = offered(&name, Some(price), &offer)?;
+            let mut client = client::connect(global).await?;
+            add(&mut client, plan, output).await?;
+        }
+        Plan::Set {
+            name,
+            price,
+            offer,
+            expire_now,
+            dry_run,
+        } => {
+            let plan = offered(&name, price, &offer)?;
+            let mut client = client::connect(global).await?;
+            set(&mut client, plan, expire_now, dry_run, output).await?;
+        }
+        Plan::List => {
+            let plans = plans(&mut client::connect(global).await?, "").await?;
+            if plans.is_empty() && !output.is_json() {
+                eprintln!(
+                    "No plan yet. Add one: holdfast plan add NAME --price \"5.00 EUR\" --quota 1GB"
+                );
+            } else {
+                show(&plans, output)?;
+            }
+        }
+        Plan::Show { name } => {
+            show(
+                &plans(&mut client::connect(global).await?, &name).await?,
+                output,
+            )?;
+        }
+        Plan::Remove { name } => {
+            let mut client = client::connect(global).await?;
+            let failed = format!("the plan {name} was not removed");
+            let request = PlanName { name: name.clone() };
+            client::answer(&failed, client.plan_remove(client::request(request))).await?;
+            if output.is_json() {
+                output.json("plan-remove/v1", &json!({"name": name}))?;
+            } else {
+                output.line(format!("Plan {name} removed."))?;
+            }
+        }
+    }
+    Ok(Exit::Done)
+}
+
+/// The plan with what was named of it.
+fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
+    let step_price = offer.step_price.clone();
+    if let (Some(price), Some(step)) = (&price, &step_price)
+        && price.currency != step.currency
+    {
+        let why = format!(
+            "its price is in {}, and that of a step in {}",
+            price.currency, step.currency
+        );
+        return Err(Failure::new(format!("the plan {name} was not set"), why)
+            .fix("name both in one currency")
+            .exit(Exit::Usage));
+    }
+    let minor = |money: &Option<Money>| money.as_ref().map(|money| money.minor);
+    let Settings(policy) = offer.settings;
+    let plan = Shown {
+        name: name.to_owned(),
+        price: minor(&price),
+        step_price: minor(&step_price),
+        currency: price.or(step_price).map(|money| money.currency),
+        step_bytes: offer.step,
+        mx_hosts: offer.hosts,
+        reading: offer.reading,
+        ..Shown::default()
+    };
+    Ok(with_plan_settings!(plan, policy))
+}
+
+/// What domains on the plan get, as if it was set for them.
+fn policy(plan: &Shown) -> Policy {
+    with_plan_settings!(Policy::default(), plan)
+}
+
+async fn add(client: &mut Client, plan: Shown, output: Output) -> Result<(), Failure> {
+    let (name, offers) = (plan.name.clone(), sizes(&plan));
+    let request = PlanSetRequest {
+        plan: Some(plan),
+        must_be_new: true,
+        expire_now: false,
+    };
+    let failed = format!("the plan {name} was not added");
+    client::answer(&failed, client.plan_set(client::request(request))).await?;
+    if output.is_json() {
+        return Ok(output.json("plan-set/v1", &json!({"name": name, "done": "added"}))?);
+    }
+    Ok(output.line(format!(
+        "Plan {name} added{offers}. Put a domain on it: holdfast domain set DOMAIN --plan {name}"
+    ))?)
+}
+
+async fn set(
+    client: &mut Client,
+    plan: Shown,
+    expire_now: bool,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (name, named) = (plan.name.clone(), terms(&plan));
+    // If the plan cannot be read, the change says why.
+    let before = plans(client, &name).await.unwrap_or_default();
+    let before: BTreeMap<&str, String> = before.iter().flat_map(terms).collect();
+    let request = client::request(PlanSetRequest {
+        plan: Some(plan),
+        must_be_new: false,
+        expire_now,
+    });
+    let asked = async {
+        if !dry_run {
+            return client.plan_set(request).await;
+        }
+        client.plan_preview(request).await.map_err(|status| match status.code() {
+            Code::Unimplemented => Status::failed_precondition(
+                "the node runs an older version, which has no dry run for plans\nfix: upgrade the node, or ask \
+                 another one with --node",
+            ),
+            _ => status,
+        })
+    };
+    let reply = client::answer(&format!("the plan {name} was not changed"), asked).await?;
+    if output.is_json() {
+        let changed = named
+            .iter()
+            .filter(|(key, after)| before.get(key) != Some(after));
+        let changes: Value = changed
+            .map(|(key, after)| {
+                (
+                    key.replace('-', "_"),
+                    json!({"before": before.get(key), "after": after}),
+                )
+            })
+            .collect();
+        let value = json!({
+            "name": name,
+            "done": "changed",
+            "dry_run": dry_run,
+            "changes": changes,
+            "shortened": shortened::as_json(reply.shortened.as_ref()),
+        });
+        return Ok(output.json("plan-set/v1", &value)?);
+    }
+    if expire_now && named.is_empty() && reply.shortened.is_none() {
+        return Ok(output.line(NO_GRACE)?);
+    }
+    let mut lines = vec![if dry_run {
+        format!("Plan {name} could be changed. Nothing was changed.")
+    } else {
+        format!("Plan {name} changed, for all domains that are on it.")
+    }];
+    for (key, after) in &named {
+        let before = before.get(key).map(String::as_str);
+        lines.push(format!("  {}", change_line(key, before, after)));
+    }
+    if let Some(mail) = &reply.shortened {
+        let (set, undo) = (format!("plan set {name}"), shortened::former_lifetime(mail));
+        lines.extend(shortened::lines(mail, &set, &undo, !dry_run));
+    }
+    for line in lines {
+        output.line(line)?;
+    }
+    Ok(())
+}
+
+/// What a plan or a change of it names, as it is typed.
+fn terms(plan: &Shown) -> Vec<(&'static str, String)> {
+    let amount = |minor: u64| money::amount(minor, plan.currency());
+    let own = [
+        ("price", plan.price.map(amount)),
+        ("step", plan.step_bytes.map(settings::size)),
+        ("step-price", plan.step_price.map(amount)),
+        ("hosts", plan.mx_hosts.map(hosts)),
+    ];
+    let own = own.into_iter().filter_map(|(key, text)| Some((key, text?)));
+    own.chain(flags::texts(&policy(plan))).collect()
+}
+
+fn hosts(hosts: u32) -> String {
+    if hosts == 0 { 3 } else { hosts }.to_string()
+}
+
+/// The sizes that were named: a number without a unit is bytes.
+fn sizes(plan: &Shown) -> String {
+    let named = [("quota", plan.quota_bytes), ("step", plan.step_bytes)];
+    let named = named.into_iter();
+    named
+        .filter_map(|(name, bytes)| Some(format!(", {name} {}", settings::size(bytes?))))
+        .collect()
+}
+
+/// All plans, or the one of that name.
+async fn plans(client: &mut Client, name: &str) -> Result<Vec<Shown>, Failure> {
+    let failed = "the plans are not known";
+    let name = name.to_owned();
+    let mut older = client.clone();
+    let mut pages = client::pages(
+        failed,
+        client.plan_pages(client::request(PlanName { name: name.clone() })),
+        older.plans(client::request(PlanName { name })),
+    )
+    .await?;
+    let mut plans = Vec::new();
+    while let Some(page) = pages.next(failed).await? {
+        plans.extend(page.plans);
+    }
+    Ok(plans)
+}
+
+fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
+    if output.is_json() {
+        for plan in plans {
+            output.json("plan/v1", &as_json(plan))?;
+        }
+        return Ok(());
+    }
+    let columns = [
+        "PLAN",
+        "PRICE",
+        "QUOTA",
+        "MESSAGES",
+        "STEP",
+        "STEP PRICE",
+        "HOSTS",
+        "LIFETIME",
+        "WHEN FULL",
+        "PROBE",
+        "PING",
+        "DOMAINS",
+        "KEEP FINISHED",
+        "READING",
+    ];
+    let numbers = [
+        "PRICE",
+        "QUOTA",
+        "MESSAGES",
+        "STEP",
+        "STEP PRICE",
+        "DOMAINS",
+    ];
+    let mut table = output::table(&columns, &numbers);
+    for plan in plans {
+        let currency = plan.currency();
+        let (step, step_price) = match plan.step_bytes() {
+            0 => ("-".to_owned(), "-".to_owned()),
+            bytes => (
+                settings::size(bytes),
+                money::amount(plan.step_price(), currency),
+            ),
+        };
+        let set: BTreeMap<&str, String> = flags::texts(&policy(plan)).collect();
+        let set = |name: &str| set.get(name).cloned().unwrap_or_default();
+        table.add_row(vec![
+            plan.name.clone(),
+            money::amount(plan.price(), currency),
+            set("quota"),
+            set("quota-messages"),
+            step,
+            step_price,
+            hosts(plan.mx_hosts()),
+            set("hold"),
+            set("when-full"),
+            set("probe"),
+            set("ping"),
+            plan.domains.to_string(),
+            set("keep-finished"),
+            if plan.reading == Some(false) {
+                "no"
+            } else {
+                "yes"
+            }
+            .to_owned(),
+        ]);
+    }
+    output.table(&table)?;
+    Ok(())
+}
+
+/// `null` for what has no limit or no end, and for steps that cannot be had.
+fn as_json(plan: &Shown) -> Value {
+    let has_steps = plan.step_bytes() > 0;
+    let currency = plan.currency();
+    let mut value = flags::as_json(&policy(plan));
+    value["name"] = json!(plan.name);
+    value["currency"] = json!(currency);
+    value["price"] = json!(money::decimal(plan.price().into(), currency));
+    value["step_bytes"] = json!(has_steps.then(|| plan.step_bytes()));
+    value["step_price"] =
+        json!(has_steps.then(|| money::decimal(plan.step_price().into(), currency)));
+    value["mx_hosts"] = json!((plan.mx_hosts() > 0).then(|| plan.mx_hosts()));
+    value["reading"] = json!(plan.reading != Some(false));
+    value["domains"] = json!(plan.domains);
+    value
+}

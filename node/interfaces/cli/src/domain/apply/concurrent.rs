@@ -1,0 +1,102 @@
+//! Does the same work for many domains at a time, and returns the results in order.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+use tokio::sync::Semaphore;
+use tokio::task::JoinHandle;
+
+use crate::failure::Failure;
+
+/// Domains at a time. Each waits for the DNS or for a quorum, and changes that wait together share a log entry.
+const AT_ONCE: usize = 128;
+
+/// Results that may wait for an earlier one. So a domain whose name servers do not answer holds up no other.
+const AHEAD: usize = 8192;
+
+/// After a failure, the work that has begun is finished, and no more begins.
+pub(crate) struct SideBySide<I, T> {
+    work: I,
+    /// `None` from a task: its work did not begin.
+    tasks: VecDeque<JoinHandle<Option<Result<T, Failure>>>>,
+    turns: Arc<Semaphore>,
+}
+
+impl<I, T> SideBySide<I, T>
+where
+    I: Iterator<Item: Future<Output = Result<T, Failure>> + Send + 'static>,
+    T: Send + 'static,
+{
+    pub(crate) fn new(work: I) -> Self {
+        Self {
+            work,
+            tasks: VecDeque::new(),
+            turns: Arc::new(Semaphore::new(AT_ONCE)),
+        }
+    }
+
+    pub(crate) async fn next(&mut self) -> Option<Result<T, Failure>> {
+        loop {
+            for work in self.work.by_ref().take(AHEAD - self.tasks.len()) {
+                let turns = Arc::clone(&self.turns);
+                self.tasks.push_back(tokio::spawn(async move {
+                    let _turn = turns.acquire().await.ok()?;
+                    Some(work.await.inspect_err(|_| turns.close()))
+                }));
+            }
+            match self.tasks.pop_front()?.await {
+                Ok(None) => {}
+                Ok(result) => return result,
+                Err(error) => {
+                    return Some(Err(Failure::new("the work on a domain broke off", error)));
+                }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tokio::sync::Notify;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_slow_domain_holds_up_no_other_and_keeps_its_place() {
+        static LAST_IS_DONE: Notify = Notify::const_new();
+        let mut results = SideBySide::new((0..=1000).map(|number| async move {
+            match number {
+                0 => LAST_IS_DONE.notified().await,
+                1000 => LAST_IS_DONE.notify_one(),
+                _ => {}
+            }
+            Ok(number)
+        }));
+        for number in 0..=1000 {
+            assert_eq!(results.next().await.and_then(Result::ok), Some(number));
+        }
+        assert!(results.next().await.is_none());
+    }
+
+    #[tokio::test]
+    async fn after_a_failure_all_work_that_began_has_a_result() {
+        static BEGUN: AtomicUsize = AtomicUsize::new(0);
+        let mut results = SideBySide::new((0..1000).map(|number| async move {
+            BEGUN.fetch_add(1, Ordering::Relaxed);
+            tokio::task::yield_now().await;
+            match number {
+                3 => Err(Failure::new("not changed", "no quorum")),
+                _ => Ok(()),
+            }
+        }));
+        let mut count = 0;
+        while let Some(result) = results.next().await {
+            assert_eq!(result.is_err(), count == 3);
+            count += 1;
+        }
+        assert_eq!(count, BEGUN.load(Ordering::Relaxed));
+        assert!((4..1000).contains(&count), "{count}");
+    }
+}

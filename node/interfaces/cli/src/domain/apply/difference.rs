@@ -1,0 +1,502 @@
+//! The difference between a domain and a file for `domain apply`, and the requests that change the domain.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_admin_proto::{
+    AskersSetRequest, Domain as Shown, DomainSetRequest, RecipientsSetReply, RecipientsSetRequest,
+    Route as ShownRoute, RouteSetRequest, Shortened,
+};
+use holdfast_mail::Domain;
+use holdfast_operations::domains::settings::RECIPIENTS_MAX;
+use holdfast_proto::ledger::{PickupAcl, Policy};
+use holdfast_recipient_files as files;
+
+use crate::client::{self, Client};
+use crate::domain::change::{Subscription, of_plans, send, way_back};
+use crate::domain::file::entry::Entry;
+use crate::domain::route::{self, Checked, Route};
+use crate::domain::shortened::former_lifetime;
+use crate::domain::{flags, or_none, pickup_acl_request, recipients};
+use crate::failure::{Exit, Failure};
+use crate::output;
+
+/// One setting that is not as the file says.
+#[derive(Debug, PartialEq)]
+pub(crate) struct Change {
+    /// The key in the file.
+    pub(crate) key: String,
+    /// `None`: the domain is new.
+    pub(crate) before: Option<String>,
+    pub(crate) after: String,
+}
+
+/// What a person allows although it can cost mail.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Allowed {
+    pub(crate) expire_now: bool,
+    pub(crate) confirm_removal: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Difference {
+    pub(crate) name: Domain,
+    pub(crate) is_new: bool,
+    pub(crate) changes: Vec<Change>,
+    /// The queued mail whose lifetime becomes shorter, and the options of `domain set` that undo it.
+    pub(crate) shortened: Option<(Shortened, String)>,
+    /// What becomes of the names that the list loses, or has lost.
+    pub(crate) loss: RecipientsSetReply,
+    allowed: Allowed,
+    domain: Option<DomainSetRequest>,
+    route: Option<RouteSetRequest>,
+    pickup_acl: Option<AskersSetRequest>,
+    recipients: Option<RecipientsSetRequest>,
+}
+
+impl Difference {
+    /// Asks a node what would change, and whether it would do it. It changes nothing.
+    pub(crate) async fn of(
+        mut client: Client,
+        entry: Entry,
+        known: Option<Shown>,
+        allowed: Allowed,
+    ) -> Result<Self, Failure> {
+        let failed = format!(
+            "line {}: {} cannot be as the file says; nothing was changed",
+            entry.line,
+            entry.name.to_unicode()
+        );
+        let mut found = Self {
+            name: entry.name.clone(),
+            is_new: known.is_none(),
+            changes: Vec::new(),
+            shortened: None,
+            loss: RecipientsSetReply {
+                lost: known.as_ref().map_or(0, |known| known.lost_names),
+                ..RecipientsSetReply::default()
+            },
+            allowed,
+            domain: None,
+            route: None,
+            pickup_acl: None,
+            recipients: None,
+        };
+        let known = known.as_ref();
+        found
+            .compare_domain(&mut client, &entry, known, &failed)
+            .await?;
+        found
+            .compare_route(&mut client, &entry, known, &failed)
+            .await?;
+        found.compare_pickup_acl(&entry, known);
+        found
+            .compare_recipients(&mut client, &entry, &failed)
+            .await?;
+        Ok(found)
+    }
+
+    fn add(&mut self, key: &str, before: Option<String>, after: String) {
+        self.changes.push(Change {
+            key: key.replace('-', "_"),
+            before: before.filter(|_| !self.is_new),
+            after,
+        });
+    }
+
+    async fn compare_domain(
+        &mut self,
+        client: &mut Client,
+        entry: &Entry,
+        known: Option<&Shown>,
+        failed: &str,
+    ) -> Result<(), Failure> {
+        let new = Shown::default();
+        let before = known.unwrap_or(&new);
+        let primary = entry.primary.clone().unwrap_or_default();
+        if self.is_new && !entry.name.as_str().contains('.') {
+            let why = "the domain is new, and its name has no dot";
+            return Err(Failure::new(failed, why)
+                .exit(Exit::Usage)
+                .fix("write the whole name, such as example.org"));
+        }
+        if self.is_new && primary.is_empty() {
+            return Err(
+                Failure::new(failed, "the domain is new, and has no primary")
+                    .exit(Exit::Usage)
+                    .fix(format!(
+                        "write: primary = \"mail.{}:25\"; or add --primary mx",
+                        entry.name
+                    )),
+            );
+        }
+        let subscription = subscription(&entry.subscription, before);
+        let changed = settings(&entry.settings, before);
+        let ends_grace = self.allowed.expire_now && before.shortened.is_some();
+        let mut request = DomainSetRequest {
+            name: entry.name.to_string(),
+            primary: if primary == before.primary {
+                String::new()
+            } else {
+                primary
+            },
+            policy: (!changed.is_empty()).then_some(entry.settings),
+            must_exist: !self.is_new,
+            expire_now: self.allowed.expire_now,
+            dry_run: true,
+            ..of_plans(&subscription)
+        };
+        let is_named = !request.primary.is_empty() || subscription != Subscription::default();
+        if is_named || request.policy.is_some() || ends_grace {
+            let asked = client.domain_set(client::request(request.clone()));
+            let answer = client::answer(failed, asked).await;
+            let plan = subscription.plan.as_deref().unwrap_or_default();
+            let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
+            let names_lifetime = entry.settings.hold_ms.is_some();
+            self.shortened = answer.shortened.map(|shortened| {
+                let undo = way_back(known, &subscription, names_lifetime, &shortened);
+                (shortened, undo)
+            });
+            if !request.primary.is_empty() && answer.primary == before.primary {
+                // The same server in another notation.
+                request.primary.clear();
+            } else if !request.primary.is_empty() {
+                self.add("primary", Some(before.primary.clone()), answer.primary);
+            }
+        }
+        for (name, old, new) in changed {
+            self.add(name, old, new);
+        }
+        if let Some(plan) = &subscription.plan {
+            self.add("plan", Some(or_none(&before.plan)), plan.clone());
+        }
+        if let Some(steps) = subscription.extra_steps {
+            let old = before.extra_steps.to_string();
+            self.add("extra_steps", Some(old), steps.to_string());
+        }
+        if subscription.follow_plan {
+            self.add("follow_plan", Some("no".to_owned()), "yes".to_owned());
+        }
+        if ends_grace {
+            self.add("grace", Some("running".to_owned()), "ended".to_owned());
+        }
+        request.dry_run = false;
+        let is_needed = !self.changes.is_empty();
+        self.domain = is_needed.then_some(request);
+        Ok(())
+    }
+
+    async fn compare_route(
+        &mut self,
+        client: &mut Client,
+        entry: &Entry,
+        known: Option<&Shown>,
+        failed: &str,
+    ) -> Result<(), Failure> {
+        let request = self.domain.as_ref();
+        let has_new_primary = request.is_some_and(|request| !request.primary.is_empty());
+        // A new domain has no route that could conflict with its primary.
+        if entry.route == Route::default() && (self.is_new || !has_new_primary) {
+            return Ok(());
+        }
+        let old = known.and_then(|known| known.route.clone());
+        let old = old.unwrap_or_else(|| ShownRoute {
+            tls: "opportunistic".to_owned(),
+            ..ShownRoute::default()
+        });
+        let mut asked = entry.route.clone();
+        if asked.secret_file.is_none() && asked.login.as_ref() == Some(&old.user) {
+            // Its secret stays too.
+            asked.login = None;
+        }
+        if asked.secret_file.is_none() && asked.login.is_some() {
+            return Err(Failure::new(failed, "the login is new, and has no secret")
+                .exit(Exit::Usage)
+                .fix("write the secret into a file, and add: secret_file = \"FILE\""));
+        }
+        let request = route::request(&entry.name.to_string(), &asked, failed)?;
+        let primary = known.map(|known| &known.primary[..]);
+        let Checked { request, new } =
+            Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
+        // What the file says of the route goes with a new primary, also if this node takes it to be so already.
+        let is_part_of_move = has_new_primary && !self.is_new && asked != Route::default();
+        if !new.changed {
+            self.route = is_part_of_move.then_some(request);
+            return Ok(());
+        }
+        let changes = self.changes.len();
+        for (key, old, new) in route::changes(&old, &new) {
+            self.add(&key, Some(old), new);
+        }
+        if self.changes.len() == changes && asked.secret_file.is_some() {
+            let login = new.user.clone();
+            self.add(
+                "login",
+                Some(login.clone()),
+                format!("{login}, with another secret"),
+            );
+        }
+        self.route = Some(request);
+        Ok(())
+    }
+
+    fn compare_pickup_acl(&mut self, entry: &Entry, known: Option<&Shown>) {
+        let Some(wanted) = &entry.pickup_acl else {
+            return;
+        };
+        let before = known.and_then(|known| known.askers.as_ref());
+        let before = before.map_or_else(|| vec!["anybody".to_owned()], pickup_acl);
+        let sorted = |texts: &[String]| texts.iter().cloned().collect::<BTreeSet<_>>();
+        if sorted(wanted) != sorted(&before) {
+            self.add("pickup_acl", Some(before.join(", ")), wanted.join(", "));
+            self.pickup_acl = Some(pickup_acl_request(entry.name.as_str(), wanted));
+        }
+    }
+
+    async fn compare_recipients(
+        &mut self,
+        client: &mut Client,
+        entry: &Entry,
+        failed: &str,
+    ) -> Result<(), Failure> {
+        let name = entry.name.as_str();
+        let wanted = match (&entry.listed, &entry.listed_file) {
+            (Some(names), _) => names.clone(),
+            (None, Some(file)) => {
+                let found = recipients::read(file, name, failed)?;
+                for sentence in found.left_out.sentences() {
+                    eprintln!("{}: left out: {sentence}", file.display());
+                }
+                found.names
+            }
+            (None, None) => return Ok(()),
+        };
+        if wanted.len() > RECIPIENTS_MAX {
+            let why = format!(
+                "the list has {} names, and a domain has at most {RECIPIENTS_MAX}",
+                wanted.len()
+            );
+            return Err(Failure::new(failed, why)
+                .exit(Exit::Usage)
+                .fix("have the primary asked instead: recipients = \"verify\""));
+        }
+        let listed = if self.is_new {
+            Vec::new()
+        } else {
+            recipients::listed(client, name, failed).await?
+        };
+        let listed: BTreeSet<String> = listed.into_iter().collect();
+        let difference = files::Difference::of(&listed, &wanted, &BTreeSet::new(), true);
+        let confirms = self.allowed.confirm_removal && self.loss.lost > 0;
+        if difference.is_empty() && !confirms {
+            return Ok(());
+        }
+        let count = |names: &BTreeSet<String>| output::count(names.len() as u64, "name");
+        let mut after = count(&wanted);
+        for (what, names) in [("new", &difference.added), ("removed", &difference.removed)] {
+            if !names.is_empty() {
+                after.push_str(&format!(", {what}: {}", recipients::some(names)));
+            }
+        }
+        if difference.is_empty() {
+            self.add(
+                "lost_names",
+                Some(self.loss.lost.to_string()),
+                "0".to_owned(),
+            );
+        } else {
+            self.add("listed", Some(count(&listed)), after);
+        }
+        let whole = |names: Vec<String>| -> Vec<String> {
+            let names = names.into_iter();
+            names
+                .map(|local| recipients::understood(local, name))
+                .collect()
+        };
+        // One request, so that the cluster sees how much the list loses.
+        let request = RecipientsSetRequest {
+            domain: name.to_owned(),
+            add: whole(difference.added),
+            remove: whole(difference.removed),
+            clear: false,
+            confirm_removal: self.allowed.confirm_removal,
+        };
+        if !request.remove.is_empty() || self.loss.lost > 0 {
+            self.loss = recipients::set(client, request.clone(), true, failed).await?;
+        }
+        self.recipients = Some(request);
+        Ok(())
+    }
+
+    /// Makes the domain as the file says.
+    pub(crate) async fn make(mut self, mut client: Client) -> Result<Self, Failure> {
+        let failed = format!("{} is not yet as the file says", self.name.to_unicode());
+        let is_list_first = self.is_list_first();
+        if is_list_first {
+            self.set_recipients(&mut client, &failed).await?;
+        }
+        let made = send(
+            &mut client,
+            self.domain.clone(),
+            self.route.clone(),
+            &failed,
+        )
+        .await?;
+        if self.domain.is_some() {
+            // Mail has come and gone since the comparison.
+            let undo = self.shortened.take().map(|(_, undo)| undo);
+            self.shortened = made.shortened.map(|shortened| {
+                let undo = undo.unwrap_or_else(|| former_lifetime(&shortened));
+                (shortened, undo)
+            });
+        }
+        if let Some(pickup_acl) = self.pickup_acl.clone() {
+            client::answer(&failed, client.askers_set(client::request(pickup_acl))).await?;
+        }
+        if !is_list_first {
+            self.set_recipients(&mut client, &failed).await?;
+        }
+        Ok(self)
+    }
+
+    /// Whether the list must be complete before the domain takes mail only for the names on it.
+    fn is_list_first(&self) -> bool {
+        let policy = self.domain.as_ref().and_then(|request| request.policy);
+        !self.is_new && policy.is_some_and(|policy| policy.listed_only == Some(true))
+    }
+
+    async fn set_recipients(&mut self, client: &mut Client, failed: &str) -> Result<(), Failure> {
+        if let Some(list) = self.recipients.clone() {
+            self.loss = recipients::set(client, list, false, failed).await?;
+        }
+        Ok(())
+    }
+}
+
+/// What is asked for of plans and is not so yet.
+fn subscription(asked: &Subscription, before: &Shown) -> Subscription {
+    let plan = asked.plan.clone();
+    let own = before.own.unwrap_or_default();
+    let has_own = flags::texts(&own).any(|(name, _)| flags::of_plans().any(|known| known == name));
+    Subscription {
+        plan: plan.filter(|plan| *plan != or_none(&before.plan)),
+        extra_steps: asked
+            .extra_steps
+            .filter(|steps| *steps != before.extra_steps),
+        follow_plan: asked.follow_plan && has_own,
+    }
+}
+
+/// The settings that are others than in the file, with their value before and after.
+fn settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>, String)> {
+    // What was set for the domain may be out of bounds, and is not in force then.
+    let own: BTreeMap<&str, String> = flags::texts(&before.own.unwrap_or_default()).collect();
+    let all: BTreeMap<&str, String> = flags::texts(&before.policy.unwrap_or_default()).collect();
+    flags::texts(asked)
+        .map(|(name, new)| (name, own.get(name).or(all.get(name)).cloned(), new))
+        .filter(|(_, old, new)| old.as_ref() != Some(new))
+        .collect()
+}
+
+/// Who may ask for delivery, as a file says it.
+pub(crate) fn pickup_acl(pickup_acl: &PickupAcl) -> Vec<String> {
+    match (pickup_acl.anybody, &pickup_acl.networks[..]) {
+        (true, _) => vec!["anybody".to_owned()],
+        (false, []) => vec!["nobody".to_owned()],
+        (false, networks) => networks.to_vec(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_operations::domains::settings::{SETTINGS, together};
+
+    use super::*;
+
+    fn policy(texts: &[(&str, &str)]) -> Policy {
+        together(texts.iter().map(|(name, text)| {
+            let setting = SETTINGS.iter().find(|setting| setting.name == *name);
+            setting.unwrap().parse(text).unwrap()
+        }))
+    }
+
+    #[test]
+    fn only_what_differs_is_told() {
+        let before = Shown {
+            policy: Some(policy(&[
+                ("hold", "5d"),
+                ("quota", "none"),
+                ("probe", "10s"),
+            ])),
+            // Below the least, which is in force instead.
+            own: Some(policy(&[("probe", "1s")])),
+            ..Shown::default()
+        };
+        let reported = |texts: &[(&str, &str)]| -> Vec<String> {
+            settings(&policy(texts), &before)
+                .into_iter()
+                .map(|(name, old, new)| format!("{name}: {} -> {new}", old.unwrap_or_default()))
+                .collect()
+        };
+        assert!(reported(&[("hold", "5d"), ("probe", "1s")]).is_empty());
+        assert_eq!(
+            reported(&[("hold", "5d"), ("quota", "500MB")]),
+            ["quota: none -> 500 MB"]
+        );
+        assert_eq!(reported(&[("probe", "10s")]), ["probe: 1s -> 10s"]);
+    }
+
+    /// Mail for a recipient who is not on the old list would be refused meanwhile.
+    #[test]
+    fn a_list_is_complete_before_only_its_names_are_taken() {
+        let mut difference = Difference {
+            name: Domain::parse("a.example").unwrap(),
+            is_new: false,
+            changes: Vec::new(),
+            shortened: None,
+            loss: RecipientsSetReply::default(),
+            allowed: Allowed::default(),
+            domain: Some(DomainSetRequest {
+                policy: Some(policy(&[("recipients", "listed")])),
+                ..DomainSetRequest::default()
+            }),
+            route: None,
+            pickup_acl: None,
+            recipients: None,
+        };
+        assert!(difference.is_list_first());
+        // Without a domain, there is no list.
+        difference.is_new = true;
+        assert!(!difference.is_list_first());
+        difference.is_new = false;
+        difference.domain = None;
+        assert!(!difference.is_list_first());
+    }
+
+    #[test]
+    fn a_route_is_told_key_by_key() {
+        let old = ShownRoute {
+            tls: "opportunistic".to_owned(),
+            ..ShownRoute::default()
+        };
+        let new = ShownRoute {
+            tls: "verified".to_owned(),
+            user: "backup".to_owned(),
+            by_mx: true,
+            certificate: true,
+            changed: true,
+            ..ShownRoute::default()
+        };
+        let reported: Vec<String> = route::changes(&old, &new)
+            .into_iter()
+            .map(|(key, old, new)| format!("{key}: {old} -> {new}"))
+            .collect();
+        assert_eq!(
+            reported,
+            [
+                "client_certificate: no -> yes",
+                "login: none -> backup",
+                "tls: opportunistic -> verified"
+            ]
+        );
+    }
+}

@@ -1,0 +1,306 @@
+//! `holdfast domain export`: domains as a file for `domain apply`.
+
+use std::collections::BTreeMap;
+
+use clap::Args;
+use holdfast_admin_proto::{Domain as Shown, DomainName, Route};
+use holdfast_mail::address::to_unicode;
+use holdfast_operations::domains::recipients::loss_sentence;
+use serde_json::json;
+
+use super::concurrent::SideBySide;
+use super::difference::pickup_acl;
+use super::is_complete;
+use crate::client::{self, Client};
+use crate::domain::file::Value;
+use crate::domain::file::csv::record;
+use crate::domain::file::entry::keys;
+use crate::domain::route::typed;
+use crate::domain::{flags, pages, recipients, route};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+
+/// Letters that a spreadsheet takes in one cell. It cuts off the rest in silence.
+const CELL_LETTERS_MAX: usize = 32_767;
+
+#[derive(Args, Debug)]
+pub(crate) struct Export {
+    /// The domains; without a name: all
+    #[arg(value_name = "NAME")]
+    names: Vec<String>,
+    /// As a table with titles (CSV), for a spreadsheet
+    #[arg(long, conflicts_with_all = ["json", "output"])]
+    csv: bool,
+}
+
+/// What the file says of a domain, by key.
+pub(crate) type Keys = BTreeMap<String, Value>;
+
+pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Result<(), Failure> {
+    let failed = "the domains are not known";
+    let mut table = Vec::new();
+    let domains = domains(client, &asked.names, failed).await?;
+    let mut read = SideBySide::new(domains.into_iter().map(|shown| {
+        let mut client = client.clone();
+        async move {
+            is_complete(&shown, failed)?;
+            if shown.proof.is_some() {
+                let why = format!(
+                    "{} is only ordered, and a file would add it without its proof",
+                    shown.name
+                );
+                return Err(Failure::new(failed, why).exit(Exit::Refused));
+            }
+            let left_out = [
+                (shown.source.is_some(), "its source of recipients"),
+                (shown.suspended_since_ms != 0, "its suspension"),
+                (shown.paused_until_ms != 0, "its pause of delivery"),
+            ];
+            for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
+                eprintln!(
+                    "{}: The file does not have {what}.",
+                    to_unicode(&shown.name)
+                );
+            }
+            let listed = recipients::listed(&mut client, &shown.name, failed).await?;
+            if shown.lost_names > 0 {
+                let says = loss_sentence(shown.lost_names);
+                eprintln!(
+                    "{}: {says} The file does not have the lost names.",
+                    to_unicode(&shown.name)
+                );
+            }
+            Ok(keys_of(&shown, listed))
+        }
+    }));
+    while let Some(keys) = read.next().await.transpose()? {
+        if asked.csv {
+            table.push(keys)
+        } else {
+            print_keys(&keys, output)?
+        }
+    }
+    for line in as_csv(&table) {
+        output.line(line)?;
+    }
+    Ok(())
+}
+
+/// Prints one domain of a file.
+pub(crate) fn print_keys(keys: &Keys, output: Output) -> Result<(), Failure> {
+    if !output.is_json() {
+        return Ok(output.line(as_toml(keys))?);
+    }
+    let value = keys.iter().map(|(key, value)| {
+        let value = match value {
+            Value::Text(text) => json!(text),
+            Value::List(texts) => json!(texts),
+        };
+        (key.clone(), value)
+    });
+    Ok(output.json("domain-export/v1", &value.collect())?)
+}
+
+/// The domains of these names, or all.
+async fn domains(client: &Client, names: &[String], failed: &str) -> Result<Vec<Shown>, Failure> {
+    let mut domains = Vec::new();
+    for name in names {
+        let asked = DomainName {
+            name: name.clone(),
+            dry_run: false,
+        };
+        let mut client = client.clone();
+        let domain = client::answer(failed, client.domain_get(client::request(asked))).await;
+        domains.push(domain.map_err(|failure| failure.of("domain", name))?);
+    }
+    if names.is_empty() {
+        let mut pages = pages(client, failed).await?;
+        while let Some(page) = pages.next(failed).await? {
+            domains.extend(page.domains);
+        }
+    }
+    Ok(domains)
+}
+
+/// What was set for the domain; what it has by default or from its plan is left out.
+fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
+    let mut keys = Keys::new();
+    let mut add = |key: &str, text: String| {
+        keys.insert(key.replace('-', "_"), Value::Text(text));
+    };
+    add("name", to_unicode(&shown.name).into_owned());
+    add("primary", shown.primary.clone());
+    for (name, text) in flags::texts(&shown.own.unwrap_or_default()) {
+        add(name, text);
+    }
+    if !shown.plan.is_empty() {
+        add("plan", shown.plan.clone());
+    }
+    if shown.extra_steps > 0 {
+        add("extra_steps", shown.extra_steps.to_string());
+    }
+    let usual = route::as_json(&Route {
+        tls: "opportunistic".to_owned(),
+        ..Route::default()
+    });
+    let set = shown.route.as_ref().map(route::as_json);
+    let set = set.iter().filter_map(serde_json::Value::as_object);
+    for (key, value) in set.flatten() {
+        // Where the mail goes is told as the primary.
+        if key != "to" && usual[key] != *value {
+            add(key, typed(value));
+        }
+    }
+    let may_ask = shown.askers.as_ref().map(pickup_acl).unwrap_or_default();
+    if !may_ask.is_empty() && may_ask != ["anybody"] {
+        keys.insert("pickup_acl".to_owned(), Value::List(may_ask));
+    }
+    if !listed.is_empty() {
+        let listed = listed.into_iter();
+        let listed = listed.map(|local| recipients::understood(local, &shown.name));
+        keys.insert("listed".to_owned(), Value::List(listed.collect()));
+    }
+    keys
+}
+
+/// A table, with an empty line behind it once it is printed.
+pub(crate) fn as_toml(named: &Keys) -> String {
+    let quoted = |text: &String| toml::Value::from(text.as_str()).to_string();
+    let mut text = "[[domain]]\n".to_owned();
+    for key in keys() {
+        let value = match named.get(&key) {
+            Some(Value::Text(text)) => quoted(text),
+            Some(Value::List(texts)) => {
+                let texts: Vec<String> = texts.iter().map(quoted).collect();
+                format!("[{}]", texts.join(", "))
+            }
+            None => continue,
+        };
+        // Programs read the released key.
+        let word = if key == "hold" {
+            "  # the lifetime"
+        } else {
+            ""
+        };
+        text.push_str(&format!("{key} = {value}{word}\n"));
+    }
+    text
+}
+
+/// The titles that are needed, and a row for each domain.
+fn as_csv(domains: &[Keys]) -> Vec<String> {
+    let is_used = |key: &String| domains.iter().any(|domain| domain.contains_key(key));
+    let titles: Vec<String> = keys().into_iter().filter(is_used).collect();
+    if titles.is_empty() {
+        return Vec::new();
+    }
+    let mut lines = vec![record(&titles)];
+    for domain in domains {
+        let cells = titles.iter().map(|key| match domain.get(key) {
+            Some(Value::Text(text)) => text.clone(),
+            Some(Value::List(texts)) => cell(domain, key, texts),
+            None => String::new(),
+        });
+        lines.push(record(&cells.collect::<Vec<_>>()));
+    }
+    lines
+}
+
+fn cell(domain: &Keys, key: &str, texts: &[String]) -> String {
+    let mut cell = texts.join(" ");
+    // A spreadsheet makes a number of `0815`, and a date of `may 5`, but not of an address.
+    if key == "listed"
+        && let Some(Value::Text(name)) = domain.get("name")
+        && let Some(first) = texts.first().filter(|first| !first.contains('@'))
+    {
+        cell.insert_str(first.len(), &format!("@{name}"));
+    }
+    if cell.chars().count() <= CELL_LETTERS_MAX {
+        return cell;
+    }
+    if let Some(Value::Text(name)) = domain.get("name") {
+        eprintln!(
+            "{name}: `{key}` has {} names, which is too long for a cell, and is left out. An empty cell changes \
+             nothing. Without --csv it is there.",
+            texts.len()
+        );
+    }
+    String::new()
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::Domain;
+    use holdfast_proto::ledger::{PickupAcl, Policy};
+
+    use super::*;
+    use crate::domain::file;
+
+    fn shown() -> Shown {
+        Shown {
+            name: "xn--grn-ioa.example".to_owned(),
+            primary: "mail.xn--grn-ioa.example:25".to_owned(),
+            own: Some(Policy {
+                quota_bytes: Some(1_500_000_000),
+                defer: Some(true),
+                ..Policy::default()
+            }),
+            plan: "basic".to_owned(),
+            route: Some(Route {
+                tls: "verified".to_owned(),
+                user: "backup".to_owned(),
+                ..Route::default()
+            }),
+            askers: Some(PickupAcl {
+                anybody: false,
+                networks: vec!["192.0.2.0/24".to_owned()],
+            }),
+            ..Shown::default()
+        }
+    }
+
+    #[test]
+    fn a_domain_is_written_as_it_is_read() {
+        let listed = vec!["ann".to_owned(), "bob".to_owned()];
+        let keys = keys_of(&shown(), listed);
+        let text = as_toml(&keys);
+        assert_eq!(
+            text,
+            r#"[[domain]]
+name = "grün.example"
+primary = "mail.xn--grn-ioa.example:25"
+quota = "1.5 GB"
+while_up = "defer"
+plan = "basic"
+tls = "verified"
+login = "backup"
+pickup_acl = ["192.0.2.0/24"]
+listed = ["ann", "bob"]
+"#
+        );
+        let table: String = as_csv(&[keys]).join("\n");
+        let mut read = [text, table].map(|text| {
+            let mut entries = file::read(text.as_bytes()).unwrap();
+            assert_eq!(entries.len(), 1);
+            entries.remove(0)
+        });
+        read[1].line = read[0].line;
+        assert_eq!(read[0], read[1]);
+        assert_eq!(read[0].name, Domain::parse("grün.example").unwrap());
+    }
+
+    #[test]
+    fn a_spreadsheet_takes_no_name_for_a_number() {
+        let names = ["0815", "may"].map(str::to_owned);
+        let lines = as_csv(&[keys_of(&shown(), names.to_vec())]);
+        assert!(lines[1].ends_with(",0815@grün.example may\r"), "{lines:?}");
+    }
+
+    #[test]
+    fn a_list_that_no_cell_takes_is_left_out() {
+        let names = (0..20_000).map(|number| format!("user{number}"));
+        let keys = keys_of(&shown(), names.collect());
+        let lines = as_csv(&[keys]);
+        assert!(lines[0].ends_with(",listed\r") && lines[1].ends_with(",\r"));
+    }
+}

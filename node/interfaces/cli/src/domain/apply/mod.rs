@@ -1,0 +1,314 @@
+//! `holdfast domain apply`: adds and changes domains, as a file says.
+
+pub(crate) mod concurrent;
+pub(crate) mod difference;
+pub(crate) mod export;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use holdfast_admin_proto::Domain as Shown;
+use holdfast_mail::Domain;
+use holdfast_operations::domains::settings::flag_of;
+use serde_json::{Value, json};
+
+use super::file::entry::Entry;
+use super::{file, pages, recipients, shortened};
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output, progress};
+use concurrent::SideBySide;
+use difference::{Allowed, Difference};
+
+/// How often a long comparison says how far it is, in domains.
+const PROGRESS_EVERY: usize = 10_000;
+
+#[derive(Args, Debug)]
+pub(crate) struct Apply {
+    /// The file: TOML, a table with titles (CSV or .xlsx), or one domain a line; - for standard input
+    file: PathBuf,
+    /// The primary of each new domain for which the file names none: HOST:PORT, or `mx`
+    #[arg(long, value_name = "SERVER")]
+    primary: Option<String>,
+    /// Only say what would change
+    #[arg(long)]
+    dry_run: bool,
+    /// Also list the domains that the file does not name. They stay as they are
+    #[arg(long)]
+    only_these: bool,
+    /// A shorter lifetime applies to the queued mail of the file's domains now, without its day of grace
+    #[arg(long)]
+    expire_now: bool,
+    /// Reject mail for the names that the file's lists lose or have lost. Not for a scheduled run: a failed export
+    /// would cost mail
+    #[arg(long)]
+    confirm_removal: bool,
+}
+
+pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
+    let mut entries = read(&asked.file)?;
+    let client = client::connect(global).await?;
+    let mut known = known(&client).await?;
+    for entry in &mut entries {
+        if entry.primary.is_none() && !known.contains_key(&entry.name) {
+            entry.primary = asked.primary.as_deref().map(str::to_lowercase);
+        }
+    }
+    // All is looked at before anything is changed.
+    let allowed = Allowed {
+        expire_now: asked.expire_now,
+        confirm_removal: asked.confirm_removal,
+    };
+    let differences = compare(&client, entries, &mut known, allowed).await?;
+    let mut done = SideBySide::new(differences.into_iter().map(|difference| {
+        let (client, dry_run) = (client.clone(), asked.dry_run);
+        async move {
+            if dry_run {
+                Ok(difference)
+            } else {
+                difference.make(client).await
+            }
+        }
+    }));
+    let mut counts = Counts::default();
+    let mut result = Ok(());
+    while let Some(difference) = done.next().await {
+        match difference {
+            Ok(difference) => {
+                print_difference(&difference, asked.dry_run, output)?;
+                counts.add(&difference);
+            }
+            Err(failure) => result = result.and(Err(failure)),
+        }
+    }
+    result.map_err(|failure: Failure| failure.because(vec![counts.before_a_failure()]))?;
+    if asked.only_these {
+        print_others(&known, output)?;
+    }
+    if !output.is_json() {
+        output.line(counts.summary(asked.dry_run))?;
+        for line in counts.warnings() {
+            output.line(line)?;
+        }
+    }
+    Ok(())
+}
+
+fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
+    let failed = "nothing was changed";
+    let name = file.display();
+    let octets = recipients::octets_of(file).map_err(|error| {
+        Failure::new(failed, format!("{name}: {error}"))
+            .fix("name a file with the domains, or - for standard input")
+    })?;
+    let file::Read {
+        mut entries,
+        own_columns,
+    } = file::read_all(&octets).map_err(|why| {
+        Failure::new(failed, format!("{name}: {why}"))
+            .exit(Exit::Usage)
+            .fix("correct the file; `holdfast domain apply --help` has an example")
+    })?;
+    if !own_columns.is_empty() {
+        eprintln!(
+            "These columns are no settings, and are left out: {}.",
+            output::plain(&own_columns.join(", "))
+        );
+    }
+    // Files that it names are beside it.
+    let folder = file.parent().unwrap_or(Path::new(""));
+    for entry in &mut entries {
+        for named in [&mut entry.listed_file, &mut entry.route.secret_file] {
+            *named = named.take().map(|file| folder.join(file));
+        }
+    }
+    Ok(entries)
+}
+
+/// All domains of the cluster.
+async fn known(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
+    let failed = "nothing was changed";
+    let mut known = BTreeMap::new();
+    let mut pages = pages(client, failed).await?;
+    while let Some(page) = pages.next(failed).await? {
+        for shown in page.domains {
+            is_complete(&shown, failed)?;
+            let name = Domain::parse(&shown.name);
+            known.insert(name.map_err(|error| Failure::new(failed, error))?, shown);
+        }
+    }
+    Ok(known)
+}
+
+/// Refuses what a node of an older version tells: it leaves out what was set for the domain itself.
+pub(super) fn is_complete(shown: &Shown, failed: &str) -> Result<(), Failure> {
+    if shown.own.is_some() {
+        return Ok(());
+    }
+    let why = "the node runs an older version, which does not tell all settings of a domain";
+    Err(Failure::new(failed, why)
+        .exit(Exit::Refused)
+        .fix("upgrade the node, or ask another one with --node"))
+}
+
+/// The difference for each entry. Only the domains without an entry stay in `known`.
+async fn compare(
+    client: &Client,
+    entries: Vec<Entry>,
+    known: &mut BTreeMap<Domain, Shown>,
+    allowed: Allowed,
+) -> Result<Vec<Difference>, Failure> {
+    let all = entries.len();
+    let mut compared = SideBySide::new(entries.into_iter().map(|entry| {
+        let shown = known.remove(&entry.name);
+        Difference::of(client.clone(), entry, shown, allowed)
+    }));
+    let mut differences = Vec::new();
+    while let Some(difference) = compared.next().await {
+        differences.push(difference?);
+        if differences.len().is_multiple_of(PROGRESS_EVERY) {
+            progress::on_stderr(&format!("compared: {} of {all} domains", differences.len()));
+        }
+    }
+    Ok(differences)
+}
+
+/// Prints what changes at a domain. Of a domain that stays as it is, people read only about lost names.
+fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Failure> {
+    let Difference {
+        name,
+        is_new,
+        changes,
+        ..
+    } = difference;
+    if output.is_json() {
+        let changes: serde_json::Map<String, Value> = changes
+            .iter()
+            .map(|change| {
+                let value = json!({"before": change.before, "after": change.after});
+                (change.key.clone(), value)
+            })
+            .collect();
+        let value = json!({
+            "name": name.as_str(),
+            "changed": !changes.is_empty(),
+            "new": is_new,
+            "changes": changes,
+            "dry_run": dry_run,
+            "in_file": true,
+            "shortened": shortened::as_json(difference.shortened.as_ref().map(|(mail, _)| mail)),
+            "lost_names": difference.loss.lost,
+        });
+        return Ok(output.json("domain-apply/v1", &value)?);
+    }
+    if changes.is_empty() && difference.loss.lost == 0 {
+        return Ok(());
+    }
+    let done = match (is_new, dry_run) {
+        _ if changes.is_empty() => "is as in the file",
+        (true, false) => "added",
+        (false, false) => "changed",
+        (true, true) => "would be added",
+        (false, true) => "would be changed",
+    };
+    output.line(format!("{} {done}:", name.to_unicode()))?;
+    for change in changes {
+        let (key, after) = (flag_of(&change.key), output::plain(&change.after));
+        output.line(match &change.before {
+            Some(before) => format!("  {key}: {} -> {after}", output::plain(before)),
+            None => format!("  {key}: {after}"),
+        })?;
+    }
+    let name = name.to_unicode();
+    let is_to_come = dry_run && !changes.is_empty();
+    let mut lines = recipients::loss_lines(&name, &difference.loss, is_to_come);
+    if let Some((mail, undo)) = &difference.shortened {
+        lines.extend(shortened::lines(
+            mail,
+            &format!("domain set {name}"),
+            undo,
+            !dry_run,
+        ));
+    }
+    for line in lines {
+        output.line(format!("  {line}"))?;
+    }
+    Ok(())
+}
+
+fn print_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
+    for name in others.keys() {
+        if output.is_json() {
+            let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
+            output.json("domain-apply/v1", &value)?;
+        } else {
+            output.line(format!(
+                "{} is not in the file, and stays as it is.",
+                name.to_unicode()
+            ))?
+        }
+    }
+    Ok(())
+}
+
+/// Domains by what became of them.
+#[derive(Default)]
+struct Counts {
+    added: u64,
+    changed: u64,
+    same: u64,
+    /// Domains whose queued mail has a shorter lifetime, and those messages.
+    shortened: u64,
+    shortened_messages: u64,
+    with_lost_names: u64,
+}
+
+impl Counts {
+    fn add(&mut self, difference: &Difference) {
+        match (difference.changes.is_empty(), difference.is_new) {
+            (true, _) => self.same += 1,
+            (false, true) => self.added += 1,
+            (false, false) => self.changed += 1,
+        }
+        if let Some((mail, _)) = &difference.shortened {
+            self.shortened += 1;
+            self.shortened_messages += mail.messages;
+        }
+        self.with_lost_names += u64::from(difference.loss.lost > 0);
+    }
+
+    /// What must not get lost in a long output.
+    fn warnings(&self) -> impl Iterator<Item = String> {
+        let shortened = format!(
+            "A shorter queue lifetime affects {} of {}. If that is a mistake, correct the file and apply it.",
+            output::count(self.shortened_messages, "queued message"),
+            output::count(self.shortened, "domain")
+        );
+        let lost = format!(
+            "Lost names stay accepted for {}. If an export has failed, repeat it and apply the file again.",
+            output::count(self.with_lost_names, "domain")
+        );
+        let all = [(self.shortened, shortened), (self.with_lost_names, lost)];
+        all.into_iter()
+            .filter_map(|(domains, line)| (domains > 0).then_some(line))
+    }
+
+    fn before_a_failure(&self) -> String {
+        let done = output::count(self.added + self.changed, "domain");
+        format!("{done} changed before that stay so, and the same command goes on from there")
+    }
+
+    fn summary(&self, dry_run: bool) -> String {
+        let [added, changed, same] =
+            [self.added, self.changed, self.same].map(|number| output::count(number, "domain"));
+        match (self.added + self.changed, dry_run) {
+            (0, _) => format!("Nothing to change: {same} as in the file."),
+            (_, true) => format!(
+                "Nothing was changed (--dry-run). It would add {added}, change {changed} and leave {same} as before."
+            ),
+            (_, false) => format!("Added {added}, changed {changed}, left {same} as before."),
+        }
+    }
+}

@@ -1,0 +1,655 @@
+//! `holdfast domain …`: the customers' domains.
+
+pub(crate) mod flags;
+pub(crate) mod postfix;
+pub(crate) mod recipients;
+pub(crate) mod route;
+pub(crate) mod shortened;
+
+pub(crate) mod apply;
+mod change;
+mod dns;
+mod erase;
+pub(crate) mod file;
+mod outages;
+mod pause;
+mod remove;
+mod setup;
+mod signing;
+
+use clap::Subcommand;
+use holdfast_admin_proto::{
+    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, DomainProveRequest,
+    DomainSuspendRequest, Empty, Problem,
+};
+use holdfast_mail::address::to_unicode;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Now, Output};
+use postfix::FromPostfix;
+use recipients::{Recipients, source, verify_cache};
+use route::Route;
+
+use apply::export::Export;
+#[cfg(test)]
+pub(crate) use apply::export::as_toml;
+pub(crate) use apply::export::{Keys, print_keys};
+use apply::{Apply, export};
+use change::NewDomain;
+pub(crate) use change::{DomainChange, Known, change_line, set};
+pub(crate) use file::Value as KeyValue;
+pub(crate) use file::csv::record;
+#[cfg(test)]
+pub(crate) use file::understood;
+use recipients::verify_cache::VerifyCache;
+use setup::Setup;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Domain {
+    /// Protect a new domain
+    #[command(after_help = ADD)]
+    Add(NewDomain),
+    /// Change a domain's primary, settings or route
+    ///
+    /// What is not named stays as it is.
+    #[command(after_help = SET)]
+    Set(DomainChange),
+    /// Add and change many domains, as a file says
+    ///
+    /// Typed again, it changes nothing.
+    #[command(after_help = APPLY)]
+    Apply(Apply),
+    /// Print domains as a file for `domain apply`
+    #[command(after_help = EXPORT)]
+    Export(Export),
+    /// Print the domains of a Postfix backup MX as a file for `domain apply`
+    ///
+    /// With their primaries and recipients. It changes nothing (exit 3 if a setting cannot be followed).
+    #[command(after_help = FROM_POSTFIX)]
+    FromPostfix(FromPostfix),
+    /// List the domains and their states
+    #[command(after_help = LIST)]
+    List {
+        /// Only those with this colour (green, grey, yellow, red) or problem (unprotected, down, stalled, …)
+        #[arg(long, value_name = "WORD")]
+        state: Option<String>,
+        /// Only those on this plan; `none` for those without one
+        #[arg(long, value_name = "NAME")]
+        plan: Option<String>,
+    },
+    /// List when a domain's primary was down, and what became of the mail
+    Outages {
+        /// The domain
+        name: String,
+    },
+    /// Show what becomes of a domain's mail now, and why
+    Show {
+        /// The domain
+        name: String,
+    },
+    /// List a domain's recipients, one a line; or change the list
+    #[command(after_help = RECIPIENTS)]
+    Recipients(Recipients),
+    /// Have a domain's recipients fetched from a URL or a directory
+    ///
+    /// That happens on a schedule. Without a URL, show the source (exit 3 if the list is not up to date).
+    Source(source::Source),
+    /// Show, check, make or delete a domain's DKIM keys
+    ///
+    /// It shows their DNS records, and checks whether the domain's replies will pass DMARC (exit 3 if not, or
+    /// if that is not known).
+    Signing(signing::Signing),
+    /// List or forget what the primary said about recipients
+    #[command(alias = "verdicts")]
+    VerifyCache(VerifyCache),
+    /// Show or change how mail goes to a domain's primary
+    ///
+    /// By MX, by LMTP, under which TLS, with which login. `domain set` has the same options.
+    #[command(after_help = ROUTE)]
+    Route {
+        /// The domain
+        name: String,
+        #[command(flatten)]
+        route: Route,
+    },
+    /// Say which clients may ask for delivery with ETRN, finger or ATRN
+    ///
+    /// `anybody`, `nobody`, or those in some networks. In any case the mail goes to the primary.
+    #[command(alias = "askers", after_help = PICKUP_ACL)]
+    PickupAcl {
+        /// The domain
+        name: String,
+        /// `anybody`, `nobody`, or networks such as 192.0.2.0/24
+        #[arg(required = true)]
+        who: Vec<String>,
+    },
+    /// Print the lines to add to a domain's zone, as BIND reads them
+    Dns {
+        /// The domain
+        name: String,
+        /// How many of our nodes: one, or several in different regions [default: as many as the
+        /// domain's plan says, or 3]
+        #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=10))]
+        hosts: Option<u32>,
+    },
+    /// Print the steps at a domain's own server, or send it a test message
+    ///
+    /// After these steps, the server takes mail from the nodes without delay and knows who sent it.
+    #[command(after_help = SETUP)]
+    Setup(Setup),
+    /// Check a domain's DNS and its primary from every node
+    ///
+    /// It prints a fix for each fault (exit 3 if there is one).
+    Check {
+        /// The domain
+        name: String,
+    },
+    /// Keep mail that the primary refuses, as after an outage
+    ///
+    /// For a server that is replaced while it stays up.
+    RestartProbation {
+        /// The domain
+        name: String,
+    },
+    /// Look now whether an ordered domain has its proof in the DNS
+    Prove {
+        /// The domain
+        name: String,
+        /// Do not ask the DNS: you know that the domain is this customer's
+        #[arg(long)]
+        trust: bool,
+    },
+    /// Stop accepting mail: defer all new mail, also what the domain sends
+    ///
+    /// Queued mail is still delivered, and does not expire. `domain resume` ends that.
+    Suspend {
+        /// The domain
+        name: String,
+    },
+    /// End a customer: the bill ends, and the domain is removed after a day
+    ///
+    /// New mail is deferred. Mail that is not delivered within that day expires. While it is kept, `domain resume` brings the domain back.
+    Cancel {
+        /// The domain
+        name: String,
+        /// Do not ask for confirmation
+        #[arg(long)]
+        yes: bool,
+    },
+    /// End a suspension, or take a cancellation back
+    ///
+    /// The lifetime of queued mail begins again.
+    Resume {
+        /// The domain
+        name: String,
+    },
+    /// Stop delivering: queue all mail while the primary is restored
+    ///
+    /// No mail expires meanwhile.
+    Pause(pause::Pause),
+    /// Cancel the change of the primary that a customer has asked for
+    CancelServerChange {
+        /// The domain
+        name: String,
+    },
+    /// Remove a domain that has no open mail
+    ///
+    /// Its finished mail goes too. For open mail, see `mail requeue`, `mail bounce` and `mail discard`.
+    #[command(alias = "delete")]
+    Remove {
+        /// The domain
+        name: String,
+        /// Only say whether it would be done
+        #[arg(long)]
+        dry_run: bool,
+        /// Do not ask
+        #[arg(long)]
+        yes: bool,
+    },
+    Erase(erase::Erase),
+}
+
+const ADD: &str = r#"Examples:
+  holdfast domain add example.org --primary mail.example.org:25
+  holdfast domain add example.org --primary mx --lifetime 30d --quota 10GB --recipients verify"#;
+
+const SET: &str = r#"Examples:
+  holdfast domain set example.org --lifetime 30d
+  holdfast domain set example.org --primary 192.0.2.25:25 --dry-run
+  holdfast domain set example.org --tls verified --login backup --secret-file secret
+  holdfast domain set example.org --expire-now   # end the day of grace after a shorter --lifetime"#;
+
+const LIST: &str = r#"Examples:
+  holdfast domain list --state unprotected
+  holdfast domain list --state red --plan premium"#;
+
+const APPLY: &str = r#"Examples:
+  holdfast domain apply domains.toml --dry-run   # see what would change
+  holdfast domain apply domains.csv --json
+  holdfast domain apply /etc/secondarymx --primary mx   # one domain a line
+
+A file in TOML. The manual's page many-domains.md has all keys, and the form as a table (CSV):
+  [[domain]]
+  name = "example.org"
+  primary = "mail.example.org:25"
+  quota = "10 GB""#;
+
+const EXPORT: &str = r#"Examples:
+  holdfast domain export >domains.toml
+  holdfast domain export example.org --csv"#;
+
+const FROM_POSTFIX: &str = r#"Examples, on the Postfix machine and then on a node:
+  holdfast domain from-postfix >domains.toml
+  holdfast domain apply domains.toml --dry-run"#;
+
+const RECIPIENTS: &str = r#"Examples:
+  holdfast domain recipients example.org --add joe,ann
+  holdfast domain recipients example.org --clear --import users.csv --dry-run   # see what would change
+  holdfast domain recipients example.org --clear --import users.csv
+  holdfast domain set example.org --recipients listed   # from now on only theirs
+  holdfast domain recipients example.org --lost   # after a list has lost most of its names"#;
+
+const ROUTE: &str = r#"Examples:
+  holdfast domain route example.org
+  holdfast domain route example.org --tls verified --login backup --secret-file secret"#;
+
+const SETUP: &str = r#"Examples:
+  holdfast domain setup example.org --for microsoft365
+  holdfast domain setup example.org --for microsoft365 --test postmaster@example.org"#;
+
+const PICKUP_ACL: &str = r#"Example:
+  holdfast domain pickup-acl example.org 192.0.2.0/24 2001:db8::/32"#;
+
+pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
+    let name = match &command {
+        Domain::Add(NewDomain { name, .. })
+        | Domain::Set(DomainChange { name, .. })
+        | Domain::Show { name }
+        | Domain::Outages { name }
+        | Domain::Recipients(Recipients { name, .. })
+        | Domain::VerifyCache(VerifyCache { name, .. })
+        | Domain::Route { name, .. }
+        | Domain::Setup(Setup { name, .. })
+        | Domain::PickupAcl { name, .. }
+        | Domain::Dns { name, .. }
+        | Domain::Check { name }
+        | Domain::Source(source::Source { name, .. })
+        | Domain::Signing(signing::Signing { name, .. })
+        | Domain::Prove { name, .. }
+        | Domain::Suspend { name }
+        | Domain::Cancel { name, .. }
+        | Domain::Resume { name }
+        | Domain::Pause(pause::Pause { name, .. })
+        | Domain::CancelServerChange { name }
+        | Domain::RestartProbation { name }
+        | Domain::Erase(erase::Erase { name, .. })
+        | Domain::Remove { name, .. } => name.clone(),
+        Domain::Apply(_) | Domain::Export(_) | Domain::FromPostfix(_) | Domain::List { .. } => {
+            String::new()
+        }
+    };
+    let done = act(global, command, output).await;
+    done.map_err(|failure| match &name[..] {
+        "" => failure,
+        name => failure.of("domain", name),
+    })
+}
+
+async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
+    let connect = || client::connect(global);
+    match command {
+        Domain::Add(asked) => change::add(&mut connect().await?, asked, output).await?,
+        Domain::Set(asked) => change::modify(&mut connect().await?, &asked, output).await?,
+        Domain::Apply(asked) => apply::run(global, &asked, output).await?,
+        Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
+        // Postfix may run where no node does.
+        Domain::FromPostfix(asked) => return postfix::run(&asked, output),
+        Domain::List { state, plan } => {
+            let state = state
+                .unwrap_or_default()
+                .to_ascii_lowercase()
+                .replace("gray", "grey");
+            let plan = plan.map(|plan| if plan == "none" { String::new() } else { plan });
+            list(&connect().await?, DomainFilter { state, plan }, output).await?;
+        }
+        Domain::Outages { name } => outages::run(&mut connect().await?, name, output).await?,
+        Domain::Show { name } => show(&mut connect().await?, name, output).await?,
+        Domain::Recipients(asked) => recipients::run(&mut connect().await?, asked, output).await?,
+        Domain::VerifyCache(asked) => {
+            verify_cache::run(&mut connect().await?, asked, output).await?
+        }
+        Domain::Route { name, route } => {
+            route::run(&mut connect().await?, &name, &route, output).await?
+        }
+        Domain::PickupAcl { name, who } => {
+            pickup_acl(&mut connect().await?, &name, &who, output).await?;
+        }
+        Domain::Dns { name, hosts } => {
+            dns::zone(&mut connect().await?, &name, hosts, output).await?;
+        }
+        Domain::Setup(asked) => {
+            return setup::run(&mut connect().await?, &asked, output).await;
+        }
+        Domain::Check { name } => {
+            return dns::check(&mut connect().await?, &name, output).await;
+        }
+        Domain::Source(asked) => return source::run(&mut connect().await?, asked, output).await,
+        Domain::Signing(asked) => return signing::run(&mut connect().await?, asked, output).await,
+        Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
+        Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
+        Domain::Cancel { name, yes } => {
+            remove::cancel(&mut connect().await?, name, yes, output).await?
+        }
+        Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,
+        Domain::Pause(asked) => pause::run(&mut connect().await?, asked, output).await?,
+        Domain::CancelServerChange { name } => {
+            cancel_server_change(&mut connect().await?, name, output).await?;
+        }
+        Domain::RestartProbation { name } => {
+            restart_probation(&mut connect().await?, name, output).await?;
+        }
+        Domain::Erase(erase) => erase::run(&mut connect().await?, erase, output).await?,
+        Domain::Remove { name, dry_run, yes } => {
+            remove::run(&mut connect().await?, &name, dry_run, yes, output).await?;
+        }
+    }
+    Ok(Exit::Done)
+}
+
+async fn show(client: &mut Client, name: String, output: Output) -> Result<(), Failure> {
+    let asked = DomainName {
+        name,
+        dry_run: false,
+    };
+    let failed = "the domain is not known";
+    let domain = client::answer(failed, client.domain_get(client::request(asked))).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    let mut table = table();
+    table.add_row(row(&domain));
+    output.table(&table)?;
+    for problem in domain.state.iter().flat_map(|state| &state.problems) {
+        let since = match problem.since_ms {
+            0 => String::new(),
+            since => format!(" (for {})", Now(domain.now_ms).age(since)),
+        };
+        let Problem {
+            word, what, fix, ..
+        } = problem;
+        output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
+    }
+    for sentence in &domain.says {
+        output.line(sentence)?;
+    }
+    let name = to_unicode(&domain.name);
+    if let Some(grace) = &domain.shortened {
+        let (set, undo) = (
+            format!("domain set {name}"),
+            shortened::former_lifetime(grace),
+        );
+        for line in shortened::lines(grace, &set, &undo, true) {
+            output.line(line)?;
+        }
+    }
+    if domain.lost_names > 0 {
+        for line in recipients::about_lost_names(&name) {
+            output.line(line)?;
+        }
+    }
+    Ok(())
+}
+
+async fn prove(
+    client: &mut Client,
+    name: String,
+    trust: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("{name} is not proven");
+    let asked = client::request(DomainProveRequest {
+        name: name.clone(),
+        trust,
+    });
+    let domain = client::answer(&failed, client.domain_prove(asked)).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!(
+        "{name} is proven, and its mail is accepted. Next: holdfast domain dns {name}"
+    ))?)
+}
+
+async fn suspend(
+    client: &mut Client,
+    name: String,
+    suspended: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (done, follows) = if suspended {
+        (
+            "suspended",
+            "Senders must try again later. Queued mail is still delivered, and does not expire.",
+        )
+    } else {
+        ("resumed", "Its mail is accepted again.")
+    };
+    let asked = client::request(DomainSuspendRequest {
+        name: name.clone(),
+        suspended,
+    });
+    let domain = client::answer(
+        &format!("{name} was not {done}"),
+        client.domain_suspend(asked),
+    )
+    .await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!("{name} is {done}. {follows}"))?)
+}
+
+async fn cancel_server_change(
+    client: &mut Client,
+    name: String,
+    output: Output,
+) -> Result<(), Failure> {
+    let asked = client::request(DomainName {
+        name: name.clone(),
+        dry_run: false,
+    });
+    let domain = client::answer(
+        "no change was cancelled",
+        client.domain_cancel_server_change(asked),
+    )
+    .await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    Ok(output.line(format!(
+        "The change is cancelled. The primary of {name} stays {}.",
+        domain.primary
+    ))?)
+}
+
+async fn restart_probation(
+    client: &mut Client,
+    name: String,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("the probation of {name} was not restarted");
+    let asked = client::request(DomainName {
+        name,
+        dry_run: false,
+    });
+    let domain = client::answer(&failed, client.probation_restart(asked)).await?;
+    if output.is_json() {
+        return Ok(output.json("domain/v1", &as_json(&domain))?);
+    }
+    let name = to_unicode(&domain.name);
+    Ok(output.line(format!(
+        "The primary of {name} is on probation again. Mail that it refuses meanwhile is kept."
+    ))?)
+}
+
+async fn pickup_acl(
+    client: &mut Client,
+    name: &str,
+    who: &[String],
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("the clients that may ask for {name} were not changed");
+    let request = pickup_acl_request(name, who);
+    client::answer(&failed, client.askers_set(client::request(request))).await?;
+    if output.is_json() {
+        output.json("domain-askers/v1", &json!({"name": name, "who": who}))?;
+    } else {
+        let who = who.join(", ");
+        output.line(format!(
+            "Clients that may ask for delivery of {name}: {who}."
+        ))?;
+    }
+    Ok(())
+}
+
+/// `who`: `anybody`, `nobody`, or networks.
+fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
+    AskersSetRequest {
+        domain: name.to_owned(),
+        anybody: who == ["anybody"],
+        networks: match who {
+            [word] if word == "anybody" || word == "nobody" => Vec::new(),
+            networks => networks.to_vec(),
+        },
+    }
+}
+
+async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(), Failure> {
+    let (failed, is_all) = (
+        "the domains were not listed",
+        filter == DomainFilter::default(),
+    );
+    let (mut client, mut older) = (client.clone(), client.clone());
+    let searched = async {
+        match client.domain_search(client::request(filter)).await {
+            Err(status) if is_all && status.code() == Code::Unimplemented => {
+                client.domain_pages(client::request(Empty {})).await
+            }
+            answer => answer,
+        }
+    };
+    let whole = async {
+        if is_all {
+            older.domains(client::request(Empty {})).await
+        } else {
+            Err(tonic::Status::unimplemented(
+                "this node cannot filter domains",
+            ))
+        }
+    };
+    let mut pages = client::pages(failed, searched, whole).await?;
+    let mut table = table();
+    while let Some(page) = pages.next(failed).await? {
+        for domain in &page.domains {
+            if output.is_json() {
+                output.json("domain/v1", &as_json(domain))?
+            } else {
+                table.add_row(row(domain));
+            }
+        }
+    }
+    if output.is_json() {
+        return Ok(());
+    }
+    if table.is_empty() && !is_all {
+        eprintln!("No domain fits.");
+        return Ok(());
+    }
+    if table.is_empty() {
+        eprintln!("No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT");
+        return Ok(());
+    }
+    Ok(output.table(&table)?)
+}
+
+/// All domains without the orders, some at a time.
+async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList>, Failure> {
+    let (mut client, mut older) = (client.clone(), client.clone());
+    client::pages(
+        failed,
+        client.domain_pages(client::request(Empty {})),
+        older.domains(client::request(Empty {})),
+    )
+    .await
+}
+
+fn table() -> comfy_table::Table {
+    output::table(
+        &[
+            "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "AGE", "PLAN", "STATE",
+        ],
+        &["QUEUED", "BYTES", "AGE"],
+    )
+}
+
+fn row(domain: &Shown) -> [String; 7] {
+    [
+        to_unicode(&domain.name).into_owned(),
+        domain.primary.clone(),
+        domain.held_messages.to_string(),
+        output::bytes(domain.held_bytes),
+        Now(domain.now_ms).age(domain.created_at_ms),
+        or_none(&domain.plan),
+        // An older node does not say it.
+        domain
+            .state
+            .as_ref()
+            .map_or("-", |state| &state.word)
+            .to_owned(),
+    ]
+}
+
+fn as_json(domain: &Shown) -> Value {
+    json!({
+        "name": domain.name,
+        "unicode_name": to_unicode(&domain.name),
+        "primary": domain.primary,
+        "held_messages": domain.held_messages,
+        "held_bytes": domain.held_bytes,
+        "created_at": output::rfc3339(domain.created_at_ms),
+        "refused_messages": domain.refused_messages,
+        "policy": domain.policy.as_ref().map(flags::as_json),
+        "route": domain.route.as_ref().map(route::as_json),
+        "plan": (!domain.plan.is_empty()).then_some(&domain.plan),
+        "extra_steps": domain.extra_steps,
+        "says": domain.says,
+        "state": domain.state.as_ref().map(|state| &state.word),
+        "colour": domain.state.as_ref().map(|state| &state.colour),
+        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
+            "kind": it.word,
+            "since": (it.since_ms != 0).then(|| output::rfc3339(it.since_ms)),
+            "what": it.what,
+            "fix": it.fix,
+        })).collect::<Vec<_>>(),
+        "shortened": shortened::as_json(domain.shortened.as_ref()),
+        "reference": (!domain.reference.is_empty()).then_some(&domain.reference),
+        "proof": domain.proof.as_ref().map(|record| &record.line),
+        "source": domain.source.as_ref().map(source::as_json),
+        "lost_names": domain.lost_names,
+        "paused_until": (domain.paused_until_ms != 0).then(|| output::rfc3339(domain.paused_until_ms)),
+        "quota_used_messages": domain.quota_used_messages,
+        "quota_used_bytes": domain.quota_used_bytes,
+    })
+}
+
+/// A plan as it is typed.
+fn or_none(plan: &str) -> String {
+    match plan {
+        "" => "none".to_owned(),
+        plan => plan.to_owned(),
+    }
+}

@@ -1,0 +1,233 @@
+//! The addresses of a relay domain that Postfix accepts, as the recipients of a domain.
+//!
+//! Postfix accepts an address that `relay_recipient_maps` has, and every address that it rewrites. It looks for the
+//! whole address, for that without its extension, for the name alone if the domain is `myorigin`, and for `@domain`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_mail::Domain;
+use holdfast_operations::domains::recipients;
+use holdfast_operations::domains::settings::RECIPIENTS_MAX;
+
+use super::Postfix;
+use super::domains::{Domains, domain};
+use super::relay::setting;
+use super::report::Report;
+use super::restrictions::Checks;
+use super::table::Maps;
+use crate::domain::recipients::{some, understood};
+
+const MAPS: &str = "relay_recipient_maps";
+const REWRITING: [&str; 3] = [
+    "virtual_alias_maps",
+    "recipient_canonical_maps",
+    "canonical_maps",
+];
+
+/// What the nodes do about a domain's recipients.
+pub(super) enum Recipients {
+    Any,
+    Verified,
+    /// Empty: Postfix accepts no address.
+    Listed(Vec<String>),
+}
+
+/// The key of a table.
+struct Key {
+    /// Empty: all of the domain.
+    local: String,
+    /// The parameter that makes another address of it.
+    rewritten_by: Option<&'static str>,
+}
+
+pub(super) struct Addresses {
+    by_domain: BTreeMap<Domain, Vec<Key>>,
+    /// Names without a domain.
+    bare: Vec<Key>,
+    /// The domain of those. `None`: it may be any.
+    origin: Option<String>,
+    /// Whether a domain has no address but those of the keys.
+    is_closed: bool,
+    /// Whether the primary decides.
+    is_verified: bool,
+    /// Whether a table that rewrites could not be read.
+    has_unknown_aliases: bool,
+    /// Another one than the nodes' own.
+    pub(super) delimiter: Option<String>,
+}
+
+impl Addresses {
+    pub(super) fn of(
+        postfix: &Postfix<'_>,
+        domains: &Domains,
+        checks: &Checks,
+        report: &mut Report,
+    ) -> Self {
+        let parameters = &postfix.parameters;
+        let origin = parameters.value("myorigin").to_lowercase();
+        let is_known = parameters.doubt("myorigin").is_none() && !origin.starts_with('/');
+        let mut all = Self {
+            by_domain: BTreeMap::new(),
+            bare: Vec::new(),
+            origin: is_known.then_some(origin),
+            is_closed: false,
+            is_verified: checks.is_verified,
+            has_unknown_aliases: false,
+            delimiter: setting("delimiter", &parameters.value("recipient_delimiter"))
+                .filter(|it| it != "+"),
+        };
+        let listed = Maps::of(postfix, MAPS);
+        for (key, _) in &listed.entries {
+            all.add(key, None);
+        }
+        for parameter in REWRITING {
+            let maps = Maps::of(postfix, parameter);
+            for (key, value) in &maps.entries {
+                let is_same = value.to_lowercase() == *key;
+                all.add(key, (!is_same).then_some(parameter));
+            }
+            for unread in &maps.unread {
+                all.has_unknown_aliases = true;
+                report.problem(format!(
+                    "{unread}. The nodes accept every address, and rewrite none."
+                ));
+            }
+        }
+        // One table may have the domains too.
+        let is_domain =
+            |name: Domain| domains.is_relayed(&name) || all.by_domain.contains_key(&name);
+        all.bare
+            .retain(|key| !domain(&key.local).is_some_and(is_domain));
+        if !parameters.value(MAPS).is_empty() || !listed.unread.is_empty() {
+            let reasons = [listed.unread, beyond_the_tables(postfix, checks)].concat();
+            all.is_closed = reasons.is_empty() && !all.has_unknown_aliases;
+            let instead = if all.is_verified {
+                "ask the primary"
+            } else {
+                "accept every address"
+            };
+            for why in reasons {
+                report.note(format!("{why}. Without a list, the nodes {instead}."));
+            }
+        }
+        all
+    }
+
+    fn add(&mut self, key: &str, rewritten_by: Option<&'static str>) {
+        let (local, host) = key.rsplit_once('@').unwrap_or((key, ""));
+        let entry = Key {
+            local: local.to_owned(),
+            rewritten_by,
+        };
+        match domain(host) {
+            Some(host) => self.by_domain.entry(host).or_default().push(entry),
+            None if key.contains('@') => {}
+            None => self.bare.push(entry),
+        }
+    }
+
+    /// The domains that the tables have addresses of.
+    pub(super) fn domains(&self) -> impl Iterator<Item = &Domain> {
+        self.by_domain.keys()
+    }
+
+    /// The domain of names without one.
+    pub(super) fn origin(&self) -> Option<Domain> {
+        domain(self.origin.as_ref()?).filter(|_| !self.bare.is_empty())
+    }
+
+    /// Whether Postfix accepts addresses that no table names.
+    pub(super) fn is_open(&self) -> bool {
+        !self.is_closed
+    }
+
+    pub(super) fn has_aliases(&self, name: &Domain) -> bool {
+        self.has_unknown_aliases
+            || self.by_domain.contains_key(name)
+            || self.origin().as_ref() == Some(name)
+    }
+
+    pub(super) fn is_rewritten(&self, name: &Domain) -> bool {
+        self.has_unknown_aliases || self.keys(name).any(|key| key.rewritten_by.is_some())
+    }
+
+    fn keys(&self, name: &Domain) -> impl Iterator<Item = &Key> {
+        let is_origin = self
+            .origin
+            .as_ref()
+            .is_none_or(|it| domain(it).as_ref() == Some(name));
+        let bare = if is_origin { &self.bare[..] } else { &[] };
+        self.by_domain.get(name).into_iter().flatten().chain(bare)
+    }
+
+    pub(super) fn recipients(&self, name: &Domain, report: &mut Report) -> Recipients {
+        self.report_rewritten(name, report);
+        if !self.is_closed || self.keys(name).any(|key| key.local.is_empty()) {
+            // Postfix asks the primary about the address that it has made.
+            return if self.is_verified && !self.is_rewritten(name) {
+                Recipients::Verified
+            } else {
+                Recipients::Any
+            };
+        }
+        if self.origin.is_none() && !self.bare.is_empty() {
+            report.note(
+                "Only Postfix knows myorigin. Names without a domain are listed in every domain.",
+            );
+        }
+        let locals: BTreeSet<&str> = self.keys(name).map(|key| key.local.as_str()).collect();
+        let listed = locals.into_iter().map(|local| {
+            let local = recipients::parse(&format!("{local}@{name}"), name)?;
+            Ok(understood(local, name.as_str()))
+        });
+        let why = match listed.collect::<Result<Vec<_>, recipients::NotARecipient>>() {
+            Ok(listed) if listed.len() <= RECIPIENTS_MAX => return Recipients::Listed(listed),
+            Ok(_) => format!("a list has at most {RECIPIENTS_MAX} names"),
+            Err(why) => why.to_string(),
+        };
+        report.note(format!(
+            "{}: {why}. Without a list, the nodes accept every address.",
+            name.to_unicode()
+        ));
+        Recipients::Any
+    }
+
+    fn report_rewritten(&self, name: &Domain, report: &mut Report) {
+        let shown = name.to_unicode();
+        for parameter in REWRITING {
+            let keys = self
+                .keys(name)
+                .filter(|key| key.rewritten_by == Some(parameter));
+            let addresses: Vec<String> = keys.map(|key| format!("{}@{shown}", key.local)).collect();
+            if !addresses.is_empty() {
+                report.problem(format!(
+                    "{parameter} rewrites {}. The nodes accept this mail, but rewrite nothing: make sure that the \
+                     primary knows each address.",
+                    some(&addresses)
+                ));
+            }
+        }
+    }
+}
+
+/// Why a list with the keys of the tables would refuse for good what Postfix does not: sentences without full stops.
+fn beyond_the_tables(postfix: &Postfix<'_>, checks: &Checks) -> Vec<String> {
+    let value = |name: &str| postfix.parameters.value(name);
+    let mut reasons = Vec::from_iter(checks.unchecked_by.map(str::to_owned));
+    let code = value("unknown_relay_recipient_reject_code");
+    if !code.starts_with('5') {
+        reasons.push(format!(
+            "unknown_relay_recipient_reject_code = {code}, but a list rejects with 550"
+        ));
+    }
+    if !value("soft_bounce").eq_ignore_ascii_case("no") {
+        reasons.push("soft_bounce = yes, but a list rejects with 550".to_owned());
+    }
+    let delimiter = value("recipient_delimiter");
+    if !delimiter.is_empty() && setting("delimiter", &delimiter) != Some(delimiter.clone()) {
+        reasons.push(format!(
+            "recipient_delimiter = {delimiter}, but a list has one delimiter, such as + or -"
+        ));
+    }
+    reasons
+}

@@ -1,0 +1,207 @@
+//! `holdfast domain source`: where a list of recipients comes from.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use holdfast_admin_proto::{self as wire, DomainName, SourceFetchRequest, SourceSetRequest};
+use serde_json::{Value, json};
+
+use crate::cli::values;
+use crate::client::{self, Client};
+use crate::domain::route::secret_in;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Now, Output};
+
+const EXAMPLES: &str = r#"Examples:
+  holdfast domain source example.org https://example.org/recipients.csv --secret-file token
+  holdfast domain source example.org ldaps://dc1.example.org/dc=example,dc=org --login backup@example.org --secret-file secret
+  holdfast domain source example.org --fetch --confirm-removal   # after most people have really left"#;
+
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Source {
+    /// The domain
+    pub(crate) name: String,
+    /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS; it replaces the whole source, and is fetched at once
+    url: Option<String>,
+    /// A DN for LDAP, or a user for HTTP
+    #[arg(long, value_name = "NAME", requires_all = ["url", "secret_file"])]
+    login: Option<String>,
+    /// The login's secret, or a bearer token: the only line of a file, or of standard input: -
+    #[arg(long, value_name = "FILE", requires = "url")]
+    secret_file: Option<PathBuf>,
+    /// The time between two fetches, from 1m to 1d [default: 1h]
+    #[arg(long = "every", value_name = "TIME", value_parser = values::duration_ms, requires = "url")]
+    every_ms: Option<u64>,
+    /// Trust this public key instead of a public authority: the SHA-256 of its SubjectPublicKeyInfo
+    #[arg(long, value_name = "HEX", requires = "url")]
+    pin: Option<String>,
+    /// Trust the authorities in this PEM file instead of the public ones
+    #[arg(long, value_name = "FILE", requires = "url", conflicts_with = "pin")]
+    authority: Option<PathBuf>,
+    /// Show the server this certificate: PEM files that have it and its key
+    #[arg(long, value_name = "FILE", requires = "url")]
+    client_certificate: Vec<PathBuf>,
+    /// If the URL's server fails, ask this one for the same list; up to three times
+    #[arg(long, value_name = "HOST[:PORT]", requires = "url")]
+    next_server: Vec<String>,
+    /// The server may have a private address
+    #[arg(long, requires = "url")]
+    private: bool,
+    /// LDAP without TLS
+    #[arg(long, requires = "private")]
+    plain: bool,
+    /// Its answers are the whole list, also if something in them can mean more; other names get 550
+    #[arg(long, requires = "url")]
+    whole: bool,
+    /// Fetch the list now
+    #[arg(long)]
+    fetch: bool,
+    /// This fetch may remove most names
+    #[arg(long, requires = "fetch")]
+    confirm_removal: bool,
+    /// Stop fetching; the list stays
+    #[arg(long, conflicts_with_all = ["url", "fetch"])]
+    remove: bool,
+}
+
+pub(crate) async fn run(
+    client: &mut Client,
+    asked: Source,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let domain = asked.name.clone();
+    let mut fetches = asked.fetch;
+    if asked.url.is_some() || asked.remove {
+        let failed = format!("the source of {domain} was not changed");
+        let request = SourceSetRequest {
+            domain: domain.clone(),
+            source: source(&asked, &failed)?,
+        };
+        let set = client::answer(&failed, client.source_set(client::request(request))).await?;
+        if asked.whole && set.source.as_ref().is_some_and(|it| !it.whole) {
+            let failed = format!("the source of {domain} is set, but not declared whole");
+            return Err(Failure::new(&failed, "this node has an older version")
+                .fix("finalize the upgrade, and repeat the command"));
+        }
+        fetches |= set.source.is_some() && set.proof.is_none();
+    }
+    if fetches {
+        let request = SourceFetchRequest {
+            domain: domain.clone(),
+            confirm_removal: asked.confirm_removal,
+        };
+        let failed = format!("the recipients of {domain} were not fetched");
+        match client::answer(&failed, client.source_fetch(client::request(request))).await {
+            Ok(changed) => eprintln!(
+                "{} added, {} removed, {} kept.",
+                changed.added, changed.removed, changed.kept
+            ),
+            // The source has the reason, and the next fetch may succeed.
+            Err(failure) if failure.why().contains("the old list stays") => {}
+            Err(failure) => {
+                let open = format!(
+                    "the fetch has no result yet; see it later with `holdfast domain source {domain}`"
+                );
+                return Err(failure.or_perhaps(open));
+            }
+        }
+    }
+    let request = client::request(DomainName {
+        name: domain.clone(),
+        dry_run: false,
+    });
+    let shown = client::answer("the source is not known", client.domain_get(request)).await?;
+    match &shown.source {
+        source if output.is_json() => {
+            output.json(
+                "domain-source/v1",
+                &json!({"name": domain, "source": source.as_ref().map(as_json)}),
+            )?;
+        }
+        Some(source) => output.line(output::plain(&sentence(source, Now(shown.now_ms))))?,
+        None => output.line(format!(
+            "{domain} has no source: people keep its list of recipients."
+        ))?,
+    }
+    let is_wrong = shown.source.is_some_and(|source| !source.error.is_empty());
+    Ok(if is_wrong {
+        Exit::Unhealthy
+    } else {
+        Exit::Done
+    })
+}
+
+fn source(asked: &Source, failed: &str) -> Result<Option<wire::Source>, Failure> {
+    let secret = asked
+        .secret_file
+        .as_ref()
+        .map(|file| secret_in(file, failed))
+        .transpose()?;
+    let pem = |files: &[PathBuf]| {
+        let read = |file: &PathBuf| {
+            let text = std::fs::read_to_string(file);
+            text.map(|it| it + "\n").map_err(|error| {
+                Failure::new(failed, format!("{}: {error}", file.display())).fix("name a PEM file")
+            })
+        };
+        files.iter().map(read).collect::<Result<String, _>>()
+    };
+    let (authority, client_certificate) = (
+        pem(asked.authority.as_slice())?,
+        pem(&asked.client_certificate)?,
+    );
+    Ok(asked.url.clone().map(|url| wire::Source {
+        authority,
+        client_certificate,
+        next_servers: asked.next_server.clone(),
+        url,
+        user: asked.login.clone().unwrap_or_default(),
+        secret: secret.unwrap_or_default(),
+        private: asked.private,
+        every_ms: asked.every_ms.unwrap_or(0),
+        key: asked.pin.clone().unwrap_or_default(),
+        plain: asked.plain,
+        whole: asked.whole,
+        ..wire::Source::default()
+    }))
+}
+
+fn sentence(source: &wire::Source, now: Now) -> String {
+    let every = output::span(Duration::from_millis(source.every_ms));
+    let last = match (source.error.as_str(), source.fetched_at_ms) {
+        ("", 0) => "They were not fetched yet.".to_owned(),
+        ("", at) => format!("The last fetch was {} ago.", now.age(at)),
+        (why, _) => format!(
+            "The last fetch failed: {why}. The old list stays, and no recipient is rejected for good."
+        ),
+    };
+    let whole = if source.whole {
+        " Its answers are declared whole."
+    } else {
+        ""
+    };
+    format!(
+        "Recipients are fetched from {} every {every}.{whole} {last}",
+        source.url
+    )
+}
+
+pub(crate) fn as_json(source: &wire::Source) -> Value {
+    let text = |text: &String| Some(text.clone()).filter(|it| !it.is_empty());
+    json!({
+        "url": source.url,
+        "login": text(&source.user),
+        "every_seconds": source.every_ms / 1000,
+        "pin": text(&source.key),
+        "has_authority": !source.authority.is_empty(),
+        "has_client_certificate": source.has_client_certificate,
+        "next_servers": source.next_servers,
+        "private": source.private,
+        "plain": source.plain,
+        "whole": source.whole,
+        "fetched_at": output::rfc3339(source.fetched_at_ms).filter(|_| source.fetched_at_ms != 0),
+        "error": text(&source.error),
+    })
+}

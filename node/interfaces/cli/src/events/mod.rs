@@ -1,0 +1,114 @@
+//! `holdfast events`: current problems, and changes as they happen.
+
+pub(crate) mod notify;
+
+use clap::Args;
+use holdfast_admin_proto::{Event, EventsRequest};
+use serde_json::{Value, json};
+
+use crate::cli::Global;
+use crate::client;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output};
+
+const EXAMPLES: &str = r#"Examples:
+  holdfast events
+  holdfast events --follow --json"#;
+
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Events {
+    /// Print each further change until interrupted
+    #[arg(long)]
+    follow: bool,
+    /// For a history, which other commands have
+    #[arg(long, value_name = "TIME", hide = true)]
+    since: Option<String>,
+}
+
+pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Result<Exit, Failure> {
+    let Events { follow, since } = asked;
+    if let Some(since) = since {
+        let text = format!(
+            "`events` lists the problems of this moment. For earlier changes, type: holdfast audit   (for mail: \
+             holdfast mail trace --since {since})"
+        );
+        return Err(Failure::new(text, "").exit(Exit::Usage));
+    }
+    let failed = "the events could not be read";
+    let mut client = client::connect(global).await?;
+    let mut events = client
+        .events(client::request(EventsRequest { follow }))
+        .await
+        .map_err(|status| Failure::from_status(failed, &status))?
+        .into_inner();
+    let mut exit = Exit::Done;
+    while let Some(event) = events
+        .message()
+        .await
+        .map_err(|status| Failure::from_status(failed, &status))?
+    {
+        if output.is_json() {
+            output.json("event/v1", &as_json(&event))?;
+        } else {
+            output.line(line(&event))?;
+        }
+        if !event.good {
+            exit = Exit::Unhealthy;
+        }
+    }
+    if follow {
+        return Err(Failure::new(failed, "the node closed the connection")
+            .exit(Exit::Unreachable)
+            .fix("ask another node"));
+    }
+    if exit == Exit::Done && !output.is_json() {
+        eprintln!("No problem. To see changes as they happen: holdfast events --follow");
+    }
+    Ok(exit)
+}
+
+fn line(event: &Event) -> String {
+    let at = output::rfc3339(event.at_ms).unwrap_or_default();
+    let mark = if event.good { "  " } else { "! " };
+    let page = match event.alert.as_str() {
+        "" => String::new(),
+        alert => format!("  [{alert}]"),
+    };
+    output::plain(&format!("{at:<24}  {mark}{}{page}", event.text))
+}
+
+fn as_json(event: &Event) -> Value {
+    let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+    json!({
+        "at": output::rfc3339(event.at_ms),
+        "kind": event.kind,
+        "good": event.good,
+        "text": event.text,
+        "node": some(&event.node),
+        "domain": some(&event.domain),
+        "alert": some(&event.alert),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_event_is_a_line_with_the_page_of_its_alert() {
+        let event = Event {
+            at_ms: 1_709_210_096_789,
+            kind: "node_unreachable".to_owned(),
+            text: "n3 does not answer: \u{1b}[2J".to_owned(),
+            node: "n3".to_owned(),
+            alert: "HoldfastNodeDown".to_owned(),
+            ..Event::default()
+        };
+        assert_eq!(
+            line(&event),
+            "2024-02-29T12:34:56.789Z  ! n3 does not answer:  [2J  [HoldfastNodeDown]"
+        );
+        assert_eq!(as_json(&event)["domain"], Value::Null);
+    }
+}

@@ -1,0 +1,296 @@
+//! Decisions about mail: `holdfast mail hold`, `delete`, `bounce`, `redeliver` and the like.
+
+use clap::{ArgGroup, Args};
+use holdfast_admin_proto::{MailDisposeReply, MailDisposeRequest};
+use holdfast_operations::mail_search::State;
+use serde_json::json;
+
+use super::states::{self, FinishedStates, NotQueued, OpenStates};
+use super::{Filter, check_ids, clock, wanted};
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output, confirm};
+use crate::status;
+
+#[derive(Args, Debug)]
+pub(crate) struct Which {
+    /// Ids from `mail list`
+    #[arg(value_name = "ID", required_unless_present_any = ["filter", "state"])]
+    ids: Vec<String>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
+    /// Only show the number and size of the messages
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation; scripts need this if they name no ids
+    #[arg(long)]
+    yes: bool,
+}
+
+/// The options that select mail without another one.
+fn state_group<const N: usize>(options: [&'static str; N]) -> ArgGroup {
+    ArgGroup::new("state").multiple(true).args(options)
+}
+
+#[derive(Args, Debug)]
+#[command(group(state_group(["queued", "refused", "on_hold", "deleted"])))]
+pub(crate) struct WhichOpen {
+    #[command(flatten)]
+    pub(crate) which: Which,
+    #[command(flatten)]
+    states: OpenStates,
+}
+
+#[derive(Args, Debug)]
+#[command(group(state_group(["refused", "on_hold", "deleted"])))]
+pub(crate) struct WhichQueued {
+    #[command(flatten)]
+    pub(crate) which: Which,
+    /// Also take mail that is queued or on hold, not only refused mail; with another state, add only queued mail
+    #[arg(long, alias = "held")]
+    queued: bool,
+    #[command(flatten)]
+    states: NotQueued,
+}
+
+#[derive(Args, Debug)]
+#[command(group(state_group(["finished", "delivered", "bounced", "dropped", "discarded", "missed", "since"])))]
+pub(crate) struct WhichFinished {
+    #[command(flatten)]
+    pub(crate) which: Which,
+    #[command(flatten)]
+    states: FinishedStates,
+}
+
+/// The options of any decision.
+pub(super) struct Decision {
+    which: Which,
+    states: Vec<State>,
+    /// `--queued` without another state, for `bounce` and `discard`.
+    also_queued: bool,
+    finished: FinishedStates,
+}
+
+impl From<WhichOpen> for Decision {
+    fn from(WhichOpen { which, states }: WhichOpen) -> Self {
+        Self {
+            which,
+            states: states.others.states(states.queued),
+            also_queued: false,
+            finished: FinishedStates::default(),
+        }
+    }
+}
+
+impl From<WhichQueued> for Decision {
+    fn from(asked: WhichQueued) -> Self {
+        let also_queued = asked.queued && asked.states.states(false).is_empty();
+        Self {
+            which: asked.which,
+            states: asked.states.states(asked.queued && !also_queued),
+            also_queued,
+            finished: FinishedStates::default(),
+        }
+    }
+}
+
+impl From<WhichFinished> for Decision {
+    fn from(WhichFinished { which, states }: WhichFinished) -> Self {
+        Self {
+            which,
+            states: states.states(),
+            also_queued: false,
+            finished: states,
+        }
+    }
+}
+
+pub(super) async fn run(
+    client: &mut Client,
+    how: &str,
+    decision: Decision,
+    output: Output,
+) -> Result<(), Failure> {
+    let which = &decision.which;
+    check_ids(how, &which.ids)?;
+    let mut selected = wanted(&which.filter, clock(client, &which.filter).await?);
+    selected.states = states::words(&decision.states);
+    decision.finished.narrow(client, &mut selected).await?;
+    let mut asked = MailDisposeRequest {
+        how: how.to_owned(),
+        ids: which.ids.clone(),
+        which: Some(selected),
+        held: decision.also_queued,
+        dry_run: which.dry_run,
+        by: std::env::var("SUDO_USER")
+            .or_else(|_| std::env::var("USER"))
+            .unwrap_or_default(),
+        ..MailDisposeRequest::default()
+    };
+    let is_final = matches!(how, "bounce" | "purge");
+    let must_ask = which.ids.is_empty() && !which.yes || is_final && confirm::must_ask(which.yes);
+    if must_ask && !which.dry_run && !is_confirmed(client, &mut asked).await? {
+        return Ok(output.line("Nothing was changed.")?);
+    }
+    let reply = dispose(client, asked).await?;
+    if output.is_json() {
+        let value = json!({
+            "how": how,
+            "messages": reply.messages,
+            "bytes": reply.bytes,
+            "dry_run": which.dry_run,
+            "without_content": reply.without_content,
+            "needs_upgrade": reply.needs_upgrade,
+            "forged": reply.forged,
+        });
+        return Ok(output.json("mail-dispose/v1", &value)?);
+    }
+    let (done, left) = (participle(how), left_out(&reply));
+    if reply.messages == 0 && !which.ids.is_empty() {
+        let why = match left.trim_start() {
+            "" => why_none(how, &decision),
+            left => left,
+        };
+        return Err(Failure::new(format!("no mail was {done}"), why)
+            .exit(Exit::NotFound)
+            .fix("see the state of the mail: holdfast mail show ID"));
+    }
+    let count = output::count(reply.messages, "message");
+    let sentence = match (which.dry_run, reply.messages) {
+        (true, _) => {
+            let size = output::bytes(reply.bytes);
+            format!("{count}, {size}, would be {done}. Nothing was changed.")
+        }
+        (false, 0) => format!("There is no such mail that can be {done}. Nothing was changed."),
+        (false, _) => format!("{count} {done}.{}", advice(how)),
+    };
+    output.line(sentence + &left)?;
+    if how == "redeliver" && which.ids.is_empty() && decision.states.contains(&State::Delivered) {
+        output.line(
+            "The cluster has copies only for a domain's --keep-delivered time. Mail that was delivered before that is \
+             gone, and is not counted here.",
+        )?;
+    }
+    Ok(())
+}
+
+async fn dispose(
+    client: &mut Client,
+    asked: MailDisposeRequest,
+) -> Result<MailDisposeReply, Failure> {
+    let failed = format!("no mail was {}", participle(&asked.how));
+    let has_states = asked.which.as_ref().is_some_and(|it| !it.states.is_empty());
+    let asked = client::request(asked);
+    if has_states {
+        client::answer(&failed, client.mail_dispose_by_state(asked)).await
+    } else {
+        client::answer(&failed, client.mail_dispose(asked)).await
+    }
+}
+
+/// Says how much mail it is, and asks. Narrows `asked` to the mail that the question was about.
+async fn is_confirmed(
+    client: &mut Client,
+    asked: &mut MailDisposeRequest,
+) -> Result<bool, Failure> {
+    let look = MailDisposeRequest {
+        dry_run: true,
+        ..asked.clone()
+    };
+    let reply = dispose(client, look).await?;
+    let (count, done) = (
+        output::count(reply.messages, "message"),
+        participle(&asked.how),
+    );
+    if !confirm::is_at_a_terminal() {
+        let would = format!("{count} would be {done}. Not on a terminal: add --yes");
+        return Err(Failure::new(would, "").exit(Exit::Refused));
+    }
+    if let Some(which) = &mut asked.which {
+        which.received_before_ms = reply.now_ms;
+    }
+    if reply.messages == 0 {
+        return Ok(true);
+    }
+    let consequence = match asked.how.as_str() {
+        "delete" => " Deleted mail can be restored within 24 hours.",
+        "discard" if status::ask(client).await?.finished.is_some() => {
+            " Its senders are not told. Discarded mail can be redelivered within 24 hours."
+        }
+        "discard" => " Discarded mail cannot be restored, and its senders are not told.",
+        "bounce" => {
+            " The senders are told that their mail was not delivered. That cannot be undone."
+        }
+        "redeliver" => " Recipients who still have a message get it twice.",
+        "purge" => " Purged mail is in no list, and cannot be redelivered.",
+        _ => "",
+    };
+    let size = output::bytes(reply.bytes);
+    let question = format!("{count}, {size}, will be {done}.{consequence}");
+    Ok(confirm::confirmed(&question)?)
+}
+
+/// The selected mail that stays as it is, in sentences.
+fn left_out(reply: &MailDisposeReply) -> String {
+    let reasons = [
+        (reply.without_content, "the content is gone"),
+        (
+            reply.forged,
+            "the sender may be forged, and gets a bounce only if you name the id",
+        ),
+        (
+            reply.needs_upgrade,
+            "other recipients would change too, until `holdfast cluster finalize-upgrade`",
+        ),
+    ];
+    let reasons = reasons.into_iter().filter(|(messages, _)| *messages > 0);
+    reasons
+        .map(|(messages, why)| format!(" {} left out: {why}.", output::count(messages, "message")))
+        .collect()
+}
+
+fn participle(how: &str) -> &'static str {
+    match how {
+        "hold" => "put on hold",
+        "release" => "released",
+        "delete" => "deleted",
+        "undelete" => "restored",
+        "requeue" => "queued again",
+        "discard" => "discarded",
+        "redeliver" => "queued for redelivery",
+        "dismiss" => "dismissed",
+        "purge" => "purged",
+        _ => "bounced",
+    }
+}
+
+/// What a person must know afterwards.
+fn advice(how: &str) -> &'static str {
+    match how {
+        "hold" => " `holdfast mail release` ends the hold.",
+        "release" | "redeliver" => " Delivery begins now, or when the primary is back.",
+        "delete" => " `holdfast mail undelete` restores deleted mail within 24 hours.",
+        "discard" => " The senders are not told.",
+        "dismiss" => " Dismissed mail stays listed, and raises no alert.",
+        _ => "",
+    }
+}
+
+/// Why nothing can be done with messages that exist.
+fn why_none(how: &str, decision: &Decision) -> &'static str {
+    match how {
+        _ if !decision.states.is_empty() => "the mail has no such recipient",
+        "hold" => "only queued and refused mail can be put on hold",
+        "release" => "only mail on hold can be released",
+        "delete" => "the mail is deleted already",
+        "undelete" => "only deleted mail can be restored",
+        "requeue" => "only refused mail can be queued again",
+        "redeliver" => {
+            "only bounced, dropped and discarded mail is redelivered; for delivered mail, add --delivered"
+        }
+        "dismiss" => "only expired mail can be dismissed, and only once",
+        "purge" => "only finished mail can be purged; `holdfast mail discard` finishes mail",
+        _ if decision.also_queued => "deleted mail must be restored first",
+        _ => "the mail was not refused; to take other mail, add --queued",
+    }
+}

@@ -1,0 +1,296 @@
+//! `holdfast mail list`: mail by its state.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use holdfast_admin_proto::{Mail, MailListRequest};
+use holdfast_mail::MessageId;
+use holdfast_mail::address::to_unicode;
+use holdfast_operations::mail_search::State;
+use serde_json::json;
+
+use super::states::{self, FinishedStates, OpenStates};
+use super::{Filter, clock, wanted, word_of};
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Now, Output, progress};
+
+/// Rows of a table without --limit.
+const ROWS_DEFAULT: u64 = 100;
+
+/// The time before each line about the progress of a search.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
+
+#[derive(Args, Debug, Default)]
+pub(crate) struct ListMail {
+    /// A name without its option, which is answered with the line to type
+    #[arg(value_name = "NAME", hide = true)]
+    names: Vec<String>,
+    #[command(flatten)]
+    pub(crate) filter: Filter,
+    #[command(flatten)]
+    open: OpenStates,
+    #[command(flatten)]
+    ended: FinishedStates,
+    /// The older word for --queued
+    #[arg(long, hide = true)]
+    held: bool,
+    /// Show at most this many messages, 0 for all [default: 100 in a table, all in JSON]
+    #[arg(long, value_name = "N")]
+    limit: Option<u64>,
+}
+
+pub(super) async fn run(
+    client: &mut Client,
+    which: ListMail,
+    output: Output,
+) -> Result<(), Failure> {
+    if let Some(name) = which.names.first() {
+        return Err(Failure::new(with_option(name), "").exit(Exit::Usage));
+    }
+    let failed = "the mail could not be listed";
+    let limit = match which.limit {
+        Some(limit) => limit,
+        None if output.is_json() => 0,
+        None => ROWS_DEFAULT,
+    };
+    let now_ms = clock(client, &which.filter).await?;
+    let mut asked = MailListRequest {
+        limit,
+        states: states(&which),
+        with_progress: true,
+        ..wanted(&which.filter, now_ms)
+    };
+    which.ended.narrow(client, &mut asked).await?;
+    let mut list = client
+        .mail_list(client::request(asked))
+        .await
+        .map_err(|status| Failure::from_status(failed, &status))?
+        .into_inner();
+    let columns = [
+        "ID",
+        "AGE",
+        "BYTES",
+        "FROM",
+        "TO",
+        "TRIES",
+        "STATE",
+        "LAST REPLY",
+    ];
+    let mut table = output::table(&columns, &["AGE", "BYTES", "TRIES"]);
+    let mut last_progress = Instant::now();
+    while let Some(mail) = list
+        .message()
+        .await
+        .map_err(|status| Failure::from_status(failed, &status))?
+    {
+        if let Some(searched) = mail.progress {
+            if last_progress.elapsed() >= PROGRESS_EVERY {
+                last_progress = Instant::now();
+                let (messages, all) = (searched.messages, searched.all);
+                progress::on_stderr(&format!("searched {messages} of about {all} messages"));
+            }
+        } else if output.is_json() {
+            // One line at a time: the list may not fit into memory.
+            output.json("mail/v1", &as_json(&mail))?;
+        } else {
+            table.add_row(as_row(&mail));
+        }
+    }
+    if output.is_json() {
+        return Ok(());
+    }
+    if table.is_empty() && which.held {
+        eprintln!("No such mail is queued. Mail on hold: holdfast mail list --on-hold");
+    } else if table.is_empty() {
+        eprintln!("There is no such mail.");
+    } else {
+        output.table(&table)?;
+    }
+    if u64::try_from(table.row_count()).is_ok_and(|rows| rows == limit) {
+        eprintln!("There may be more. To see it: --limit N, or --json for all");
+    }
+    Ok(())
+}
+
+/// What to type for a domain, an address, an id or a state that stands alone.
+fn with_option(name: &str) -> String {
+    let states = State::OPEN.into_iter().chain(State::FINISHED);
+    let words = states.map(State::word).chain(["finished", "missed"]);
+    let line = match words.map(|it| it.replace('_', "-")).find(|it| it == name) {
+        Some(state) => format!("list --{state}"),
+        None if name.parse::<MessageId>().is_ok() => format!("show {name}"),
+        None if name.contains('@') => format!("list --to {name}   (or --from)"),
+        None => format!("list --domain {name}"),
+    };
+    format!("{name:?} needs an option. Type: holdfast mail {line}")
+}
+
+/// The states to list. None stands for all open mail.
+fn states(which: &ListMail) -> Vec<String> {
+    let mut states = (which.open.others).states(which.open.queued || which.held);
+    let finished = which.ended.states();
+    if finished.is_empty() && which.ended.since.is_some() {
+        states.extend(State::FINISHED);
+    }
+    states::words(&[states, finished].concat())
+}
+
+fn as_row(mail: &Mail) -> Vec<String> {
+    let now = Now(mail.now_ms);
+    let to = match mail.recipients.as_slice() {
+        [] => String::new(),
+        [only] => output::plain(&to_unicode(only)),
+        [first, rest @ ..] => {
+            let first = output::plain(&to_unicode(first));
+            format!("{first} and {} more", rest.len())
+        }
+    };
+    vec![
+        mail.id.clone(),
+        now.age(mail.received_at_ms),
+        output::bytes(mail.bytes),
+        if mail.reverse_path.is_empty() {
+            "<>".to_owned()
+        } else {
+            output::plain(&to_unicode(&mail.reverse_path))
+        },
+        to,
+        // While a primary cannot be reached, its messages have no attempts of their own.
+        mail.attempts.max(mail.tries).to_string(),
+        state_in_words(mail, now),
+        output::plain(&last_words(mail)),
+    ]
+}
+
+/// The state, and what comes next.
+fn state_in_words(mail: &Mail, now: Now) -> String {
+    let state = word_of(&mail.state);
+    if let Some(kept) = &mail.kept {
+        let at = mail.fates.iter().map(|fate| fate.at_ms).max();
+        let age = now.age(at.unwrap_or_default());
+        return format!("{state} {age} ago, {}", states::kept_in_words(kept, now));
+    }
+    match (mail.retry_at_ms.max(mail.next_try_ms), mail.discard_at_ms) {
+        (0, 0) => state.to_owned(),
+        (0, at) => format!("{state}, removed in {}", now.until(at)),
+        (at, _) => format!("{state}, next try in {}", now.until(at)),
+    }
+}
+
+/// Why the mail waits or has ended.
+fn last_words(mail: &Mail) -> String {
+    let last = mail.fates.iter().max_by_key(|fate| fate.at_ms);
+    match last.filter(|fate| fate.fate != State::Delivered.word()) {
+        Some(fate) => {
+            let state = format!("{}: ", fate.fate);
+            let says = fate.says.strip_prefix(&state).unwrap_or(&fate.says);
+            match fate.reply.as_str() {
+                "" => says.to_owned(),
+                reply => format!("{says}; {reply}"),
+            }
+        }
+        None if mail.why.is_empty() => mail.last_reply.clone(),
+        None => mail.why.clone(),
+    }
+}
+
+fn as_json(mail: &Mail) -> serde_json::Value {
+    let expires_at = (mail.expires_at_ms != 0).then(|| output::rfc3339(mail.expires_at_ms));
+    let object = json!({
+        "id": mail.id,
+        "domain": mail.domain,
+        "from": mail.reverse_path,
+        "to": mail.recipients,
+        "bytes": mail.bytes,
+        "received_at": output::rfc3339(mail.received_at_ms),
+        "age_ms": mail.now_ms.saturating_sub(mail.received_at_ms),
+        "attempts": mail.attempts,
+        "last_reply": mail.last_reply,
+        "status": word_of(&mail.state).replace(' ', "_"),
+        // The older words for the same.
+        "state": mail.state,
+        "discard_at": (mail.discard_at_ms != 0).then(|| output::rfc3339(mail.discard_at_ms)),
+        "retry_at": (mail.retry_at_ms != 0).then(|| output::rfc3339(mail.retry_at_ms)),
+        "tries": mail.tries,
+        "why": (!mail.why.is_empty()).then_some(&mail.why),
+        "next_try_at": (mail.next_try_ms != 0).then(|| output::rfc3339(mail.next_try_ms)),
+        "expires_at": expires_at,
+        // The older name for the same.
+        "given_back_at": expires_at,
+        "not_notified": mail.unnotified.iter().map(states::unnotified_as_json).collect::<Vec<_>>(),
+        "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),
+    });
+    states::with_kept(object, mail.kept.as_ref())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_option_asks_for_its_state_and_held_for_queued_mail() {
+        #[derive(clap::Parser)]
+        struct Line {
+            #[command(flatten)]
+            which: ListMail,
+        }
+        for (line, words) in [
+            ("list", ""),
+            ("list --queued --deleted", "held deleted"),
+            ("list --on-hold", "aside"),
+            ("list --held", "held"),
+            ("list --refused --bounced", "refused bounced"),
+            ("list --missed --since 1d", "dropped"),
+            ("list --finished", "delivered bounced dropped discarded"),
+            ("list --since 1d", "delivered bounced dropped discarded"),
+        ] {
+            let parsed = <Line as clap::Parser>::parse_from(line.split(' '));
+            assert_eq!(states(&parsed.which).join(" "), words, "{line}");
+        }
+    }
+
+    #[test]
+    fn a_name_alone_is_answered_with_the_line_to_type() {
+        for (name, line) in [
+            ("shop.example", "list --domain shop.example"),
+            (
+                "ann@shop.example",
+                "list --to ann@shop.example   (or --from)",
+            ),
+            ("refused", "list --refused"),
+            (
+                "01J8ZQ4T6V0W8X2Y4Z6A8B0C2D",
+                "show 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D",
+            ),
+        ] {
+            let reported = with_option(name);
+            assert!(
+                reported.ends_with(&format!("holdfast mail {line}")),
+                "{reported}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_message_has_its_state_in_the_words_of_the_options() {
+        let mail = |state: &str| Mail {
+            state: state.to_owned(),
+            ..Mail::default()
+        };
+        for (state, shown, status) in [
+            ("held", "queued", "queued"),
+            ("refused", "refused", "refused"),
+            ("kept back", "on hold", "on_hold"),
+            ("deleted", "deleted", "deleted"),
+            ("notification", "notification", "notification"),
+        ] {
+            assert_eq!(as_row(&mail(state))[6], shown);
+            let json = as_json(&mail(state));
+            assert_eq!(
+                (&json["status"], &json["state"]),
+                (&json!(status), &json!(state))
+            );
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! `holdfast mail …`: finds mail, and decides about it.
+
+mod decide;
+mod deliver;
+pub(crate) mod fates;
+mod list;
+mod show;
+mod states;
+mod trace;
+
+use clap::{Args, Subcommand};
+use holdfast_admin_proto::MailListRequest;
+use holdfast_mail::{Domain, MessageId};
+use holdfast_operations::domains::settings::parse_size;
+
+use crate::cli::Global;
+use crate::cli::values::{self, Past};
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::status;
+use decide::{Decision, WhichFinished, WhichOpen, WhichQueued};
+use deliver::WhichDomains;
+use list::ListMail;
+use trace::TraceMail;
+
+const LIST: &str = r#"Examples:
+  holdfast mail list --domain example.org --queued
+  holdfast mail list --on-hold
+  holdfast mail list --refused --reply 'user unknown' --json
+  holdfast mail list --domain example.org --finished --since 2d"#;
+
+const TRACE: &str = r#"Examples:
+  holdfast mail trace 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D
+  holdfast mail trace --from ann@sender.example --to joe@ --since 2h"#;
+
+const DELIVER: &str = r#"Example:
+  holdfast mail deliver --domain example.org"#;
+
+const BOUNCE: &str = r#"Example:
+  holdfast mail bounce --domain example.org --dry-run"#;
+
+const DELETE: &str = r#"Examples:
+  holdfast mail delete --from @spammer.example --dry-run
+  holdfast mail delete --from @spammer.example"#;
+
+const REDELIVER: &str = r#"Examples:
+  holdfast mail redeliver --domain example.org --dry-run
+  holdfast mail redeliver --domain example.org --delivered --since '2026-12-18 02:00'"#;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Mail {
+    /// List open or finished mail, domain by domain, oldest first
+    ///
+    /// Open mail is queued, refused, on hold or deleted.
+    #[command(after_help = LIST)]
+    List(ListMail),
+    /// Show one message, and why it waits or how it ended
+    ///
+    /// Also its recipients, its header, and which nodes have it.
+    Show {
+        /// Id from `mail list`
+        id: String,
+    },
+    /// Show the history of messages, from all nodes
+    ///
+    /// It has clients, rejections, delivery attempts with their replies, and decisions by people.
+    /// It goes back 30 days at most.
+    #[command(after_help = TRACE)]
+    Trace(TraceMail),
+    /// Try delivery now, without waiting for the next attempt
+    ///
+    /// For a domain, or for all domains that have such mail.
+    #[command(after_help = DELIVER)]
+    #[command(alias = "flush")]
+    Deliver(WhichDomains),
+    /// Try refused mail again, as if it had just arrived
+    Requeue(WhichOpen),
+    /// End refused mail, or with --queued other mail too, without telling its senders
+    ///
+    /// `redeliver` brings it back within 24 hours.
+    Discard(WhichQueued),
+    /// End refused mail, or with --queued other mail too, and notify its senders
+    #[command(after_help = BOUNCE)]
+    Bounce(WhichQueued),
+    /// Put mail on hold: it is neither delivered nor bounced until you release it
+    Hold(WhichOpen),
+    /// Release mail on hold, so that it is delivered
+    Release(WhichOpen),
+    /// Delete mail, without telling its senders; `undelete` restores it within 24 hours
+    #[command(after_help = DELETE)]
+    Delete(WhichOpen),
+    /// Restore deleted mail
+    Undelete(WhichOpen),
+    /// Queue finished mail again
+    ///
+    /// That is bounced, dropped and discarded mail, or with --delivered the kept copies.
+    #[command(after_help = REDELIVER)]
+    Redeliver(WhichFinished),
+    /// Mark expired mail as seen, which ends its alert; the mail stays listed
+    Dismiss(WhichFinished),
+    /// Remove finished mail for good, which frees its disk space
+    Purge(WhichFinished),
+}
+
+/// Selects mail. Each further option narrows the selection.
+#[derive(Args, Debug, Default)]
+#[group(id = "filter", multiple = true)]
+pub(crate) struct Filter {
+    /// Only mail to this domain
+    #[arg(long)]
+    pub(crate) domain: Option<String>,
+    /// Only mail from senders whose address contains this
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) from: Option<String>,
+    /// Only mail to recipients whose address contains this
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) to: Option<String>,
+    /// Only mail that arrived before: 3d (ago), 05:00, 2026-12-18, … (UTC)
+    #[arg(long, value_name = "TIME", value_parser = values::past)]
+    pub(crate) older: Option<Past>,
+    /// Only mail that arrived after: 3d (ago), 05:00, 2026-12-18, … (UTC)
+    #[arg(long, value_name = "TIME", value_parser = values::past)]
+    pub(crate) newer: Option<Past>,
+    /// Only messages of at least this size: 100kB, 5MB, …
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    pub(crate) larger: Option<u64>,
+    /// Only messages below this size
+    #[arg(long, value_name = "BYTES", value_parser = parse_size)]
+    pub(crate) smaller: Option<u64>,
+    /// Only messages for which the primary's last reply contains this
+    #[arg(long, value_name = "TEXT")]
+    pub(crate) reply: Option<String>,
+}
+
+pub(crate) async fn run(global: &Global, command: Mail, output: Output) -> Result<Exit, Failure> {
+    let filter = match &command {
+        Mail::List(which) => Some(&which.filter),
+        Mail::Deliver(which) => Some(&which.filter),
+        Mail::Discard(of) | Mail::Bounce(of) => Some(&of.which.filter),
+        Mail::Requeue(of)
+        | Mail::Hold(of)
+        | Mail::Release(of)
+        | Mail::Delete(of)
+        | Mail::Undelete(of) => Some(&of.which.filter),
+        Mail::Redeliver(of) | Mail::Dismiss(of) | Mail::Purge(of) => Some(&of.which.filter),
+        Mail::Show { .. } | Mail::Trace(_) => None,
+    };
+    let domain = filter.and_then(|filter| filter.domain.clone());
+    let done = act(global, command, output).await.map(|()| Exit::Done);
+    done.map_err(|failure| match &domain {
+        Some(domain) => failure.of("domain", domain),
+        None => failure,
+    })
+}
+
+async fn act(global: &Global, command: Mail, output: Output) -> Result<(), Failure> {
+    let mut client = client::connect(global).await?;
+    let (how, decision): (_, Decision) = match command {
+        Mail::List(which) => return list::run(&mut client, which, output).await,
+        Mail::Show { id } => {
+            check_ids("show", std::slice::from_ref(&id))?;
+            return show::run(&mut client, id, output).await;
+        }
+        Mail::Trace(asked) => return trace::run(&mut client, asked, output).await,
+        Mail::Deliver(which) => return deliver::run(&mut client, which, output).await,
+        Mail::Hold(which) => ("hold", which.into()),
+        Mail::Release(which) => ("release", which.into()),
+        Mail::Delete(which) => ("delete", which.into()),
+        Mail::Undelete(which) => ("undelete", which.into()),
+        Mail::Requeue(which) => ("requeue", which.into()),
+        Mail::Discard(which) => ("discard", which.into()),
+        Mail::Bounce(which) => ("bounce", which.into()),
+        Mail::Redeliver(which) => ("redeliver", which.into()),
+        Mail::Dismiss(which) => ("dismiss", which.into()),
+        Mail::Purge(which) => ("purge", which.into()),
+    };
+    decide::run(&mut client, how, decision, output).await
+}
+
+/// Refuses a domain or an address in the place of an id, and says what to type.
+fn check_ids(verb: &str, ids: &[String]) -> Result<(), Failure> {
+    for text in ids.iter().filter(|text| text.parse::<MessageId>().is_err()) {
+        let verb = if verb == "show" { "list" } else { verb };
+        let (what, option) = if text.contains('@') {
+            ("an address", format!("--to {text}   (or --from)"))
+        } else if !text.contains('.') || Domain::parse(text).is_err() {
+            continue;
+        } else if verb == "trace" {
+            ("a domain", format!("--to @{text}"))
+        } else {
+            ("a domain", format!("--domain {text}"))
+        };
+        let meant = format!("{text:?} is {what}, not an id. Type: holdfast mail {verb} {option}");
+        return Err(Failure::new(meant, "").exit(Exit::Usage));
+    }
+    Ok(())
+}
+
+/// The time on the node's clock, which a moment such as 05:00 needs. Zero if no option needs it.
+async fn clock(client: &mut Client, which: &Filter) -> Result<u64, Failure> {
+    now_for(client, [which.older, which.newer]).await
+}
+
+async fn now_for(client: &mut Client, times: [Option<Past>; 2]) -> Result<u64, Failure> {
+    let mut times = times.into_iter().flatten();
+    if times.all(|time| matches!(time, Past::Ago(_))) {
+        Ok(0)
+    } else {
+        Ok(status::ask(client).await?.now_ms)
+    }
+}
+
+/// A message's state in the words of the command line. Nodes use older words between them.
+fn word_of(state: &str) -> &str {
+    match state {
+        "held" => "queued",
+        "kept back" => "on hold",
+        state => state,
+    }
+}
+
+fn wanted(which: &Filter, now_ms: u64) -> MailListRequest {
+    let ago = |time: Option<Past>| time.map_or(0, |time| time.ago_ms(now_ms));
+    MailListRequest {
+        domain: which.domain.clone().unwrap_or_default(),
+        from: which.from.clone().unwrap_or_default(),
+        to: which.to.clone().unwrap_or_default(),
+        older_than_ms: ago(which.older),
+        newer_than_ms: ago(which.newer),
+        larger_than: which.larger.unwrap_or_default(),
+        smaller_than: which.smaller.unwrap_or_default(),
+        reply: which.reply.clone().unwrap_or_default(),
+        ..MailListRequest::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_or_an_address_in_the_place_of_an_id_is_answered_with_what_to_type() {
+        let reported = |verb: &str, text: &str| {
+            let checked = check_ids(verb, &[text.to_owned()]);
+            checked.err().map(|failure| failure.to_string())
+        };
+        for (verb, text, line) in [
+            (
+                "deliver",
+                "shop.example",
+                "error: \"shop.example\" is a domain, not an id. Type: holdfast mail deliver --domain shop.example",
+            ),
+            (
+                "trace",
+                "shop.example",
+                "error: \"shop.example\" is a domain, not an id. Type: holdfast mail trace --to @shop.example",
+            ),
+            (
+                "show",
+                "ann@shop.example",
+                "error: \"ann@shop.example\" is an address, not an id. Type: holdfast mail list --to ann@shop.example   (or --from)",
+            ),
+        ] {
+            assert_eq!(reported(verb, text).as_deref(), Some(line));
+        }
+        assert_eq!(reported("show", "01J8ZQ4T6V0W8X2Y4Z6A8B0C2D"), None);
+        // The node knows what an id looks like.
+        assert_eq!(reported("show", "nonsense"), None);
+    }
+}

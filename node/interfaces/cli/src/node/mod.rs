@@ -1,0 +1,194 @@
+//! `holdfast node …`: nodes are stopped and replaced while the cluster goes on taking mail.
+
+pub(crate) mod config;
+pub(crate) mod name_use;
+pub(crate) mod owner;
+pub(crate) mod processor;
+pub(crate) mod serve;
+pub(crate) mod stopped;
+
+use clap::{Args, Subcommand};
+use holdfast_admin_proto::{NodeReplaceRequest, NodeRequest};
+use serde_json::json;
+
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::output::confirm::{confirmed, must_ask};
+use crate::output::progress::{follow, on_stderr};
+use name_use::Absence;
+
+const REPLACE: &str = r#"Examples:
+  holdfast node replace nyc1 --with nyc2 --dry-run
+  holdfast node replace nyc1 --with nyc2"#;
+
+const DRAIN: &str = r#"Examples:
+  holdfast node drain nyc1   # wait for: safe to stop
+  systemctl stop 'holdfast*.socket' holdfast.service   # on nyc1
+  systemctl start holdfast
+  holdfast node undrain nyc1"#;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Node {
+    /// Give the place of a lost, full or cut-off node to a new node. The old node's certificate is refused from then on
+    #[command(after_help = REPLACE)]
+    Replace(Replace),
+    /// Prepare a node for maintenance, and wait until it is safe to stop. The node takes no mail (421), and
+    /// gives leadership and deliveries to the other nodes. It still votes. The command refuses if the
+    /// cluster needs the node. You can interrupt it and type it again
+    #[command(after_help = DRAIN)]
+    Drain {
+        /// Name or id
+        node: String,
+        /// Only say whether it is possible
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Put a drained node back to work
+    Undrain {
+        /// Name or id
+        node: String,
+        /// Only say what would happen
+        #[arg(long)]
+        dry_run: bool,
+    },
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Replace {
+    /// The node that is lost for good, or has a full disk or a bad link: name or id
+    dead: String,
+    /// The new node, which has joined with a token: name or id
+    #[arg(long, value_name = "NEW")]
+    with: String,
+    /// Only say what would happen
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long)]
+    yes: bool,
+}
+
+pub(crate) async fn run(global: &Global, command: Node, output: Output) -> Result<Exit, Failure> {
+    let mut client = client::connect(global).await?;
+    match command {
+        Node::Replace(asked) => replace(&mut client, asked, output).await?,
+        Node::Drain { node, dry_run } => drain(&mut client, node, dry_run, output).await?,
+        Node::Undrain { node, dry_run } => undrain(&mut client, node, dry_run, output).await?,
+    }
+    Ok(Exit::Done)
+}
+
+async fn drain(
+    client: &mut Client,
+    node: String,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("{node} was not drained");
+    name_use::warn(client, &node, Absence::ForNow).await;
+    let asked = client::request(NodeRequest {
+        node: node.clone(),
+        dry_run,
+    });
+    let steps = async { follow(&failed, client.node_drain(asked).await, on_stderr).await };
+    tokio::select! {
+        ended = steps => ended?,
+        _ = tokio::signal::ctrl_c() => {
+            let why = "the command was interrupted; the node goes on preparing";
+            return Err(Failure::new(format!("{node} is not safe to stop yet"), why).fix(format!(
+                "wait for it: holdfast node drain {node}; or put it back to work: holdfast node undrain {node}"
+            )));
+        }
+    };
+    if output.is_json() {
+        let value = json!({"node": node, "dry_run": dry_run, "safe_to_stop": !dry_run});
+        return Ok(output.json("node-drain/v1", &value)?);
+    }
+    Ok(output.line(if dry_run {
+        format!("{node} can be drained. Nothing was changed.")
+    } else {
+        format!("{node} is safe to stop. When it runs again: holdfast node undrain {node}")
+    })?)
+}
+
+async fn undrain(
+    client: &mut Client,
+    node: String,
+    dry_run: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = format!("{node} may still be drained");
+    let asked = client::request(NodeRequest {
+        node: node.clone(),
+        dry_run,
+    });
+    let mut last = String::new();
+    let show = |line: &str| {
+        on_stderr(line);
+        line.clone_into(&mut last);
+    };
+    follow(&failed, client.node_undrain(asked).await, show).await?;
+    if output.is_json() {
+        let value = json!({"node": node, "dry_run": dry_run, "says": last});
+        return Ok(output.json("node-undrain/v1", &value)?);
+    }
+    Ok(output.line(if dry_run {
+        "Nothing was changed.".to_owned()
+    } else {
+        format!("{node} is not drained any more.")
+    })?)
+}
+
+async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<(), Failure> {
+    let Replace {
+        dead,
+        with,
+        dry_run,
+        yes,
+    } = asked;
+    let failed = format!("{dead} was not replaced");
+    name_use::warn(client, &dead, Absence::ForGood).await;
+    let request = |dry_run| {
+        client::request(NodeReplaceRequest {
+            dead: dead.clone(),
+            with: with.clone(),
+            dry_run,
+        })
+    };
+    if !dry_run && must_ask(yes) {
+        // A refusal comes before the question.
+        follow(&failed, client.node_replace(request(true)).await, |_| {}).await?;
+        let follows = format!(
+            "{with} takes the place of {dead}. The cluster refuses {dead} from then on, and mail that is only on the \
+             disk of {dead} is lost."
+        );
+        if !confirmed(&follows)? {
+            return Ok(output.line("Nothing was changed.")?);
+        }
+    }
+    let begun = client.node_replace(request(dry_run)).await;
+    let mut has_begun = dry_run;
+    let show = |line: &str| {
+        if !has_begun {
+            on_stderr(
+                "if you interrupt this command, the replacement goes on; type it again to see the progress",
+            );
+            has_begun = true;
+        }
+        on_stderr(line);
+    };
+    follow(&failed, begun, show)
+        .await
+        .map_err(|failure| failure.or_perhaps(format!("{dead} may still be replaced")))?;
+    if output.is_json() {
+        let value = json!({"dead": dead, "with": with, "dry_run": dry_run});
+        return Ok(output.json("node-replace/v1", &value)?);
+    }
+    Ok(output.line(if dry_run {
+        format!("{with} can replace {dead}. Nothing was changed.")
+    } else {
+        format!("{with} has replaced {dead}.")
+    })?)
+}

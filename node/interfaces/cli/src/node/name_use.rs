@@ -1,0 +1,99 @@
+//! Tells an operator which domains have a node in their MX records, before the node stops or leaves.
+
+use holdfast_admin_proto::{NameUse, NodeRequest};
+
+use crate::client::{self, Client};
+use crate::failure::Exit;
+use crate::output::progress::on_stderr;
+use crate::output::{self, count};
+
+/// For how long the node goes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Absence {
+    ForNow,
+    ForGood,
+}
+
+/// It stops no command: a node that is lost must be replaced, whatever the DNS says.
+pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
+    let asked = client.node_name_use(client::request(NodeRequest {
+        node: node.to_owned(),
+        dry_run: true,
+    }));
+    match client::answer("", asked).await {
+        Ok(found) => lines(&found, absence)
+            .iter()
+            .for_each(|line| on_stderr(&output::plain(line))),
+        // The command itself says so.
+        Err(failure) if failure.is(Exit::NotFound) => {}
+        Err(failure) => on_stderr(&format!(
+            "warning: it is not known which MX records name {node}: {}",
+            failure.why()
+        )),
+    }
+}
+
+fn lines(found: &NameUse, absence: Absence) -> Vec<String> {
+    let name = &found.smtp_name;
+    if found.is_taken_over {
+        return vec![format!(
+            "another node has the name {name} too; its A and AAAA records must lead to that node"
+        )];
+    }
+    let mut lines = Vec::new();
+    if found.domains > 0 {
+        let domains = count(found.domains, "domain");
+        lines.push(format!("the MX records of {domains} lead to {name}"));
+    }
+    if found.alone > 0 {
+        let more = found.alone > found.first_alone.len() as u64;
+        lines.push(format!(
+            "warning: without it, no node takes mail for {}: {}{}",
+            count(found.alone, "domain"),
+            found.first_alone.join(", "),
+            if more { ", …" } else { "" }
+        ));
+    }
+    if found.unknown > 0 {
+        lines.push(format!(
+            "warning: the DNS did not say in time whether {name} is in the MX records of {}",
+            count(found.unknown, "domain")
+        ));
+    }
+    if absence == Absence::ForGood && !lines.is_empty() {
+        lines.push(format!(
+            "to keep those records good, let a new node take the name over: smtp.name = \"{name}\", and its addresses \
+             in the DNS. Keep the old addresses as long as {name} leads there"
+        ));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_name_that_may_be_in_use_is_worth_a_line() {
+        let unused = NameUse {
+            smtp_name: "mx3.example".into(),
+            ..NameUse::default()
+        };
+        assert!(lines(&unused, Absence::ForGood).is_empty());
+        let used = NameUse {
+            domains: 31,
+            alone: 2,
+            first_alone: vec!["a.example".into()],
+            unknown: 1,
+            ..unused
+        };
+        let reported = lines(&used, Absence::ForNow);
+        assert_eq!(
+            reported[0],
+            "the MX records of 31 domains lead to mx3.example"
+        );
+        assert!(reported[1].ends_with("takes mail for 2 domains: a.example, …"));
+        assert!(reported[2].ends_with("MX records of 1 domain") && reported.len() == 3);
+        assert!(lines(&used, Absence::ForGood)[3].contains("take the name over"));
+    }
+}

@@ -1,0 +1,207 @@
+//! The output: tables for people, and JSON with a named schema for programs.
+//!
+//! Standard output has only data. Progress and advice go to standard error.
+
+pub(crate) mod confirm;
+pub(crate) mod progress;
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use comfy_table::{CellAlignment, Table};
+use holdfast_admin::reports::controls;
+pub(crate) use holdfast_admin::reports::plain;
+pub(crate) use holdfast_mail::readable::{bytes, count, span};
+use serde_json::Value;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Table,
+    Json,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Output {
+    format: Format,
+}
+
+impl Output {
+    pub(crate) fn new(format: Format) -> Self {
+        Self { format }
+    }
+
+    pub(crate) fn is_json(self) -> bool {
+        self.format == Format::Json
+    }
+
+    /// One line of data.
+    pub(crate) fn line(self, text: impl AsRef<str>) -> io::Result<()> {
+        let mut out = io::stdout().lock();
+        let written = out
+            .write_all(text.as_ref().as_bytes())
+            .and_then(|()| out.write_all(b"\n"))
+            .and_then(|()| out.flush());
+        match written {
+            // The reader needs no more, as `head` does.
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            written => written,
+        }
+    }
+
+    /// One JSON object on one line, with the name and version of its schema in front.
+    pub(crate) fn json(self, schema: &str, value: &Value) -> io::Result<()> {
+        self.line(with_schema(schema, value))
+    }
+
+    pub(crate) fn table(self, table: &Table) -> io::Result<()> {
+        self.line(table.trim_fmt())
+    }
+}
+
+fn with_schema(schema: &str, value: &Value) -> String {
+    // serde_json escapes only the control characters below a space. Others control terminals too.
+    let mut rest = String::new();
+    for c in value.to_string().chars() {
+        if controls(c) {
+            rest.push_str(&format!("\\u{:04x}", u32::from(c)));
+        } else {
+            rest.push(c);
+        }
+    }
+    let rest = rest.strip_prefix('{').unwrap_or(&rest);
+    let comma = if rest == "}" { "" } else { "," };
+    format!("{{\"schema\":\"holdfast.{schema}\"{comma}{rest}")
+}
+
+/// An empty table with a header; the columns named in `numbers` are aligned to the right.
+pub(crate) fn table(header: &[&str], numbers: &[&str]) -> Table {
+    let mut table = Table::new();
+    table
+        .load_style(comfy_table::presets::NOTHING)
+        .set_header(header);
+    for (at, name) in header.iter().enumerate() {
+        if let Some(column) = table.column_mut(at) {
+            column.set_padding((0, 2));
+            if numbers.contains(name) {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+    }
+    table
+}
+
+/// The time on the clock of the node that answered, in milliseconds. This machine's clock may be wrong, and the
+/// clock of a sandbox can be ahead.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Now(pub(crate) u64);
+
+impl Now {
+    /// The time since then, such as `2h14m`; 0s for a time in the future.
+    pub(crate) fn age(self, since_ms: u64) -> String {
+        span(Duration::from_millis(self.0.saturating_sub(since_ms)))
+    }
+
+    /// The time until then, such as `2h14m`; 0s for a time in the past.
+    pub(crate) fn until(self, at_ms: u64) -> String {
+        span(Duration::from_millis(at_ms.saturating_sub(self.0)))
+    }
+
+    /// `12:34:56 UTC`.
+    pub(crate) fn clock(self) -> String {
+        let seconds = self.0 / 1000;
+        let (hours, minutes) = (seconds / 3600 % 24, seconds / 60 % 60);
+        format!("{hours:02}:{minutes:02}:{:02} UTC", seconds % 60)
+    }
+
+    pub(crate) fn is_past(self, at_ms: u64) -> bool {
+        at_ms <= self.0
+    }
+}
+
+/// RFC 3339 in UTC. None if the number is no time.
+pub(crate) fn rfc3339(ms: u64) -> Option<String> {
+    let time = jiff::Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?;
+    Some(time.to_string())
+}
+
+/// Breaks a text between words into lines of at most so many columns.
+pub(crate) fn wrapped(text: &str, columns: usize) -> Vec<String> {
+    let mut lines = vec![String::new()];
+    for word in text.split_whitespace() {
+        let last = lines.len() - 1;
+        let line = &mut lines[last];
+        if line.is_empty() {
+            line.push_str(word);
+        } else if line.chars().count() + 1 + word.chars().count() <= columns {
+            line.push(' ');
+            line.push_str(word);
+        } else {
+            lines.push(word.to_owned());
+        }
+    }
+    lines
+}
+
+/// Cuts a line at so many columns.
+pub(crate) fn cut(line: &str, columns: usize) -> String {
+    if line.chars().count() <= columns {
+        return line.to_owned();
+    }
+    let kept = line.chars().take(columns.saturating_sub(1));
+    kept.chain(['…']).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_fitted_to_a_screen() {
+        assert_eq!(wrapped("a bb  ccc dddd", 6), ["a bb", "ccc", "dddd"]);
+        assert_eq!(wrapped("", 6), [""]);
+        assert_eq!(cut("abc", 3), "abc");
+        assert_eq!(cut("abcd", 3), "ab…");
+    }
+
+    #[test]
+    fn json_begins_with_its_schema() {
+        assert_eq!(
+            with_schema("domain/v1", &serde_json::json!({"name": "a"})),
+            r#"{"schema":"holdfast.domain/v1","name":"a"}"#
+        );
+        assert_eq!(
+            with_schema("domain/v1", &serde_json::json!({})),
+            r#"{"schema":"holdfast.domain/v1"}"#
+        );
+    }
+
+    #[test]
+    fn times_for_programs_are_rfc_3339() {
+        assert_eq!(
+            rfc3339(1_709_210_096_789).as_deref(),
+            Some("2024-02-29T12:34:56.789Z")
+        );
+        assert_eq!(rfc3339(u64::MAX), None);
+    }
+
+    #[test]
+    fn a_reply_cannot_control_the_terminal() {
+        assert_eq!(plain("550 \x1b[2Jno\r\n"), "550  [2Jno  ");
+        assert_eq!(plain("a\u{9b}2J\u{202e}b"), "a 2J b");
+        let value = serde_json::json!({"reply": "\x1b[2J\u{9b}2J\u{202e}é"});
+        let line = with_schema("mail/v1", &value);
+        assert!(line.ends_with(r#"{"reply":"\u001b[2J\u009b2J\u202eé"}"#.trim_start_matches('{')));
+        assert!(!line.chars().any(controls), "{line}");
+    }
+
+    #[test]
+    fn a_table_is_plain_columns() {
+        let mut table = table(&["NAME", "QUEUED"], &["QUEUED"]);
+        table.add_row(vec!["a", "3"]);
+        table.add_row(vec!["example.org", "1200"]);
+        assert_eq!(
+            table.trim_fmt(),
+            "NAME         QUEUED\na                 3\nexample.org    1200"
+        );
+    }
+}

@@ -1,0 +1,744 @@
+//! `holdfast status` and `holdfast cluster status`.
+
+mod copies;
+pub(crate) mod top;
+
+use std::io::{self, IsTerminal};
+
+use clap::Args;
+use holdfast_admin::status::blocked;
+use holdfast_admin::{is_joining, judge_for_older_node};
+use holdfast_admin_proto::{DomainStatus, Empty, Incident, NodeStatus, StatusReply};
+use holdfast_mail::address::to_unicode;
+use serde_json::json;
+
+use crate::cli::Global;
+use crate::client::{self, Client};
+use crate::drill;
+use crate::failure::{Exit, Failure};
+use crate::messages::fates;
+use crate::output::{self, Now, Output};
+
+#[derive(Args, Debug)]
+pub(crate) struct Status {
+    /// Print a hash of this node's replicated state instead. After the same log entry, all nodes print the
+    /// same hash
+    #[arg(long)]
+    state_hash: bool,
+    /// Read every body on this node now, and name those that are missing or damaged. The node then fetches them.
+    /// This takes as long as the disk needs for all mail
+    #[arg(long, conflicts_with = "state_hash")]
+    check_bodies: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    /// Nodes and mail.
+    All,
+    /// Nodes only.
+    Nodes,
+}
+
+pub(crate) async fn run(global: &Global, asked: Status, output: Output) -> Result<Exit, Failure> {
+    let mut client = client::connect(global).await?;
+    if asked.state_hash {
+        state_hash(&mut client, output).await
+    } else if asked.check_bodies {
+        copies::check(&mut client, output).await
+    } else {
+        show(&mut client, output, Part::All).await
+    }
+}
+
+/// Asks for the cluster's status and prints it.
+pub(crate) async fn show(client: &mut Client, output: Output, part: Part) -> Result<Exit, Failure> {
+    let status = ask(client).await?;
+    if output.is_json() {
+        output.json("status/v1", &as_json(&status))?;
+    } else {
+        as_text(&status, output, part)?;
+    }
+    Ok(if is_healthy(&status) {
+        Exit::Done
+    } else {
+        Exit::Unhealthy
+    })
+}
+
+pub(crate) async fn ask(client: &mut Client) -> Result<StatusReply, Failure> {
+    let mut status = client::answer(
+        "the status could not be read",
+        client.status(client::request(Empty {})),
+    )
+    .await?;
+    judge_for_older_node(&mut status);
+    Ok(status)
+}
+
+/// Prints the hash of the node's replicated state.
+async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure> {
+    let state = client::answer(
+        "the state could not be read",
+        client.state_hash(client::request(Empty {})),
+    )
+    .await?;
+    if output.is_json() {
+        output.json(
+            "state-hash/v1",
+            &json!({
+                "node_id": state.node_id,
+                "applied": state.applied,
+                "rows": state.rows,
+                "hash": state.hash,
+            }),
+        )?;
+    } else {
+        output.line(format!(
+            "{} after entry {}, in {} rows",
+            state.hash, state.applied, state.rows
+        ))?;
+    }
+    Ok(Exit::Done)
+}
+
+/// Every member answers, takes mail and has its bodies and its links, entries commit, and no incident needs a person.
+pub(crate) fn is_healthy(status: &StatusReply) -> bool {
+    !status.cluster_id.is_empty()
+        && status.quorum
+        && !status.no_room
+        && !status.stalled
+        && status.incidents.iter().all(|it| it.alert.is_empty())
+        && status.copies_min != Some(0)
+        && (status.nodes.iter()).all(|node| takes_its_part(node) || is_joining(node))
+}
+
+/// A drained node takes no mail either, which is no problem.
+fn takes_its_part(node: &NodeStatus) -> bool {
+    node.current
+        && node.broken_links.is_empty()
+        && node.bodies_missing == 0
+        && !node.bodies_unchecked
+        && (node.drained || !node.disk_low && !node.closed)
+}
+
+pub(crate) fn leader(status: &StatusReply) -> Option<&NodeStatus> {
+    status.nodes.iter().find(|node| node.id == status.leader)
+}
+
+fn as_text(status: &StatusReply, output: Output, part: Part) -> Result<(), Failure> {
+    if status.cluster_id.is_empty() {
+        output.line(&status.health)?;
+        eprintln!(
+            "If the node was a member before, its disk is not mounted: mount the disk, and restart the node. If the \
+             node is new, create a cluster (holdfast cluster init), or join one (holdfast cluster join TOKEN)."
+        );
+        return Ok(());
+    }
+    // Other programs, such as grep, get whole lines.
+    let columns = if io::stdout().is_terminal() {
+        COLUMNS
+    } else {
+        usize::MAX
+    };
+    for line in screen(status, part, columns) {
+        output.line(line)?;
+    }
+    Ok(())
+}
+
+/// Every terminal has at least so many.
+const COLUMNS: usize = 80;
+
+fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
+    let mut lines = output::wrapped(&output::plain(&status.health), columns);
+    lines.push(match leader(status) {
+        Some(node) => format!("Leader {} (term {}).", node.name, status.term),
+        None => format!("No leader is known (term {}).", status.term),
+    });
+    lines.push(format!("Cluster {}", status.cluster_id));
+    if !status.placement_safe && status.nodes.len() > 1 {
+        let unsafe_ = "One region has a majority of the nodes: if it fails, the cluster stops.";
+        lines.push(unsafe_.to_owned());
+    }
+    if let Some(says) = behind(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
+    lines.push(String::new());
+    // People copy the MX names into their zones, so no name is cut.
+    let width = match part {
+        Part::All => columns,
+        Part::Nodes => usize::MAX,
+    };
+    lines.extend(table_lines(&nodes(status, part), width));
+    for node in status.nodes.iter().filter(|node| !node.reachable) {
+        let why = output::plain(&node.error);
+        lines.extend(output::wrapped(&format!("{}: {why}", node.name), columns));
+    }
+    for found in status
+        .nodes
+        .iter()
+        .filter_map(|node| blocked::finding(node, &status.nodes))
+    {
+        lines.extend(output::wrapped(&format!("{}.", found.what), columns));
+    }
+    for drill in &status.drills {
+        lines.push(format!(
+            "Drill {}{}{}: {} {} ago.",
+            drill.kind,
+            if drill.region.is_empty() { "" } else { " " },
+            output::plain(&drill.region),
+            drill::state_word(drill),
+            Now(status.now_ms).age(drill.began_at_ms)
+        ));
+    }
+    if part == Part::Nodes {
+        return lines;
+    }
+    lines.push(String::new());
+    if let Some(says) = protection(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
+    lines.extend(output::wrapped(&mail(status), columns));
+    for says in copies::sentences(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
+    if !status.domains.is_empty() {
+        lines.extend(table_lines(&domains(status), columns));
+    }
+    for one in &status.returned {
+        let ago = Now(status.now_ms).age(one.last_ms);
+        lines.push(format!(
+            "Bounced: {} for {}, the last {ago} ago.",
+            output::count(one.messages, "message"),
+            to_unicode(&one.domain)
+        ));
+    }
+    if status.domains_more > 0 {
+        lines.push(format!(
+            "And {} with newer mail: holdfast domain list",
+            output::count(status.domains_more, "domain")
+        ));
+    }
+    if let Some(says) = finished(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
+    for one in &status.missed {
+        lines.push(format!(
+            "Expired without a notification: {} for {}.",
+            output::count(one.messages, "message"),
+            to_unicode(&one.domain)
+        ));
+    }
+    lines
+}
+
+/// How many domains are not protected, if any is not.
+pub(crate) fn protection(status: &StatusReply) -> Option<String> {
+    let domains = status
+        .protection
+        .map(|it| it.unprotected)
+        .filter(|n| *n > 0)?;
+    let domains = output::count(domains, "domain");
+    Some(format!(
+        "Not protected: {domains} (holdfast domain list --state unprotected)."
+    ))
+}
+
+/// How much finished mail is listed, if any is.
+pub(crate) fn finished(status: &StatusReply) -> Option<String> {
+    let counts = status.finished.as_ref()?;
+    let listed = fates::messages(counts).into_iter().filter(|(_, n)| *n > 0);
+    let listed: Vec<String> = listed.map(|(fate, n)| format!("{n} {fate}")).collect();
+    (!listed.is_empty()).then(|| {
+        let size = output::bytes(counts.content_bytes);
+        let listed = listed.join(", ");
+        format!("Finished: {listed}; {size} kept (holdfast mail list --finished).")
+    })
+}
+
+/// How much mail there is, and how much of it is queued.
+pub(crate) fn mail(status: &StatusReply) -> String {
+    let (queued, all) = (status.waiting_messages, status.held_messages);
+    if all == 0 {
+        return "No mail is queued.".to_owned();
+    }
+    let (count, size) = (
+        output::count(all, "message"),
+        output::bytes(status.held_bytes),
+    );
+    if queued >= all {
+        return format!("Queued: {count}, {size}.");
+    }
+    let domains = &status.domains;
+    // An older node does not say how much is queued.
+    let is_known =
+        queued > 0 || domains.is_empty() || domains.iter().any(|it| !it.state.is_empty());
+    if !is_known {
+        return format!("Mail: {count}, {size}.");
+    }
+    format!(
+        "Mail: {count}, {size}. Queued: {queued}. Refused, on hold, deleted or notifications: {} (holdfast mail list).",
+        all - queued
+    )
+}
+
+pub(crate) fn table_lines(table: &comfy_table::Table, columns: usize) -> Vec<String> {
+    let cut = |line: &str| output::cut(line.trim_end(), columns);
+    table.trim_fmt().lines().map(cut).collect()
+}
+
+/// The members. Only the table without mail has room for their MX names.
+fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
+    let numbers = ["ID", "LAG", "RTT", "MAIL", "FREE"];
+    let columns = match part {
+        Part::All => vec![
+            "NODE", "REGION", "ROLE", "STATE", "LAG", "RTT", "MAIL", "FREE", "VERSION",
+        ],
+        Part::Nodes => vec![
+            "NODE", "ID", "REGION", "ROLE", "STATE", "LAG", "RTT", "FREE", "VERSION", "SMTP",
+        ],
+    };
+    let mut table = output::table(&columns, &numbers);
+    for node in &status.nodes {
+        let of = |column: &&str| match *column {
+            "NODE" => node.name.clone(),
+            "ID" => node.id.to_string(),
+            "REGION" => node.region.clone(),
+            "ROLE" => node.role.clone(),
+            "STATE" => state(node),
+            "LAG" | "RTT" | "MAIL" | "FREE" | "VERSION" if !node.reachable => "-".to_owned(),
+            "LAG" => node.lag.to_string(),
+            "RTT" => rtt(node.rtt_micros),
+            // In whatever state: every node has all mail.
+            "MAIL" => node.held.to_string(),
+            "FREE" => disk(node),
+            "VERSION" => node.version.clone(),
+            _ => node.smtp_name.clone(),
+        };
+        table.add_row(columns.iter().map(of).collect::<Vec<_>>());
+    }
+    table
+}
+
+pub(crate) fn domains(status: &StatusReply) -> comfy_table::Table {
+    let now = Now(status.now_ms);
+    let columns = ["DOMAIN", "QUEUED", "BYTES", "OLDEST", "BY", "NEXT", "STATE"];
+    let mut table = output::table(&columns, &["QUEUED", "BYTES", "OLDEST", "NEXT"]);
+    for domain in &status.domains {
+        let mut nodes = status.nodes.iter();
+        let by = nodes.find(|node| node.id == domain.lease_node);
+        table.add_row(vec![
+            to_unicode(&domain.domain).into_owned(),
+            queued(domain).to_string(),
+            output::bytes(domain.bytes),
+            now.age(domain.oldest_ms),
+            by.map_or_else(|| "-".to_owned(), |node| node.name.clone()),
+            next(domain, now),
+            output::plain(state_of(domain)),
+        ]);
+    }
+    table
+}
+
+/// An older node says only how much mail a domain has in all.
+fn queued(domain: &DomainStatus) -> u64 {
+    if domain.waiting == 0 && domain.state.is_empty() {
+        domain.messages
+    } else {
+        domain.waiting
+    }
+}
+
+/// A domain's state in words. From an older node, the last reply.
+fn state_of(domain: &DomainStatus) -> &str {
+    if domain.state.is_empty() {
+        &domain.last_reply
+    } else {
+        &domain.state
+    }
+}
+
+/// The time until the next attempt.
+fn next(domain: &DomainStatus, now: Now) -> String {
+    match (domain.next_try_ms, domain.lease_node) {
+        (0, 0) => "-".to_owned(),
+        (0, _) => "now".to_owned(),
+        (at, _) => now.until(at),
+    }
+}
+
+/// What is left to do in an upgrade.
+fn behind(status: &StatusReply) -> Option<String> {
+    let newest = status.nodes.iter().map(|node| node.level).max()?;
+    if newest <= status.level {
+        return None;
+    }
+    let old: Vec<&str> = status
+        .nodes
+        .iter()
+        .filter(|node| node.level < newest)
+        .map(|node| node.name.as_str())
+        .collect();
+    let next = if old.is_empty() {
+        "To finish it: holdfast cluster finalize-upgrade".to_owned()
+    } else {
+        format!("Still to be upgraded, or not answering: {}", old.join(", "))
+    };
+    Some(format!(
+        "An upgrade is under way: the cluster is at feature level {}, and the newest version supports level {newest}. \
+         {next}",
+        status.level
+    ))
+}
+
+pub(crate) fn state(node: &NodeStatus) -> String {
+    if !node.reachable {
+        return "unreachable".to_owned();
+    }
+    match node.bodies_missing {
+        0 if node.bodies_unchecked => "checking bodies".to_owned(),
+        0 if node.drained => "drained".to_owned(),
+        0 if node.disk_low => "disk full".to_owned(),
+        0 if is_joining(node) => "joining".to_owned(),
+        0 if node.cut_off => "cut off".to_owned(),
+        0 if !node.current => "behind".to_owned(),
+        0 if node.closed => "takes no mail".to_owned(),
+        0 if node.bad_link => "bad link".to_owned(),
+        0 => "ready".to_owned(),
+        missing => format!("fetching {}", output::count(missing, "body")),
+    }
+}
+
+pub(crate) fn rtt(micros: u64) -> String {
+    match micros {
+        0 => "-".to_owned(),
+        1..10_000 => format!("{:.1} ms", micros as f64 / 1000.0),
+        _ => format!("{} ms", micros / 1000),
+    }
+}
+
+pub(crate) fn disk(node: &NodeStatus) -> String {
+    match node.disk_total_bytes {
+        0 => "-".to_owned(),
+        total => format!("{}%", node.disk_free_bytes.saturating_mul(100) / total),
+    }
+}
+
+fn links_as_json(status: &StatusReply) -> serde_json::Value {
+    let links =
+        (status.nodes.iter()).flat_map(|node| node.broken_links.iter().map(move |it| (node, it)));
+    links
+        .map(|(node, it)| json!({"from": node.name, "to": it.to, "lack": it.lack, "text": it.text}))
+        .collect()
+}
+
+fn incidents_as_json(status: &StatusReply) -> serde_json::Value {
+    let as_json = |incident: &Incident| {
+        let node = (!incident.node.is_empty()).then_some(&incident.node);
+        json!({"kind": incident.kind, "node": node, "text": incident.text})
+    };
+    status.incidents.iter().map(as_json).collect()
+}
+
+fn as_json(status: &StatusReply) -> serde_json::Value {
+    json!({
+        "cluster_id": (!status.cluster_id.is_empty()).then_some(&status.cluster_id),
+        "node_id": status.node_id,
+        "now": (status.now_ms > 0).then(|| output::rfc3339(status.now_ms)),
+        "health": status.health,
+        "healthy": is_healthy(status),
+        "quorum": status.quorum,
+        "leader": leader(status).map(|node| &node.name),
+        "leader_id": status.leader,
+        "term": status.term,
+        "nodes_may_fail": status.nodes_may_fail,
+        "regions_may_fail": status.regions_may_fail,
+        "placement_safe": status.placement_safe,
+        "drills": status.drills.iter().map(drill::as_json).collect::<Vec<_>>(),
+        "rotation": status.rotation.as_ref().map(|rotation| json!({
+            "since": output::rfc3339(rotation.since_ms),
+            "not_trusting": rotation.not_trusting,
+            "not_using": rotation.not_using,
+        })),
+        "level": status.level,
+        "held_messages": status.held_messages,
+        "held_bytes": status.held_bytes,
+        "nodes": status.nodes.iter().map(|node| json!({
+            "id": node.id,
+            "name": node.name,
+            "region": node.region,
+            "role": node.role,
+            "reachable": node.reachable,
+            "error": (!node.error.is_empty()).then_some(&node.error),
+            "last_log": node.last_log,
+            "applied": node.applied,
+            "lag": node.lag,
+            "behind_ms": node.behind_ms,
+            "current": node.current,
+            "spare": node.spare,
+            "blocked": node.blocked.iter().map(|at| json!({
+                "destination": at.destination,
+                "refused": at.is_refused,
+                "why": at.why,
+                "since": output::rfc3339(at.since_ms),
+            })).collect::<Vec<_>>(),
+            "rtt_micros": node.rtt_micros,
+            "disk_free_bytes": node.disk_free_bytes,
+            "disk_total_bytes": node.disk_total_bytes,
+            "bodies_missing": node.bodies_missing,
+            "bodies_unchecked": node.bodies_unchecked,
+            "held": node.held,
+            "disk_low": node.disk_low,
+            "takes_mail": node.reachable && !node.drained && !node.disk_low && !node.closed && !node.cut_off,
+            "accepted": node.accepted,
+            "delivered": node.delivered,
+            "version": node.version,
+            "level": node.level,
+            "drained": node.drained,
+            "smtp_name": node.smtp_name,
+            "smtp_address": node.smtp_address,
+            "cluster_address": node.cluster_address,
+            "certificate_ends_at": output::rfc3339(node.certificate_ends_ms),
+            "certificate_late": node.certificate_late,
+            "clock_ahead_ms": node.clock_ahead_ms,
+        })).collect::<Vec<_>>(),
+        "domains": status.domains.iter().map(|domain| json!({
+            "domain": domain.domain,
+            "messages": domain.messages,
+            "bytes": domain.bytes,
+            "oldest_at": output::rfc3339(domain.oldest_ms),
+            "lease_node": domain.lease_node,
+            "lease_epoch": domain.lease_epoch,
+            "last_reply": domain.last_reply,
+            "next_try_at": (domain.next_try_ms != 0).then(|| output::rfc3339(domain.next_try_ms)),
+            "state": domain.state,
+            "waiting": domain.waiting,
+            "refused": domain.refused,
+            "down_since": (domain.down_since_ms != 0).then(|| output::rfc3339(domain.down_since_ms)),
+            "tries": domain.tries,
+            "expiring": domain.expiring,
+            "expiring_not_notified": domain.expiring_unnotified,
+            // The older name of `expiring`.
+            "given_back_soon": domain.expiring,
+            "given_back_from": (domain.expires_ms != 0).then(|| output::rfc3339(domain.expires_ms)),
+        })).collect::<Vec<_>>(),
+        "domains_more": status.domains_more,
+        "waiting_messages": status.waiting_messages,
+        "given_back": status.returned.iter().map(|one| json!({
+            "domain": one.domain,
+            "messages": one.messages,
+            "last_at": output::rfc3339(one.last_ms),
+        })).collect::<Vec<_>>(),
+        "protection": status.protection.map(|it| json!({
+            "unprotected": it.unprotected,
+            "lost": it.lost,
+            "unchecked": it.unchecked,
+        })),
+        "no_room": status.no_room,
+        "stalled": status.stalled,
+        "links": links_as_json(status),
+        "incidents": incidents_as_json(status),
+        "copies": copies::as_json(status),
+        "finished": status.finished.map(|counts| {
+            let others = [("missed", counts.missed), ("content_bytes", counts.content_bytes)];
+            fates::as_json(fates::messages(&counts).into_iter().chain(others))
+        }),
+        "fates": status.fates.map(|counts| fates::as_json(fates::recipients(&counts))),
+        "missed": status.missed.iter().map(|one| json!({
+            "domain": one.domain,
+            "messages": one.messages,
+        })).collect::<Vec<_>>(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_admin_proto::Returned;
+
+    use super::*;
+
+    fn node(id: u64, reachable: bool) -> NodeStatus {
+        NodeStatus {
+            id,
+            name: format!("n{id}"),
+            reachable,
+            current: reachable,
+            ..Default::default()
+        }
+    }
+
+    #[test]
+    fn a_cluster_is_healthy_when_every_member_answers_and_there_is_a_quorum() {
+        let good = StatusReply {
+            cluster_id: "c".into(),
+            quorum: true,
+            leader: 2,
+            nodes: vec![node(1, true), node(2, true)],
+            ..Default::default()
+        };
+        assert!(is_healthy(&good));
+        assert_eq!(leader(&good).map(|node| node.id), Some(2));
+        for bad in [
+            StatusReply {
+                cluster_id: String::new(),
+                ..good.clone()
+            },
+            StatusReply {
+                quorum: false,
+                ..good.clone()
+            },
+            StatusReply {
+                nodes: vec![node(1, true), node(2, false)],
+                ..good.clone()
+            },
+        ] {
+            assert!(!is_healthy(&bad), "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn the_status_fits_into_eighty_columns() {
+        let node = |id: u64, region: &str, role: &str| NodeStatus {
+            region: region.into(),
+            role: role.into(),
+            lag: id - 1,
+            rtt_micros: (id - 1) * 40_500,
+            held: 318,
+            disk_free_bytes: 71,
+            disk_total_bytes: 100,
+            version: "0.1.0".into(),
+            smtp_name: "mx1.example.net".into(),
+            ..node(id, true)
+        };
+        let domain = |name: &str, reply: &str| DomainStatus {
+            domain: name.into(),
+            messages: 159,
+            waiting: 158,
+            bytes: 20_600_000,
+            oldest_ms: 1_000_000,
+            lease_node: 2,
+            next_try_ms: 9_042_000,
+            last_reply: reply.into(),
+            ..DomainStatus::default()
+        };
+        let status = StatusReply {
+            cluster_id: "7671bdee530af5a13b365cc1c58102c9".into(),
+            quorum: true,
+            leader: 1,
+            term: 4,
+            now_ms: 9_040_000,
+            nodes: vec![
+                node(1, "eu", "leader"),
+                node(2, "us", "voter"),
+                NodeStatus {
+                    reachable: false,
+                    error: "no answer within 2 s".into(),
+                    ..node(3, "ap", "voter")
+                },
+            ],
+            health: "Degraded: n3 not answering.".into(),
+            held_messages: 318,
+            held_bytes: 41_200_000,
+            waiting_messages: 316,
+            returned: vec![Returned {
+                domain: "late.example".into(),
+                messages: 3,
+                last_ms: 5_080_000,
+            }],
+            placement_safe: true,
+            domains: vec![
+                DomainStatus {
+                    state: "down 2h14m, 2 refused: connection refused".into(),
+                    ..domain("example.org", "")
+                },
+                domain(
+                    "customer.example",
+                    "451 4.7.1 greylisted \u{1b}[2J, come back in five minutes",
+                ),
+            ],
+            ..StatusReply::default()
+        };
+        let lines = screen(&status, Part::All, COLUMNS);
+        assert_eq!(
+            lines.join("\n"),
+            "\
+Degraded: n3 not answering.
+Leader n1 (term 4).
+Cluster 7671bdee530af5a13b365cc1c58102c9
+
+NODE  REGION  ROLE    STATE        LAG    RTT  MAIL  FREE  VERSION
+n1    eu      leader  ready          0      -   318   71%  0.1.0
+n2    us      voter   ready          1  40 ms   318   71%  0.1.0
+n3    ap      voter   unreachable    -      -     -     -  -
+n3: no answer within 2 s
+
+Mail: 318 messages, 41 MB. Queued: 316. Refused, on hold, deleted or
+notifications: 2 (holdfast mail list).
+DOMAIN            QUEUED  BYTES  OLDEST  BY  NEXT  STATE
+example.org          158  21 MB   2h14m  n2    2s  down 2h14m, 2 refused: conne…
+customer.example     158  21 MB   2h14m  n2    2s  451 4.7.1 greylisted  [2J, c…
+Bounced: 3 messages for late.example, the last 1h6m ago."
+        );
+        assert!(lines.iter().all(|line| line.chars().count() <= COLUMNS));
+        let whole = screen(&status, Part::All, usize::MAX).join("\n");
+        assert!(
+            whole.contains(", 2 refused: connection refused\n"),
+            "{whole}"
+        );
+        let nodes = screen(&status, Part::Nodes, COLUMNS).join("\n");
+        assert!(nodes.contains("mx1.example.net") && !nodes.contains("Queued"));
+    }
+
+    #[test]
+    fn an_upgrade_under_way_is_shown_with_the_next_step() {
+        let at = |level, levels: [u32; 2]| StatusReply {
+            level,
+            nodes: (1..)
+                .zip(levels)
+                .map(|(id, level)| NodeStatus {
+                    level,
+                    ..node(id, level > 0)
+                })
+                .collect(),
+            ..Default::default()
+        };
+        assert_eq!(behind(&at(3, [3, 3])), None);
+        assert_eq!(behind(&at(3, [3, 0])), None);
+        let waits = behind(&at(2, [3, 2])).unwrap();
+        assert!(waits.ends_with("not answering: n2"), "{waits}");
+        let done = behind(&at(2, [3, 3])).unwrap();
+        assert!(
+            done.ends_with("holdfast cluster finalize-upgrade"),
+            "{done}"
+        );
+    }
+
+    #[test]
+    fn a_nodes_state_is_a_word() {
+        assert_eq!(state(&node(1, true)), "ready");
+        assert_eq!(state(&node(1, false)), "unreachable");
+        let missing = NodeStatus {
+            bodies_missing: 2,
+            ..node(1, true)
+        };
+        assert_eq!(state(&missing), "fetching 2 bodies");
+        let drained = NodeStatus {
+            drained: true,
+            ..node(1, true)
+        };
+        assert_eq!(state(&drained), "drained");
+        let full = NodeStatus {
+            disk_low: true,
+            ..node(1, true)
+        };
+        assert_eq!(state(&full), "disk full");
+        let behind = NodeStatus {
+            current: false,
+            ..node(1, true)
+        };
+        assert_eq!(state(&behind), "behind");
+        assert_eq!(rtt(0), "-");
+        assert_eq!(rtt(1_234), "1.2 ms");
+        assert_eq!(rtt(81_999), "81 ms");
+    }
+}

@@ -1,0 +1,82 @@
+//! The page behind an invitation. Only a POST uses the link up, because programs open the links in messages.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use axum::response::Response;
+use holdfast_ledger::customers::colleague::Invitation;
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{Refusal, query};
+use holdfast_mail::Domain;
+use holdfast_operations::accounts::PASSWORD_OCTETS_MIN;
+use holdfast_operations::self_service::{self, Act};
+use holdfast_operations::{Error, Person};
+
+use super::sign_in;
+use crate::customer::account;
+use crate::customer::session::Fields;
+use crate::page::{Frame, Problem, render};
+use crate::{Client, Portal};
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Link {
+    #[serde(default)]
+    domain: String,
+    #[serde(default)]
+    code: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/account/join.html")]
+struct Page {
+    frame: Frame,
+    about: String,
+    invitation: Invitation,
+    password_min: usize,
+}
+
+impl Link {
+    /// The answer is the same whether the domain exists or not.
+    fn invitation(&self, portal: &Portal) -> Result<(Domain, Invitation), Error> {
+        let typed = Domain::parse(&self.domain).map_err(|_| Refusal::BadInvitation)?;
+        let domain = names::stored(&portal.cluster.view(), &typed)?;
+        let invitation = self_service::invitation(&portal.cluster, &domain, &self.code)?;
+        Ok((domain, invitation))
+    }
+}
+
+pub(crate) async fn ask(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+) -> Result<Response, Problem> {
+    let (domain, invitation) = link.invitation(&portal)?;
+    render(&Page {
+        frame: Frame::anonymous(),
+        about: domain.to_unicode().into_owned(),
+        invitation,
+        password_min: PASSWORD_OCTETS_MIN,
+    })
+}
+
+pub(crate) async fn submit(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+    Client(from): Client,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    let (domain, invitation) = link.invitation(&portal)?;
+    portal.may_enter(&invitation.name)?;
+    let password = account::new_password(fields.exact("password"))?;
+    let hash = portal.authenticator.hash(password).await?;
+    let person = Person {
+        who: invitation.name,
+        from: format!("{from} (link)"),
+    };
+    Act::new(&portal.cluster, &person, &domain)
+        .join(&link.code, hash)
+        .await?;
+    let account = query::account(&portal.cluster.view(), &person.who)?;
+    // On a node that is behind, the colleague signs in with the new password.
+    sign_in::begin_session(&portal, &account.ok_or(Problem::NotSignedIn)?, "/")
+}

@@ -1,0 +1,266 @@
+//! The page of the account: password, second factor and tokens.
+
+pub(crate) mod join;
+pub(crate) mod sign_in;
+pub(crate) mod sign_in_link;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Query, State};
+use axum::http::{HeaderValue, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_cluster::now;
+use holdfast_ledger::customers::account::{Account, AccountChange, Scopes};
+use holdfast_ledger::{Command, query};
+use holdfast_operations::accounts::{
+    Attempt, Door, Enrolment, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
+};
+use qrcode::QrCode;
+use qrcode::render::svg;
+
+use super::session::{Posted, SignedIn};
+use crate::Portal;
+use crate::page::{Frame, Problem, render};
+
+/// The longest life of a token that a customer makes.
+const TOKEN_DAYS_MAX: u64 = 366;
+
+struct TokenLine {
+    id: String,
+    label: String,
+    scopes: String,
+    expires: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/account/account.html")]
+struct Page {
+    frame: Frame,
+    has_codes: bool,
+    signed_in: String,
+    tokens: Vec<TokenLine>,
+    /// The result of the last form.
+    notice: &'static str,
+    /// A new token. It is shown only once.
+    new_token: String,
+    /// A new key for an authenticator, before it is confirmed.
+    offer: Option<Offer>,
+    password_min: usize,
+}
+
+struct Offer {
+    text: String,
+    secret: String,
+    picture: String,
+}
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Address {
+    #[serde(default)]
+    done: String,
+}
+
+impl Page {
+    fn of(who: &SignedIn, account: &Account) -> Self {
+        let tokens = account.tokens.iter().map(|token| TokenLine {
+            id: token.name(),
+            label: token.label.clone(),
+            scopes: token.scopes.names().collect::<Vec<_>>().join(", "),
+            expires: token
+                .expires_at
+                .map_or_else(|| "never".to_owned(), |at| at.minute()),
+        });
+        Self {
+            frame: Frame::of(who, "", "account"),
+            has_codes: account.second_factor.is_some(),
+            signed_in: account.signed_in_at.map_or_else(String::new, |at| {
+                format!("{} from {}", at.minute(), account.signed_in_from)
+            }),
+            tokens: tokens.collect(),
+            notice: "",
+            new_token: String::new(),
+            offer: None,
+            password_min: PASSWORD_OCTETS_MIN,
+        }
+    }
+}
+
+pub(crate) async fn show(
+    who: SignedIn,
+    Query(address): Query<Address>,
+) -> Result<Response, Problem> {
+    let mut page = Page::of(&who, &who.session.account);
+    page.notice = match address.done.as_str() {
+        "password" => "Your password was changed. All other browsers were signed out.",
+        "codes-on" => "From now on, you need a code when you sign in.",
+        "codes-off" => "You no longer need a code when you sign in.",
+        "removed" => "The token was removed. No program can use it any more.",
+        _ => "",
+    };
+    render(&page)
+}
+
+/// Checks the current password and code, in case another person uses the open browser. This counts as a sign-in, so the
+/// limits for wrong attempts apply.
+pub(crate) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
+    let attempt = Attempt {
+        name: &posted.who.session.account.name,
+        password: posted.fields.exact("current"),
+        code: posted.fields.get("code"),
+        from: posted.who.client.0,
+        door: Door::Customers,
+    };
+    portal
+        .authenticator
+        .sign_in(&portal.cluster, &attempt)
+        .await?;
+    Ok(())
+}
+
+pub(crate) fn new_password(new: &str) -> Result<&str, Problem> {
+    if !(PASSWORD_OCTETS_MIN..=PASSWORD_OCTETS_MAX).contains(&new.len()) {
+        return Err(Problem::Wrong(format!(
+            "a password must have {PASSWORD_OCTETS_MIN} to {PASSWORD_OCTETS_MAX} characters"
+        )));
+    }
+    Ok(new)
+}
+
+pub(crate) async fn password(
+    State(portal): State<Arc<Portal>>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let new = new_password(posted.fields.exact("new"))?;
+    confirm(&portal, &posted).await?;
+    let hash = portal.authenticator.hash(new).await?;
+    change(&portal, &posted.who, AccountChange::Password(hash)).await?;
+    back(&portal, &posted.who, "password")
+}
+
+/// Offers a new key for an authenticator, switches codes on once the authenticator has the key, or switches them off.
+pub(crate) async fn codes(
+    State(portal): State<Arc<Portal>>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let account = &posted.who.session.account;
+    match posted.fields.get("do") {
+        "offer" => offer(&posted.who, None),
+        "on" => {
+            let secret = URL_SAFE_NO_PAD
+                .decode(posted.fields.get("secret"))
+                .map_err(|_| Problem::Wrong("the form is incomplete or damaged".to_owned()))?;
+            if code_fits(&secret, posted.fields.get("code")).is_none() {
+                return offer(&posted.who, Some(secret));
+            }
+            // The code is from the new authenticator. It is used up now, so a person who saw it cannot sign in with it.
+            let attempt = Attempt {
+                name: &account.name,
+                password: posted.fields.exact("current"),
+                code: posted.fields.get("code"),
+                from: posted.who.client.0,
+                door: Door::Customers,
+            };
+            let enrolled = portal
+                .authenticator
+                .enrol(&portal.cluster, &attempt, &secret);
+            enrolled.await?;
+            let on = AccountChange::SecondFactor(Some(secret));
+            change(&portal, &posted.who, on).await?;
+            back(&portal, &posted.who, "codes-on")
+        }
+        "off" => {
+            confirm(&portal, &posted).await?;
+            change(&portal, &posted.who, AccountChange::SecondFactor(None)).await?;
+            back(&portal, &posted.who, "codes-off")
+        }
+        _ => Err(Problem::NotFound),
+    }
+}
+
+fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
+    let account = &who.session.account;
+    let again = secret.is_some();
+    let offered = match secret {
+        Some(secret) => Enrolment::of(
+            secret,
+            &account.name,
+            holdfast_operations::provider::brand::name(&crate::page::brand::current()),
+        ),
+        None => Enrolment::new(
+            &account.name,
+            holdfast_operations::provider::brand::name(&crate::page::brand::current()),
+        )?,
+    };
+    let code = QrCode::new(&offered.uri).map_err(|e| Problem::Unable(e.to_string()))?;
+    let drawn = code
+        .render::<svg::Color<'_>>()
+        .min_dimensions(200, 200)
+        .build();
+    let mut page = Page::of(who, account);
+    if again {
+        page.notice = "The code is wrong. Nothing was changed. Try again with the next code.";
+    }
+    let encoded = base64::engine::general_purpose::STANDARD.encode(drawn);
+    page.offer = Some(Offer {
+        text: offered.text,
+        secret: URL_SAFE_NO_PAD.encode(&offered.secret),
+        picture: format!("data:image/svg+xml;base64,{encoded}"),
+    });
+    render(&page)
+}
+
+pub(crate) async fn tokens(
+    State(portal): State<Arc<Portal>>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let fields = &posted.fields;
+    let account = &posted.who.session.account;
+    if fields.get("do") == "remove" {
+        let asked = fields.get("id");
+        let token = account.tokens.iter().find(|token| token.name() == asked);
+        let id = token.ok_or(Problem::NotFound)?.id;
+        change(&portal, &posted.who, AccountChange::RemoveToken(id)).await?;
+        return Ok(Redirect::to("/account?done=removed").into_response());
+    }
+    let scopes = Scopes::from_names(fields.all("scope"))
+        .map_err(|word| Problem::Wrong(format!("{word:?} is not a permission of tokens")))?;
+    if scopes == Scopes::default() {
+        return Err(Problem::Wrong("select what the token may do".to_owned()));
+    }
+    let days: u64 = fields.get("days").parse().unwrap_or(0);
+    if !(1..=TOKEN_DAYS_MAX).contains(&days) {
+        let text = format!("a token can be valid for 1 to {TOKEN_DAYS_MAX} days");
+        return Err(Problem::Wrong(text));
+    }
+    confirm(&portal, &posted).await?;
+    let valid_for = Some(Duration::from_secs(days * 86_400));
+    let level = portal.cluster.level();
+    let new = NewToken::draw(fields.get("label"), scopes, valid_for, now(), level)?;
+    change(&portal, &posted.who, AccountChange::AddToken(new.token)).await?;
+    // With the new token in the list.
+    let account = query::account(&portal.cluster.view(), &account.name)?;
+    let mut page = Page::of(&posted.who, &account.ok_or(Problem::NotFound)?);
+    page.new_token = new.text;
+    render(&page)
+}
+
+async fn change(portal: &Portal, who: &SignedIn, change: AccountChange) -> Result<(), Problem> {
+    let name = who.session.account.name.clone();
+    let command = Command::OfAccount { name, change };
+    portal.change(&who.person(), command).await?;
+    Ok(())
+}
+
+/// Goes back to the account's page. The change has ended all sessions, so this browser gets a new one.
+fn back(portal: &Portal, who: &SignedIn, done: &str) -> Result<Response, Problem> {
+    let mut response = Redirect::to(&format!("/account?done={done}")).into_response();
+    if let Some(cookie) = sign_in::renewed(portal, who)? {
+        let value = HeaderValue::from_str(&cookie).map_err(|e| Problem::Unable(e.to_string()))?;
+        response.headers_mut().insert(header::SET_COOKIE, value);
+    }
+    Ok(response)
+}

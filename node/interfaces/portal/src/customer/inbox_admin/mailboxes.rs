@@ -1,0 +1,168 @@
+//! Which mailboxes a person means by what was typed or pasted, and which ones are proposed for links.
+
+use std::collections::BTreeSet;
+
+use holdfast_decoder::lists::Uploaded;
+use holdfast_ledger::customers::inbox::{INBOXES_MAX, Inbox, NAME_OCTETS_MAX, is_name};
+use holdfast_ledger::{KvError, KvRead, Seq, State, query};
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_message::shown;
+use holdfast_operations::mail_search;
+
+use super::links::is_in_use;
+use crate::page::Problem;
+use crate::web::Room;
+
+/// The newest queued messages whose recipients are proposed.
+const PROPOSED_FROM: usize = 5_000;
+
+/// Names and addresses as in [`typed`], or the rows of a table, which are read as a file of recipients is.
+pub(super) async fn pasted(
+    room: &Room,
+    domain: &Domain,
+    text: &str,
+    most: usize,
+) -> Result<Vec<String>, Problem> {
+    let is_table = text.contains('@') && text.lines().any(|line| line.contains([',', ';', '\t']));
+    if !is_table {
+        return typed(domain, text, most);
+    }
+    let job = Uploaded {
+        domain: domain.to_string(),
+        names_max: INBOXES_MAX,
+    };
+    let found = holdfast_decoder::run(room.customer(), job, &[text.as_bytes()])
+        .await?
+        .answer
+        .map_err(Problem::Wrong)?;
+    typed(domain, &Vec::from_iter(found.names).join("\n"), most)
+}
+
+/// The local parts in what a person has typed, each once.
+pub(crate) fn typed(domain: &Domain, text: &str, most: usize) -> Result<Vec<String>, Problem> {
+    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    for entry in text.split(['\n', '\r', ',', ';', '\t']) {
+        // In `Kim Lee <kim@example.org>`, only the address is a mailbox. `Kim Lee` alone is none, and not two.
+        let words = match entry.trim() {
+            "" => Vec::new(),
+            name if !name.contains('@') => vec![name],
+            _ => entry
+                .split([' ', '<', '>'])
+                .filter(|it| it.contains('@'))
+                .collect(),
+        };
+        for word in words {
+            let name = mailbox(domain, word)?;
+            names.extend(seen.insert(name.clone()).then_some(name));
+            if names.len() > most {
+                return Err(Problem::Wrong(format!(
+                    "name at most {most} mailboxes here"
+                )));
+            }
+        }
+    }
+    Ok(names)
+}
+
+/// `text` is a local part, or an address in the domain.
+pub(crate) fn mailbox(domain: &Domain, text: &str) -> Result<String, Problem> {
+    local_part(domain, text).ok_or_else(|| {
+        Problem::Wrong(format!(
+            "{:.80} is not a mailbox of {}",
+            shown(text),
+            domain.to_unicode()
+        ))
+    })
+}
+
+pub(super) fn local_part(domain: &Domain, text: &str) -> Option<String> {
+    let text = text.to_lowercase();
+    let name = match Address::parse(&text, true)
+        .ok()
+        .filter(|it| it.domain().is_some())
+    {
+        Some(address) if address.domain()?.own_name() == domain.own_name() => {
+            address.local().to_owned()
+        }
+        Some(_) => return None,
+        None => text,
+    };
+    (name.len() <= NAME_OCTETS_MAX && is_name(&name)).then_some(name)
+}
+
+/// The mailboxes whose people are not in yet: those with queued mail, or `all` that are listed. An alias stands for those
+/// who have it, and a sub-address for its mailbox. A name that a list lacks may be a spammer's guess.
+pub(super) fn proposed(
+    view: &dyn KvRead,
+    domain: &Domain,
+    inboxes: &[Inbox],
+    all: bool,
+    now: Timestamp,
+) -> Result<Vec<String>, KvError> {
+    let listed = BTreeSet::from_iter(
+        query::recipients(view, domain, None, usize::MAX)?
+            .into_iter()
+            .filter(|it| is_name(it)),
+    );
+    let mut names = if all { listed.clone() } else { BTreeSet::new() };
+    let states = [State::Queued, State::Refused];
+    for seq in query::positions(
+        view,
+        domain,
+        &states,
+        Seq(u64::MAX),
+        if all { 0 } else { PROPOSED_FROM },
+    )? {
+        for to in mail_search::at(view, domain, &states, seq)?
+            .iter()
+            .flat_map(|it| it.recipients())
+        {
+            let Some(name) = local_part(domain, &to) else {
+                continue;
+            };
+            let base = name
+                .split('+')
+                .next()
+                .filter(|it| !it.is_empty() && !listed.contains(&name));
+            names.insert(base.map_or(name.clone(), str::to_owned));
+        }
+    }
+    let holders = inboxes
+        .iter()
+        .filter(|it| it.aliases.iter().any(|alias| names.contains(alias)));
+    let holders = Vec::from_iter(holders.map(|it| it.name.clone()));
+    names.retain(|it| listed.is_empty() || listed.contains(it));
+    for alias in inboxes.iter().flat_map(|it| &it.aliases) {
+        names.remove(alias);
+    }
+    names.extend(holders);
+    for inbox in inboxes {
+        if inbox.is_revoked || is_in_use(view, domain, inbox, now)? {
+            names.remove(&inbox.name);
+        }
+    }
+    Ok(names.into_iter().take(INBOXES_MAX).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mailboxes_are_read_as_people_type_them_and_only_of_the_own_domain() {
+        let domain = Domain::parse("example.org").unwrap();
+        let read = |text| typed(&domain, text, 5).map_err(|it| it.text());
+        let text = "Joe\r\n\r\nKim Lee <KIM@Example.org>; sales, joe,postmaster";
+        assert_eq!(read(text).unwrap(), ["joe", "kim", "sales", "postmaster"]);
+        for text in [
+            "eve@other.org",
+            "joe@pc.example.org",
+            "*",
+            "\"a b\"",
+            "anna smith",
+            "a,b,c,d,e,f",
+        ] {
+            assert!(read(text).is_err(), "{text}");
+        }
+    }
+}

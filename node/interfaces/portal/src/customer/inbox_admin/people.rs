@@ -1,0 +1,285 @@
+//! The page with the private addresses, aliases and groups of a domain. A file only proposes them.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_decoder::lists;
+use holdfast_ledger::customers::inbox::{CATCH_ALL, Inbox, NEW_KEYS_MAX};
+use holdfast_ledger::{Command, KvRead, query};
+use holdfast_mail::Domain;
+
+use super::links::must_get_mail;
+use super::people_text::{Domains, Names, People};
+use crate::Portal;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, for_customers, grouped, render};
+use crate::web::Room;
+
+/// Inboxes whose names one command sets. Each may have a hundred.
+const NAMED_AT_ONCE: usize = 50;
+
+/// Rows of a file that a message names.
+const NAMED_MAX: usize = 20;
+
+#[derive(Template)]
+#[template(path = "customer/inbox_admin/people.html")]
+struct Page {
+    frame: Frame,
+    private: String,
+    aliases: String,
+    /// Stands for what was stored when the page was first shown.
+    version: String,
+    /// What a file has added.
+    proposal: String,
+    problem: String,
+}
+
+fn version(people: &People) -> String {
+    blake3::hash((people.private_text() + &people.aliases_text()).as_bytes()).to_string()
+}
+
+/// `None`: the account may not give access to mail now. The page of the inboxes says why.
+fn inboxes(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+) -> Result<Option<Vec<Inbox>>, Problem> {
+    let view = portal.cluster.view();
+    let may = query::reading_refusal(&view, domain, &who.session.account)?.is_none();
+    Ok(may.then(|| query::inboxes(&view, domain)).transpose()?)
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    let domain = who.domain(&portal, &name)?.name;
+    let Some(inboxes) = inboxes(&portal, &who, &domain)? else {
+        return Ok(Redirect::to(&format!("/d/{domain}/inboxes")).into_response());
+    };
+    let people = People::of(&inboxes);
+    render(&Page {
+        frame: Frame::of(&who, domain.as_str(), "inboxes"),
+        private: people.private_text(),
+        aliases: people.aliases_text(),
+        version: version(&people),
+        proposal: String::new(),
+        problem: String::new(),
+    })
+}
+
+pub(super) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    room: Room,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let Posted { who, fields } = &posted;
+    let domain = who.domain(&portal, &name)?.name;
+    let others = Vec::from_iter(
+        who.session
+            .account
+            .domains
+            .iter()
+            .filter(|it| **it != domain)
+            .cloned(),
+    );
+    let mut page = Page {
+        frame: Frame::of(who, domain.as_str(), "inboxes"),
+        private: fields.get("private").to_owned(),
+        aliases: fields.get("aliases").to_owned(),
+        version: fields.get("version").to_owned(),
+        proposal: String::new(),
+        problem: String::new(),
+    };
+    let domains = Domains {
+        own: &domain,
+        others: &others,
+    };
+    let done = async {
+        let inboxes = inboxes(&portal, who, &domain)?.ok_or_else(|| {
+            Problem::Wrong("reading is off, or you have no right to it".to_owned())
+        })?;
+        let people = People::read(&domains, &page.private, &page.aliases)?;
+        // A chosen file is never saved unseen, whichever button is pressed.
+        if fields.get("do") == "propose" || !fields.file("file").is_empty() {
+            propose(&mut page, people, &domains, &fields.file("file"), &room).await?;
+            return render(&page);
+        }
+        let stored = version(&People::of(&inboxes));
+        if std::mem::replace(&mut page.version, stored.clone()) != stored {
+            return Err(Problem::Wrong("the lists have changed since you opened this page. Reload it to see them, or save again to replace them with yours".to_owned()));
+        }
+        for command in changes(&portal.cluster.view(), who, &domains, &inboxes, &people)? {
+            portal.change(&who.person(), command).await?;
+        }
+        Ok(Redirect::to(&format!("/d/{domain}/inboxes?done=people")).into_response())
+    };
+    match done.await {
+        Err(problem @ (Problem::Wrong(_) | Problem::Unable(_))) => Ok((
+            problem.status(),
+            render(&Page {
+                problem: for_customers(&problem.text()),
+                ..page
+            })?,
+        )
+            .into_response()),
+        done => done,
+    }
+}
+
+/// Adds what the file says to what the page has.
+async fn propose(
+    page: &mut Page,
+    mut people: People,
+    domains: &Domains<'_>,
+    file: &[u8],
+    room: &Room,
+) -> Result<(), Problem> {
+    if file.is_empty() {
+        return Err(Problem::Wrong("choose a file first".to_owned()));
+    }
+    let job = lists::People {
+        domain: domains.own.to_string(),
+        others: domains.others.iter().map(Domain::to_string).collect(),
+    };
+    let (private, aliases, incomplete) = holdfast_decoder::run(room.customer(), job, &[file])
+        .await?
+        .answer
+        .map_err(Problem::Wrong)?;
+    let shared = aliases
+        .iter()
+        .filter(|(_, holders)| holders.len() > 1)
+        .count();
+    let [addresses, own, shared] =
+        [private.len(), aliases.len() - shared, shared].map(|it| grouped(it as u64));
+    people.private.extend(private);
+    for (alias, holders) in aliases {
+        people.aliases.entry(alias).or_default().mailboxes = holders.into_iter().collect();
+    }
+    page.proposal = format!(
+        "Found in the file: private addresses {addresses}, aliases {own}, groups {shared}."
+    );
+    if !incomplete.is_empty() {
+        page.proposal += &format!(
+            " Left out: members that are not named by an address of yours, and private addresses that are not outside ones. Rows with these: {} ({}{}).",
+            grouped(incomplete.len() as u64),
+            incomplete[..incomplete.len().min(NAMED_MAX)].join(", "),
+            if incomplete.len() > NAMED_MAX {
+                ", …"
+            } else {
+                ""
+            }
+        );
+    }
+    (page.private, page.aliases) = (people.private_text(), people.aliases_text());
+    Ok(())
+}
+
+/// Only for the inboxes that differ.
+fn changes(
+    view: &dyn KvRead,
+    who: &SignedIn,
+    domains: &Domains<'_>,
+    inboxes: &[Inbox],
+    new: &People,
+) -> Result<Vec<Command>, Problem> {
+    let (domain, old) = (domains.own, People::of(inboxes));
+    for alias in new
+        .aliases
+        .keys()
+        .filter(|it| !old.aliases.contains_key(*it))
+    {
+        must_have_mail(view, who, domain, alias)?;
+    }
+    let mut names = new.by_inbox(inboxes)?;
+    for inbox in inboxes {
+        let stored: Names = (
+            inbox.aliases.iter().cloned().collect(),
+            inbox.writes_as.iter().cloned().collect(),
+        );
+        if *names.entry(inbox.name.clone()).or_default() == stored {
+            names.remove(&inbox.name);
+        }
+    }
+    let mut private = Vec::new();
+    for inbox in inboxes
+        .iter()
+        .filter(|it| it.private.is_some() && !new.private.contains_key(&it.name))
+    {
+        private.push((inbox.name.clone(), String::new()));
+    }
+    for (name, address) in &new.private {
+        // An address from an account that has lost its right is taken over.
+        let stored =
+            query::inbox(view, domain, name)?.filter(|_| old.private.get(name) == Some(address));
+        if !stored.map_or(Ok(false), |it| {
+            query::link_sender(view, domain, &it).map(|by| by.is_some() || it.is_revoked)
+        })? {
+            must_get_mail(view, domain, name)?;
+            private.push((name.clone(), address.clone()));
+        }
+    }
+    let joined =
+        |list: &BTreeSet<String>| Vec::from_iter(list.iter().map(String::as_str)).join(" ");
+    let of_names = |part: &[(String, Names)]| Command::SetInboxNames {
+        domain: domain.clone(),
+        names: part.iter().map(|(name, _)| name.clone()).collect(),
+        aliases: part
+            .iter()
+            .map(|(_, (aliases, _))| joined(aliases))
+            .collect(),
+        writes_as: part
+            .iter()
+            .map(|(_, (_, writes_as))| joined(writes_as))
+            .collect(),
+    };
+    let of_addresses = |part: &[(String, String)]| {
+        let (names, addresses) = part.iter().cloned().unzip();
+        Command::SetPrivateAddresses {
+            domain: domain.clone(),
+            account: who.session.account.name.clone(),
+            names,
+            addresses,
+        }
+    };
+    let names = Vec::from_iter(names);
+    Ok(names
+        .chunks(NAMED_AT_ONCE)
+        .map(of_names)
+        .chain(private.chunks(NEW_KEYS_MAX).map(of_addresses))
+        .collect())
+}
+
+/// Fails if the alias would stay empty without a word.
+fn must_have_mail(
+    view: &dyn KvRead,
+    who: &SignedIn,
+    own: &Domain,
+    alias: &str,
+) -> Result<(), Problem> {
+    let (name, domain) = alias.split_once('@').unwrap_or((alias, own.as_str()));
+    let domain = who
+        .session
+        .account
+        .domains
+        .iter()
+        .find(|it| it.as_str() == domain)
+        .ok_or(Problem::NotFound)?;
+    let shown = domain.to_unicode();
+    if query::reading_refusal(view, domain, &who.session.account)?.is_some() {
+        return Err(Problem::Wrong(format!(
+            "{alias} needs reading to be on for {shown} too. Turn it on there, or remove its lines"
+        )));
+    }
+    if name == CATCH_ALL && !query::has_named_recipients(view, domain)? {
+        return Err(Problem::Wrong(format!(
+            "* needs a list of the recipients of {shown}. Without one, it would have everybody's mail"
+        )));
+    }
+    Ok(())
+}

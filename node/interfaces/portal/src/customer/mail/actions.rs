@@ -1,0 +1,544 @@
+//! The buttons of the lists of mail. An action changes the recipients that its rows show, and no others.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::customers::allowance::{Allowance, Bound};
+use holdfast_ledger::{Cause, DISPOSE_MAX, Disposal, KvError, Silence, level, query};
+use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_operations::Person;
+use holdfast_operations::mail_action::{self, Action, Done, Selection};
+use holdfast_operations::mail_search::{State as MailState, Wanted};
+
+use super::line::Note;
+use super::{Address, Line, List};
+use crate::customer::question::Question;
+use crate::customer::session::{Fields, Posted};
+use crate::page::{Frame, Problem, count, count_is, moment, render};
+use crate::search::rows::Row;
+use crate::{Portal, search};
+
+/// What customers may do with their mail, each with its word in forms and in the API.
+pub(crate) const VERBS: [&str; 9] = [
+    "hold",
+    "release",
+    "delete",
+    "undelete",
+    "requeue",
+    "bounce",
+    "redeliver",
+    "dismiss",
+    "purge",
+];
+
+pub(crate) fn disposal(verb: &str) -> Option<Disposal> {
+    mail_action::named(verb).filter(|_| VERBS.contains(&verb))
+}
+
+/// A button below the list.
+pub(super) struct Button {
+    pub(super) verb: &'static str,
+    pub(super) name: &'static str,
+    pub(super) is_danger: bool,
+}
+
+pub(super) fn buttons(state: MailState, has_missed: bool, may_purge: bool) -> Vec<Button> {
+    const HOLD: (&str, &str) = ("hold", "Put on hold");
+    const DELETE: (&str, &str) = ("delete", "Delete");
+    const REDELIVER: (&str, &str) = ("redeliver", "Deliver again");
+    let offered: &[(&str, &str)] = match state {
+        MailState::Queued => &[HOLD, DELETE],
+        MailState::Refused => &[("requeue", "Try again"), HOLD, ("bounce", "Bounce"), DELETE],
+        MailState::OnHold => &[("release", "Release"), DELETE],
+        MailState::Deleted => &[("undelete", "Restore")],
+        MailState::Dropped if has_missed => &[REDELIVER, ("dismiss", "Dismiss")],
+        MailState::Delivered | MailState::Bounced | MailState::Dropped | MailState::Discarded => {
+            &[REDELIVER]
+        }
+    };
+    let button = |&(verb, name): &(&'static str, &'static str)| Button {
+        verb,
+        name,
+        is_danger: matches!(verb, "bounce" | "delete" | "purge"),
+    };
+    let purge =
+        (may_purge && MailState::UNDELIVERED.contains(&state)).then_some(&("purge", "Purge"));
+    offered.iter().chain(purge).map(button).collect()
+}
+
+/// A thief of a password must not be able to remove mail at once. So a customer purges only what is beyond its bound.
+pub(super) fn may_purge(portal: &Portal, domain: &Domain) -> Result<bool, KvError> {
+    let view = portal.cluster.view();
+    let reached = Allowance::of(&view, domain)?
+        .reached(&query::policy(&view, domain)?, portal.cluster.time());
+    Ok(reached.contains(&Bound::FinishedMail))
+}
+
+/// The result of an action, on the page that follows it.
+pub(super) struct LastAction {
+    pub(super) text: String,
+    pub(super) is_failure: bool,
+    pub(super) verb: String,
+    /// Empty: the action cannot be undone.
+    pub(super) undo_ids: String,
+}
+
+impl LastAction {
+    pub(super) fn of(address: &Address) -> Option<Self> {
+        let messages = count(address.n, "message");
+        let are = count_is(address.n, "message");
+        let mut text = match disposal(&address.done)? {
+            _ if address.n == 0 && address.gone == 0 => {
+                "Nothing was changed: the mail has left this list, or needs no such action."
+                    .to_owned()
+            }
+            _ if address.n == 0 => "Nothing was changed.".to_owned(),
+            Disposal::Hold => {
+                format!("{messages} on hold. Mail on hold is not delivered until you release it.")
+            }
+            Disposal::Delete => {
+                format!("{messages} deleted. You can restore deleted mail for 24 hours.")
+            }
+            Disposal::Release => format!("{messages} will be delivered."),
+            Disposal::Undelete => format!("{messages} restored."),
+            Disposal::Requeue => format!("{are} being tried again."),
+            Disposal::Bounce => format!("{messages} bounced."),
+            Disposal::Redeliver => format!("{are} queued again."),
+            Disposal::Dismiss => {
+                format!("{messages} dismissed. Dismissed mail stays in this list.")
+            }
+            Disposal::Purge => format!("{messages} removed for good."),
+            Disposal::Discard => return None,
+        };
+        if address.gone > 0 {
+            let messages = count(address.gone, "message");
+            text = format!("{text} The content of {messages} is no longer kept.");
+        }
+        Some(Self {
+            text,
+            is_failure: address.n == 0 || address.gone > 0,
+            verb: address.done.clone(),
+            undo_ids: address.ids.clone(),
+        })
+    }
+}
+
+/// The word of the action that undoes this one, and the states that the recipients can be in by then.
+fn opposite(how: Disposal) -> Option<(&'static str, &'static [MailState])> {
+    use MailState::{Deleted, OnHold, Queued, Refused};
+    match how {
+        Disposal::Hold => Some(("release", &[OnHold])),
+        Disposal::Delete => Some(("undelete", &[Deleted])),
+        Disposal::Release => Some(("hold", &[Queued, Refused])),
+        Disposal::Undelete => Some(("delete", &[Queued, Refused, OnHold])),
+        _ => None,
+    }
+}
+
+/// A posted form of a list.
+struct Form<'a> {
+    portal: &'a Portal,
+    posted: &'a Posted,
+    domain: Domain,
+    /// The domain's address.
+    base: String,
+    list: List,
+    verb: &'a str,
+    how: Disposal,
+}
+
+pub(crate) async fn post(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let fields = &posted.fields;
+    let verb = fields.get("do");
+    let no_action = || Problem::Wrong("the form names no action".to_owned());
+    let form = Form {
+        portal: &portal,
+        posted: &posted,
+        domain: posted.who.domain(&portal, &name)?.name,
+        base: format!("/d/{name}"),
+        list: List::of(fields.get("state"), fields.get("missed"), fields.get("q"))?,
+        verb,
+        how: disposal(verb).ok_or_else(no_action)?,
+    };
+    if fields.get("all") == "yes" {
+        return form.all().await;
+    }
+    let given = fields.all("id").flat_map(|ids| ids.split(','));
+    let given: Vec<&str> = given.filter(|id| !id.is_empty()).collect();
+    if given.is_empty() {
+        return Ok(Redirect::to(&format!("{}/{}", form.base, form.list.path())).into_response());
+    }
+    let ids = message_ids(given.into_iter())?;
+    if fields.get("undo") == "yes" {
+        let (verb, states) = opposite(form.how).ok_or_else(no_action)?;
+        let how = disposal(verb).ok_or_else(no_action)?;
+        let done = form.run(how, states, Selection::Ids(ids), false).await?;
+        return Ok(form.back(verb, &done, &[]));
+    }
+    form.selected(ids).await
+}
+
+impl Form<'_> {
+    async fn selected(&self, ids: Vec<MessageId>) -> Result<Response, Problem> {
+        let (fields, state) = (&self.posted.fields, self.list.state);
+        self.portal.cluster.read_barrier().await;
+        let rows = search::rows::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
+        let (rows, others): (Vec<Row>, Vec<Row>) =
+            rows.into_iter().partition(|row| row.state() == state);
+        if rows.iter().any(|row| has_unseen(row, fields)) {
+            return Err(Problem::Wrong(
+                "a selected message has more recipients in this list than the page showed. Go back and reload the page"
+                    .to_owned(),
+            ));
+        }
+        if self.how == Disposal::Bounce && fields.get("confirmed") != "yes" && !rows.is_empty() {
+            return render(&self.ask_to_bounce(rows).await?);
+        }
+        if self.how == Disposal::Purge && fields.get("confirmed") != "yes" && !rows.is_empty() {
+            let (yes, then) = consequence(self.how, state, &count(rows.len() as u64, "message"));
+            let confirmed = [("confirmed", "yes".to_owned())];
+            return render(&self.question(
+                format!("{yes}?"),
+                vec![then.to_owned()],
+                yes,
+                &confirmed,
+            ));
+        }
+        // The opposite action would also change the recipients that are in its states already.
+        let can_undo = opposite(self.how)
+            .is_some_and(|(_, states)| others.iter().all(|row| !states.contains(&row.state())));
+        let ids: Vec<MessageId> = rows.iter().map(Row::id).collect();
+        if ids.is_empty() {
+            return Ok(self.back(self.verb, &Done::default(), &[]));
+        }
+        let selection = Selection::Ids(ids.clone());
+        let done = self.run(self.how, &[state], selection, false).await?;
+        Ok(self.back(self.verb, &done, if can_undo { &ids } else { &[] }))
+    }
+
+    async fn ask_to_bounce(&self, rows: Vec<Row>) -> Result<Question, KvError> {
+        let (now, level) = (holdfast_cluster::now(), self.portal.cluster.level());
+        let mut messages = Vec::new();
+        for (row, summary) in search::rows::with_summaries(self.portal, rows).await? {
+            let mut line = Line::of(&row, &summary, "", now);
+            line.notes = unnotified_by_hand(&row, level).into_iter().collect();
+            messages.push(line);
+        }
+        let number = count(messages.len() as u64, "message");
+        let named: Vec<String> = messages.iter().map(|line| line.id.to_string()).collect();
+        let afterwards = if level >= level::FATES {
+            "The mail is then listed under Bounced, or under Dropped if its sender cannot be told."
+        } else {
+            "The mail is removed for good."
+        };
+        Ok(Question {
+            messages,
+            ..self.question(
+                format!("Bounce {number}?"),
+                vec![format!(
+                    "The senders are told that their mail was not delivered to these recipients. You cannot take that \
+                     back. {afterwards}"
+                )],
+                format!("Bounce {number}"),
+                &[("confirmed", "yes".to_owned()), ("id", named.join(","))],
+            )
+        })
+    }
+
+    /// An action on all that the list has on any page. It asks first, unless the page has shown how much mail that is.
+    async fn all(&self) -> Result<Response, Problem> {
+        let (fields, state) = (&self.posted.fields, self.list.state);
+        if self.how == Disposal::Bounce {
+            return Err(Problem::Wrong(
+                "to bounce mail, tick each message".to_owned(),
+            ));
+        }
+        let since = match fields.get("since") {
+            "" if state != MailState::Delivered || !self.list.search.is_empty() => None,
+            text => Some(moment(text).map_err(Problem::Wrong)?),
+        };
+        // Mail that comes while the customer reads the question is not meant.
+        let before = match fields.get("before") {
+            "" => self.portal.cluster.time().plus(Duration::from_millis(1)),
+            _ => Timestamp(fields.number("before")?),
+        };
+        let selection = self.selection(since, before).await?;
+        let found = self
+            .run(self.how, &[state], selection.clone(), true)
+            .await?;
+        if found.messages <= fields.get("shown").parse().unwrap_or(0) {
+            let done = self.run(self.how, &[state], selection, false).await?;
+            return Ok(self.back(self.verb, &done, &[]));
+        }
+        let (yes, then) = consequence(self.how, state, &count(found.messages, "message"));
+        let what = state.word();
+        let which = since.map(|at| {
+            format!(
+                "This is the mail that was {what} since {}, as far as it is still kept.",
+                at.minute()
+            )
+        });
+        let search = Some(&self.list.search).filter(|it| !it.is_empty());
+        let search = search.map(|it| {
+            format!(
+                "This is all {} mail that the search for \"{it}\" finds.",
+                state.title().to_lowercase()
+            )
+        });
+        let sentences = which
+            .into_iter()
+            .chain(search)
+            .chain([then.to_owned()])
+            .collect();
+        let seen = [
+            ("shown", found.messages.to_string()),
+            ("before", before.0.to_string()),
+        ];
+        render(&self.question(format!("{yes}?"), sentences, yes, &seen))
+    }
+
+    async fn selection(
+        &self,
+        since: Option<Timestamp>,
+        before: Timestamp,
+    ) -> Result<Selection, KvError> {
+        if self.list.search.is_empty() {
+            return Ok(Selection::Search(Wanted {
+                ended_after: since,
+                ended_before: Some(before),
+                received_before: Some(before),
+                ..self.list.wanted()
+            }));
+        }
+        let states = [self.list.state];
+        let search = self.list.search(&self.domain, &states);
+        let (mut ids, mut next) = (Vec::new(), None);
+        loop {
+            let found = search.page(self.portal, next, DISPOSE_MAX).await?;
+            let rows = found.mail.iter().map(|(row, _)| row);
+            ids.extend(rows.filter(|row| row.received_at() < before).map(Row::id));
+            next = found.next;
+            if next.is_none() {
+                return Ok(Selection::Ids(ids));
+            }
+        }
+    }
+
+    /// A yes posts this form again, with these fields added.
+    fn question(
+        &self,
+        title: String,
+        sentences: Vec<String>,
+        yes: String,
+        added: &[(&str, String)],
+    ) -> Question {
+        Question {
+            frame: Frame::of(&self.posted.who, self.domain.as_str(), "mail"),
+            title,
+            sentences,
+            messages: Vec::new(),
+            path: "mail",
+            fields: self.posted.fields.again(added),
+            yes,
+            back: self.list.path(),
+        }
+    }
+
+    async fn run(
+        &self,
+        how: Disposal,
+        states: &[MailState],
+        selection: Selection,
+        dry_run: bool,
+    ) -> Result<Done, Problem> {
+        let person = self.posted.who.person();
+        let action = Action {
+            how,
+            states: states.to_vec(),
+            by: person.who.clone(),
+            dry_run,
+        };
+        run(self.portal, &person, &self.domain, action, selection).await
+    }
+
+    fn back(&self, verb: &str, done: &Done, undo: &[MessageId]) -> Response {
+        let ids: Vec<String> = undo.iter().map(ToString::to_string).collect();
+        let to = format!(
+            "{}/{}&done={verb}&n={}&gone={}&ids={}",
+            self.base,
+            self.list.path(),
+            done.messages,
+            done.without_content,
+            ids.join(",")
+        );
+        Redirect::to(&to).into_response()
+    }
+}
+
+/// The button that confirms an action on a whole list, and what follows from it.
+fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'static str) {
+    match (how, state) {
+        (Disposal::Hold, _) => (
+            format!("Put {number} on hold"),
+            "Mail on hold is not delivered until you release it.",
+        ),
+        (Disposal::Purge, _) => (
+            format!("Purge {number}"),
+            "The mail is removed for good. You cannot take that back.",
+        ),
+        (Disposal::Delete | Disposal::Discard, _) => (
+            format!("Delete {number}"),
+            "The senders are not told. You can restore deleted mail for 24 hours.",
+        ),
+        (Disposal::Bounce, _) => (format!("Bounce {number}"), "The senders are told."),
+        (Disposal::Undelete, _) => (
+            format!("Restore {number}"),
+            "The mail goes back to the list that it came from.",
+        ),
+        (Disposal::Release | Disposal::Requeue, _) => (
+            format!("Deliver {number}"),
+            "The mail is delivered as soon as your server accepts it.",
+        ),
+        (Disposal::Dismiss, _) => (
+            format!("Dismiss {number}"),
+            "The overview no longer warns of this mail. It stays listed.",
+        ),
+        (Disposal::Redeliver, MailState::Delivered) => (
+            format!("Deliver {number} again"),
+            "Your server has accepted this mail before. Older copies than this list has are gone. A mailbox that still has a message gets it twice.",
+        ),
+        (Disposal::Redeliver, _) => (
+            format!("Deliver {number} again"),
+            "The mail is queued again, and delivered as soon as your server accepts it.",
+        ),
+    }
+}
+
+/// Whether the row has got a recipient since the page showed it.
+fn has_unseen(row: &Row, fields: &Fields) -> bool {
+    let seen = fields.get(&format!("to_{}", row.id()));
+    let positions: Vec<u32> = seen.split('.').filter_map(|at| at.parse().ok()).collect();
+    !seen.is_empty() && row.positions().iter().any(|at| !positions.contains(at))
+}
+
+fn unnotified_by_hand(row: &Row, level: u32) -> Option<Note> {
+    let Row::Open(mail) = row else { return None };
+    let silence = |at: &u32| Silence::of(&mail.envelope, *at, Cause::ByHand, false, level);
+    let why = mail.row.pending.iter().find_map(silence)?;
+    Some(Note {
+        text: format!("The sender will not be told: {why}."),
+        is_warning: true,
+    })
+}
+
+/// The messages that a form or a program names.
+pub(crate) fn message_ids<'a>(
+    given: impl ExactSizeIterator<Item = &'a str>,
+) -> Result<Vec<MessageId>, Problem> {
+    if !(1..=DISPOSE_MAX).contains(&given.len()) {
+        let why = format!("`ids` must name 1 to {DISPOSE_MAX} messages");
+        return Err(Problem::Wrong(why));
+    }
+    let ids = given.map(str::parse).collect::<Result<Vec<MessageId>, _>>();
+    let wrong = |_| Problem::Wrong("`ids` has a value that is not a message id".to_owned());
+    let mut ids = ids.map_err(wrong)?;
+    ids.sort_unstable();
+    ids.dedup();
+    Ok(ids)
+}
+
+/// Changes mail of this domain only. Below feature level 6 it changes nothing if it would change too much.
+pub(crate) async fn run(
+    portal: &Portal,
+    person: &Person,
+    domain: &Domain,
+    action: Action,
+    selection: Selection,
+) -> Result<Done, Problem> {
+    let cluster = &portal.cluster;
+    if action.how == Disposal::Purge && !may_purge(portal, domain)? {
+        let why =
+            "mail can be purged only while the finished mail that is kept is as large as the quota";
+        return Err(Problem::Wrong(why.to_owned()));
+    }
+    if cluster.level() < level::FATES {
+        let trial = Action {
+            dry_run: true,
+            ..action.clone()
+        };
+        let tried = mail_action::run(cluster, person, &trial, Some(domain), selection.clone());
+        let left = tried.await?.needs_upgrade;
+        if left > 0 {
+            return Err(Problem::Wrong(format!(
+                "{} also for recipients in another list, and the action would change these too. It is possible when \
+                 your operator has finished the upgrade of this service",
+                count_is(left, "message")
+            )));
+        }
+    }
+    let done = mail_action::run(cluster, person, &action, Some(domain), selection).await;
+    portal.tallies.forget(domain);
+    Ok(done?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_button_can_change_the_rows_of_its_list() {
+        for state in super::super::states() {
+            for button in buttons(state, true, true) {
+                let how = disposal(button.verb).unwrap();
+                assert!(how.states().contains(&state), "{state:?}: {}", button.verb);
+            }
+        }
+    }
+
+    #[test]
+    fn an_action_is_undone_by_its_opposite() {
+        for how in VERBS.map(|verb| disposal(verb).unwrap()) {
+            let Some((undo, states)) = opposite(how) else {
+                continue;
+            };
+            let undo = disposal(undo).unwrap();
+            assert!(states.iter().all(|state| undo.states().contains(state)));
+            assert_eq!(disposal(opposite(undo).unwrap().0), Some(how));
+        }
+        assert!(opposite(Disposal::Bounce).is_none());
+    }
+
+    #[test]
+    fn a_customer_removes_no_open_mail_at_once() {
+        for verb in ["discard", "<script>"] {
+            assert_eq!(disposal(verb), None);
+        }
+    }
+
+    #[test]
+    fn an_action_that_changed_nothing_is_no_success() {
+        let after = |n, gone| {
+            let address = Address {
+                done: "redeliver".to_owned(),
+                n,
+                gone,
+                ..Address::default()
+            };
+            let last = LastAction::of(&address).unwrap();
+            (last.is_failure, last.text)
+        };
+        assert_eq!(
+            after(2, 0),
+            (false, "2 messages are queued again.".to_owned())
+        );
+        assert!(after(0, 0).0);
+        let gone = "Nothing was changed. The content of 1 message is no longer kept.";
+        assert_eq!(after(0, 1), (true, gone.to_owned()));
+    }
+}

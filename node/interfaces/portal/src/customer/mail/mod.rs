@@ -1,0 +1,325 @@
+//! The lists of a domain's mail, one for each state and one with all, the newest first. `line.rs` has the words of a row, `actions.rs` the buttons.
+
+pub(crate) mod actions;
+mod line;
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use holdfast_ledger::{Policy, Seq, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::mail_search::{State as MailState, Tally, Wanted};
+
+use super::overview::headline::until;
+use super::session::SignedIn;
+use crate::page::{Frame, Problem, grouped, render, span_in_words};
+use crate::search::newest::{self, Search};
+use crate::search::words::Words;
+use crate::{Portal, domain_status};
+use actions::{Button, LastAction};
+pub(crate) use line::{Line, fate_text};
+
+/// Messages on a page.
+pub(crate) const PAGE: usize = 50;
+
+/// The word for the list with all states.
+const ALL: &str = "all";
+
+const SEARCH_CHARACTERS_MAX: usize = 200;
+
+#[derive(serde::Deserialize, Default)]
+pub(crate) struct Address {
+    #[serde(default)]
+    state: String,
+    #[serde(default)]
+    missed: String,
+    #[serde(default)]
+    q: String,
+    #[serde(default)]
+    before: Option<u64>,
+    /// The last action, the number of messages that it changed, and their ids if it can be undone.
+    #[serde(default)]
+    done: String,
+    #[serde(default)]
+    n: u64,
+    #[serde(default)]
+    ids: String,
+    /// The messages that it left, because their content is gone.
+    #[serde(default)]
+    gone: u64,
+}
+
+/// The list that a page shows, and that its forms lead back to.
+struct List {
+    /// The state of the rows that its buttons change.
+    state: MailState,
+    /// It shows the other states too.
+    is_all: bool,
+    /// Only mail that expired without a notice, and is not dismissed.
+    only_missed: bool,
+    search: String,
+}
+
+impl List {
+    /// By default, the page shows queued mail.
+    fn of(state: &str, missed: &str, search: &str) -> Result<Self, Problem> {
+        let is_all = state == ALL;
+        let state = match state {
+            "" | ALL => MailState::Queued,
+            word => named(word)?,
+        };
+        Ok(Self {
+            state,
+            is_all,
+            only_missed: missed == "yes" && state == MailState::Dropped,
+            search: search_text(search),
+        })
+    }
+
+    fn word(&self) -> &'static str {
+        if self.is_all { ALL } else { self.state.word() }
+    }
+
+    fn title(&self) -> String {
+        format!(
+            "{} mail",
+            if self.is_all {
+                "All"
+            } else {
+                self.state.title()
+            }
+        )
+    }
+
+    /// The list for a search from this one. Who looks for a message does not know whether it is still queued.
+    fn searched(&self) -> &'static str {
+        if self.state == MailState::Queued {
+            ALL
+        } else {
+            self.word()
+        }
+    }
+
+    fn search<'a>(&self, domain: &'a Domain, states: &'a [MailState]) -> Search<'a> {
+        Search {
+            domain,
+            states,
+            only_missed: self.only_missed,
+            words: Words::of(&self.search),
+            inbox: None,
+        }
+    }
+
+    fn can_select(&self, line: &Line) -> bool {
+        line.state == self.state && (line.has_content || line.is_missed)
+    }
+
+    fn wanted(&self) -> Wanted {
+        Wanted {
+            states: vec![self.state],
+            only_missed: self.only_missed,
+            ..Wanted::default()
+        }
+    }
+
+    /// Its address, below the domain's.
+    fn path(&self) -> String {
+        let mut path = format!("mail?state={}", self.word());
+        if self.only_missed {
+            path.push_str("&missed=yes");
+        }
+        if !self.search.is_empty() {
+            path.push_str("&q=");
+            path.extend(self.search.bytes().map(|octet| format!("%{octet:02X}")));
+        }
+        path
+    }
+}
+
+#[derive(Template)]
+#[template(path = "customer/mail/list.html")]
+struct Page {
+    frame: Frame,
+    tabs: Vec<Tab>,
+    list: List,
+    /// What the list has, and how long that is kept.
+    about: String,
+    lines: Vec<Line>,
+    /// A line can be selected.
+    has_choice: bool,
+    /// The position of the next page.
+    next: Option<u64>,
+    last: Option<LastAction>,
+    buttons: Vec<Button>,
+}
+
+struct Tab {
+    title: &'static str,
+    path: String,
+    is_open: bool,
+    /// Empty: the list is empty, or this is a search.
+    messages: String,
+}
+
+pub(crate) fn search_text(typed: &str) -> String {
+    typed.trim().chars().take(SEARCH_CHARACTERS_MAX).collect()
+}
+
+/// When the domain's queued mail is tried again.
+pub(crate) fn next_try(
+    portal: &Portal,
+    domain: &Domain,
+    policy: &Policy,
+    now: Timestamp,
+) -> String {
+    match policy.stop {
+        Some(holdfast_ledger::Stop::Paused(_)) => "when the pause ends".to_owned(),
+        None if policy.signed_in_only => "when you receive it".to_owned(),
+        None => until(portal.copies.next_try(domain, now), now),
+    }
+}
+
+/// All states, in the order of their lists.
+pub(crate) fn states() -> impl Iterator<Item = MailState> {
+    MailState::OPEN.into_iter().chain(MailState::FINISHED)
+}
+
+/// An unknown word is refused, never guessed: the customer may delete what is in the list.
+pub(crate) fn named(word: &str) -> Result<MailState, Problem> {
+    MailState::named(word).ok_or_else(|| {
+        let words = states().map(MailState::word).collect::<Vec<_>>().join(", ");
+        Problem::BadQuery(format!("`state` must be one of {words}, not {word:?}"))
+    })
+}
+
+pub(crate) async fn list(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(address): Query<Address>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    let list = List::of(&address.state, &address.missed, &address.q)?;
+    let domain = &record.name;
+    let shown = Vec::from_iter(states().filter(|state| list.is_all || *state == list.state));
+    let found = list
+        .search(domain, &shown)
+        .page(&portal, address.before.map(Seq), PAGE)
+        .await?;
+    let view = portal.cluster.view();
+    let policy = query::policy(&view, domain)?;
+    let tally = domain_status::tally(&portal, &view, domain)?;
+    newest::prepare(&portal, domain, states().map(|state| tally.of(state)).sum());
+    // The ledger's time stands still while there are no commands.
+    let now = holdfast_cluster::now();
+    let next_try = next_try(&portal, domain, &policy, now);
+    let lines = Vec::from_iter(
+        found
+            .mail
+            .iter()
+            .map(|(row, summary)| Line::of(row, summary, &next_try, now)),
+    );
+    let has_fates = portal.cluster.level() >= level::FATES;
+    render(&Page {
+        frame: Frame::of(&who, domain.as_str(), "mail"),
+        tabs: tabs(&list, &tally),
+        about: about(&list, &policy, has_fates),
+        buttons: actions::buttons(
+            list.state,
+            lines.iter().any(|line| line.is_missed),
+            actions::may_purge(&portal, domain)?,
+        ),
+        has_choice: lines.iter().any(|line| list.can_select(line)),
+        lines,
+        next: found.next.map(|seq| seq.0),
+        last: LastAction::of(&address),
+        list,
+    })
+}
+
+/// The lists that have mail. Each keeps the search.
+fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
+    let tab = |title, state, is_all, messages| Tab {
+        title,
+        path: List {
+            state,
+            is_all,
+            only_missed: false,
+            search: list.search.clone(),
+        }
+        .path(),
+        is_open: (state, is_all) == (list.state, list.is_all),
+        messages: if messages > 0 && list.search.is_empty() {
+            grouped(messages)
+        } else {
+            String::new()
+        },
+    };
+    let offered =
+        states().filter(|it| [MailState::Queued, list.state].contains(it) || tally.of(*it) > 0);
+    let offered = offered.map(|state| tab(state.title(), state, false, tally.of(state)));
+    offered
+        .chain([tab("All", MailState::Queued, true, 0)])
+        .collect()
+}
+
+fn about(list: &List, policy: &Policy, has_fates: bool) -> String {
+    if list.state.is_finished() && !has_fates {
+        return "This list begins when your operator has finished the upgrade of this service."
+            .to_owned();
+    }
+    let kept = kept_undelivered(policy);
+    match list.state {
+        MailState::Queued | MailState::Refused | MailState::OnHold | MailState::Deleted => {
+            String::new()
+        }
+        MailState::Delivered if policy.delivered_kept_for().is_zero() => {
+            "This mail has waited here, and is on your server now. It stays in this list for 3 days.".to_owned()
+        }
+        MailState::Delivered => kept_delivered(policy),
+        MailState::Bounced => format!("This mail was not delivered, and its senders are told. {kept}"),
+        MailState::Dropped if list.only_missed => {
+            format!("This mail expired, and its senders were not told. {kept}")
+        }
+        MailState::Dropped => {
+            format!("This mail was not delivered, and its senders were not told. {kept}")
+        }
+        MailState::Discarded => {
+            "A person deleted this mail, and its senders were not told. Its content is kept for 24 hours after that."
+                .to_owned()
+        }
+    }
+}
+
+/// How long mail that ends undelivered is kept.
+pub(crate) fn kept_undelivered(policy: &Policy) -> String {
+    if policy.keep_finished.is_zero() {
+        return "The content of bounced and dropped mail is not kept.".to_owned();
+    }
+    let time = span_in_words(policy.keep_finished);
+    format!("Bounced and dropped mail is kept for {time}, so that you can have it delivered again.")
+}
+
+/// How long delivered mail is kept.
+pub(crate) fn kept_delivered(policy: &Policy) -> String {
+    if policy.delivered_kept_for().is_zero() {
+        return "Delivered mail is not kept.".to_owned();
+    }
+    let time = span_in_words(policy.delivered_kept_for());
+    format!("A copy of the mail that this service delivers is kept for {time}.")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_form_leads_back_to_the_same_search() {
+        let list = List::of("dropped", "yes", " a&\u{fc}\n").unwrap();
+        assert_eq!(list.path(), "mail?state=dropped&missed=yes&q=%61%26%C3%BC");
+        assert_eq!(List::of("", "yes", "").unwrap().path(), "mail?state=queued");
+        assert!(List::of("gone", "", "").is_err());
+    }
+}

@@ -1,0 +1,70 @@
+//! The page of a domain that is ordered, and has not proven itself yet.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::{Order, query};
+use holdfast_mail::Domain;
+use holdfast_mail::checkup::TxtRecord;
+use holdfast_operations::domains::contract::proof;
+
+use super::session::{Posted, SignedIn};
+use crate::Portal;
+use crate::page::{Frame, Problem, render};
+
+#[derive(Template)]
+#[template(path = "customer/order.html")]
+struct Page {
+    frame: Frame,
+    name: String,
+    record: TxtRecord,
+    problem: String,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    match order(&portal, &who, &name)? {
+        Some(order) => page(&who, &order, String::new()),
+        None => Ok(next_step(&who.domain(&portal, &name)?.name)),
+    }
+}
+
+pub(crate) async fn check(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    Posted { who, .. }: Posted,
+) -> Result<Response, Problem> {
+    let Some(order) = order(&portal, &who, &name)? else {
+        return Ok(next_step(&who.domain(&portal, &name)?.name));
+    };
+    if let Err(why) = proof::check(&portal.cluster, &order).await {
+        return page(&who, &order, why);
+    }
+    proof::accept(&portal.cluster, &who.person(), &order).await?;
+    Ok(next_step(&order.name))
+}
+
+/// `None`: the account has no such order. It may have the domain.
+fn order(portal: &Portal, who: &SignedIn, name: &str) -> Result<Option<Order>, Problem> {
+    let name = Domain::parse(name).map_err(|_| Problem::NotFound)?;
+    let order = query::order(&portal.cluster.view(), &name)?;
+    Ok(order.filter(|_| who.session.account.ordered.contains(&name)))
+}
+
+fn next_step(domain: &Domain) -> Response {
+    Redirect::to(&format!("/d/{domain}/dns")).into_response()
+}
+
+fn page(who: &SignedIn, order: &Order, problem: String) -> Result<Response, Problem> {
+    render(&Page {
+        frame: Frame::of(who, "", ""),
+        name: order.name.to_unicode().into_owned(),
+        record: proof::record(order),
+        problem,
+    })
+}

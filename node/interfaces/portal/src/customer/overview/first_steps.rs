@@ -1,0 +1,178 @@
+//! The steps from a new account to a protected domain. Each is derived from the state, so nothing is ticked by hand.
+
+use holdfast_ledger::{KvError, level, query};
+use holdfast_mail::Domain;
+use holdfast_operations::domains::state::Kind;
+
+use crate::Portal;
+use crate::domain_status::DomainStatus;
+
+pub(crate) struct Step {
+    pub(crate) title: &'static str,
+    pub(crate) why: &'static str,
+    /// The page for it, below the domain's address.
+    pub(crate) path: &'static str,
+    pub(crate) is_needed: bool,
+    pub(crate) is_done: bool,
+}
+
+/// What is set up.
+#[derive(Clone, Copy)]
+struct Progress {
+    /// `None`: the customer fetches the mail, so the server need not answer.
+    is_reached: Option<bool>,
+    is_in_outage: bool,
+    is_protected: bool,
+    has_target: bool,
+    knows_recipients: bool,
+    /// `None`: the verdict on replies is not known.
+    replies: Option<Replies>,
+}
+
+#[derive(Clone, Copy)]
+struct Replies {
+    sentence: &'static str,
+    pass: bool,
+    are_rejected: bool,
+}
+
+/// Empty: nothing that is needed is left to do.
+pub(crate) fn steps(
+    portal: &Portal,
+    domain: &Domain,
+    status: &DomainStatus,
+) -> Result<Vec<Step>, KvError> {
+    let view = &portal.cluster.view();
+    // Before that, the cluster reads no zones and sends no notices, so the list could not be finished.
+    if query::level(view)? < level::EVENTS {
+        return Ok(Vec::new());
+    }
+    let DomainStatus { policy, state, .. } = status;
+    let is_fetched = policy.signed_in_only || policy.atrn;
+    let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
+    // A node that has just started knows nothing against the zone, and must not bring the list back.
+    let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
+    let targets = query::targets(view, Some(domain))?;
+    let progress = Progress {
+        is_reached: (!is_fetched).then_some(is_up),
+        is_in_outage: status.is_in_outage(),
+        is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
+        has_target: targets.iter().any(|it| it.confirmed),
+        knows_recipients: policy.verify || status.has_list,
+        replies: portal
+            .replies
+            .known(&portal.cluster, domain)?
+            .map(|it| Replies {
+                sentence: it.sentence,
+                pass: it.verdict.passes(),
+                are_rejected: it.is_rejected && status.offers_reading(),
+            }),
+    };
+    Ok(progress.steps())
+}
+
+impl Progress {
+    fn steps(self) -> Vec<Step> {
+        let steps = self.all_steps();
+        let is_finished = steps.iter().all(|it| it.is_done || !it.is_needed);
+        // In an outage of a protected domain, the mail matters and the list would be in the way.
+        if is_finished || self.is_protected && self.is_in_outage {
+            Vec::new()
+        } else {
+            steps
+        }
+    }
+
+    fn all_steps(self) -> Vec<Step> {
+        let server = self.is_reached.map(|is_done| Step {
+            title: "Let us reach your server",
+            why: "Your server must accept our connections, so that your mail gets home.",
+            path: "setup",
+            is_needed: true,
+            is_done,
+        });
+        let others = [
+            Step {
+                title: "Add our MX records to your DNS",
+                why: "They tell senders to come here when your server is down.",
+                path: "dns",
+                is_needed: true,
+                is_done: self.is_protected,
+            },
+            Step {
+                title: "Choose who is told of an outage",
+                why: "Add and confirm an address that works without your server, or a chat.",
+                path: "notices",
+                is_needed: true,
+                is_done: self.has_target,
+            },
+            Step {
+                title: "Name your recipients",
+                why: "Mail for addresses that do not exist is then rejected.",
+                path: "recipients",
+                is_needed: false,
+                is_done: self.knows_recipients,
+            },
+            Step {
+                title: "Let your replies pass",
+                why: self.replies.map_or(
+                    "Other servers then take what your people write here in an outage.",
+                    |it| it.sentence,
+                ),
+                path: "signing",
+                is_needed: self.replies.is_some_and(|it| it.are_rejected),
+                is_done: self.replies.is_some_and(|it| it.pass),
+            },
+        ];
+        server.into_iter().chain(others).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NEW: Progress = Progress {
+        is_reached: Some(false),
+        is_in_outage: true,
+        is_protected: false,
+        has_target: false,
+        knows_recipients: false,
+        replies: None,
+    };
+
+    fn left(progress: Progress) -> Vec<&'static str> {
+        let steps = progress.steps().into_iter();
+        steps.filter(|it| !it.is_done).map(|it| it.path).collect()
+    }
+
+    #[test]
+    fn the_list_ends_with_the_needed_steps_and_no_outage_brings_it_back() {
+        let mut now = NEW;
+        assert_eq!(
+            left(now),
+            ["setup", "dns", "notices", "recipients", "signing"]
+        );
+        (now.is_reached, now.is_in_outage, now.is_protected) = (Some(true), false, true);
+        assert_eq!(left(now), ["notices", "recipients", "signing"]);
+        now.has_target = true;
+        assert!(now.steps().is_empty());
+        let replies = Some(Replies {
+            sentence: "",
+            pass: false,
+            are_rejected: true,
+        });
+        assert_eq!(left(Progress { replies, ..now }), ["recipients", "signing"]);
+        (now.is_reached, now.is_in_outage) = (Some(false), true);
+        assert!(now.steps().is_empty());
+    }
+
+    #[test]
+    fn a_server_that_fetches_its_mail_need_not_answer() {
+        let fetches = Progress {
+            is_reached: None,
+            ..NEW
+        };
+        assert_eq!(left(fetches)[0], "dns");
+    }
+}

@@ -1,0 +1,536 @@
+//! The state of a domain in words: a headline, and sentences about what matters.
+
+use std::time::Duration;
+
+use holdfast_ledger::query::DomainRecord;
+use holdfast_ledger::{KvError, WhileUp};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
+use holdfast_operations::mail_search::{State as MailState, Tally};
+use holdfast_transport::primary::health;
+
+use super::other_problems::{self, Remark};
+use super::settings_table::{self, Fact};
+use crate::Portal;
+use crate::domain_status::DomainStatus;
+use crate::page::{count, count_is, day, for_customers, grouped, span_in_words};
+
+const DOWN: &str = "Your server is down";
+
+const ON_HOLD: &str = "Mail on hold is not delivered until you release it.";
+
+/// What matters most about a domain's mail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum State {
+    /// No mail is queued, and none needs a decision.
+    Idle,
+    /// The primary is down, and no mail is queued.
+    Down,
+    /// Mail is queued until the primary accepts it.
+    Holding,
+    /// The primary is up again, and accepts the queued mail.
+    Delivering,
+    /// The primary refused mail.
+    Refused,
+    /// Mail is on hold.
+    OnHold,
+    /// No new mail is accepted.
+    Full,
+    /// No mail is queued, but some has expired without a notice to its sender.
+    Missed,
+}
+
+impl State {
+    /// The word in the API.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Idle => "idle",
+            Self::Down => "down",
+            Self::Holding => "holding",
+            Self::Delivering => "delivering",
+            Self::Refused => "refused",
+            Self::OnHold => "on_hold",
+            Self::Full => "full",
+            Self::Missed => "missed",
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Tone {
+    Good,
+    Plain,
+    Waiting,
+    Bad,
+}
+
+impl From<Colour> for Tone {
+    fn from(colour: Colour) -> Self {
+        match colour {
+            Colour::Green => Self::Good,
+            Colour::Grey => Self::Plain,
+            Colour::Yellow => Self::Waiting,
+            Colour::Red => Self::Bad,
+        }
+    }
+}
+
+impl Tone {
+    /// The class in `style.css`.
+    pub(crate) fn class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Plain => "plain",
+            Self::Waiting => "waiting",
+            Self::Bad => "bad",
+        }
+    }
+}
+
+pub(crate) struct Summary {
+    pub(crate) domain: Domain,
+    /// It stands before all else.
+    pub(crate) alarm: Option<Alarm>,
+    pub(crate) state: State,
+    /// Of the part about the mail.
+    pub(crate) tone: Tone,
+    pub(crate) headline: String,
+    pub(crate) text: String,
+    /// What the server or the network has said, for those who ask.
+    pub(crate) reasons: Vec<String>,
+    pub(crate) remarks: Vec<Remark>,
+    pub(crate) status: DomainStatus,
+}
+
+/// Why new mail would not be safe.
+pub(crate) struct Alarm {
+    pub(crate) headline: &'static str,
+    pub(crate) text: String,
+    pub(crate) is_about_dns: bool,
+}
+
+/// A number with a link to its mail.
+pub(crate) struct Figure {
+    pub(crate) name: &'static str,
+    /// For the link to the list.
+    pub(crate) state: &'static str,
+    pub(crate) number: String,
+}
+
+/// What matters most, and the sentences about it.
+struct MainPoint {
+    state: State,
+    headline: String,
+    sentences: Vec<String>,
+}
+
+impl Summary {
+    pub(crate) fn read(portal: &Portal, record: &DomainRecord) -> Result<Self, KvError> {
+        let status = DomainStatus::read(portal, record)?;
+        Ok(Self::of(record.name.clone(), status))
+    }
+
+    fn of(domain: Domain, status: DomainStatus) -> Self {
+        let MainPoint {
+            state,
+            headline,
+            mut sentences,
+        } = main_point(&status);
+        sentences.extend(further_points(&status, state));
+        let problems = || status.state.problems.iter();
+        let alarm_of = |problem| Alarm::of(&domain, problem, status.now);
+        let alarm = problems().find_map(alarm_of);
+        let other = problems().find(|problem| alarm_of(problem).is_none());
+        let least = if alarm.is_some() {
+            Tone::Plain
+        } else {
+            Tone::Good
+        };
+        Self {
+            tone: other.map_or(least, |it| it.kind.colour().into()),
+            reasons: reasons(&status),
+            remarks: other_problems::of(&domain, &status),
+            domain,
+            alarm,
+            state,
+            headline,
+            text: for_customers(&sentences.join(" ")),
+            status,
+        }
+    }
+
+    /// For the title, and for lists of domains.
+    pub(crate) fn title(&self) -> &str {
+        self.alarm.as_ref().map_or(&self.headline, |it| it.headline)
+    }
+
+    /// Changes when the title does, but not with its numbers. Screen readers then hear the title.
+    pub(crate) fn topic(&self) -> &str {
+        match &self.alarm {
+            Some(alarm) => alarm.headline,
+            None if self.headline == DOWN => DOWN,
+            None => self.state.word(),
+        }
+    }
+
+    /// Below an alarm, "All delivered" would only distract.
+    pub(crate) fn has_news_of_mail(&self) -> bool {
+        self.alarm.is_none() || self.state != State::Idle || self.tone != Tone::Plain
+    }
+
+    pub(crate) fn facts(&self) -> [Fact; 5] {
+        settings_table::of(&self.status)
+    }
+
+    /// Of the whole domain.
+    pub(crate) fn colour(&self) -> Tone {
+        self.status.state.colour().into()
+    }
+
+    /// All that the overview says, for programs.
+    pub(crate) fn says(&self) -> String {
+        let alarm = self.alarm.iter().map(|alarm| alarm.text.as_str());
+        let remarks = self.remarks.iter().map(|remark| remark.text.as_str());
+        let all: Vec<&str> = alarm.chain([self.text.as_str()]).chain(remarks).collect();
+        all.join(" ")
+    }
+
+    pub(crate) fn figures(&self) -> [Figure; 4] {
+        MailState::OPEN.map(|state| Figure {
+            name: state.title(),
+            state: state.word(),
+            number: grouped(self.status.tally.of(state)),
+        })
+    }
+}
+
+impl Alarm {
+    fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
+        let headline = match kind {
+            Kind::NotAccepting(_) => "No new mail is accepted now",
+            Kind::Cancelled(_) => "Cancelled",
+            Kind::Suspended => "Suspended",
+            Kind::Unprotected {
+                was_protected: false,
+                ..
+            } => "Not protected yet",
+            Kind::Unprotected { .. } => "Not protected",
+            _ => return None,
+        };
+        let is_new = matches!(
+            kind,
+            Kind::Unprotected {
+                was_protected: false,
+                ..
+            }
+        );
+        let since = since.filter(|_| !is_new).map_or_else(String::new, |since| {
+            format!(" This was first seen at {}.", since.minute())
+        });
+        let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
+        Some(Self {
+            headline,
+            text: for_customers(&format!("{what}{since} {fix}")),
+            is_about_dns: matches!(kind, Kind::Unprotected { .. }),
+        })
+    }
+}
+
+fn main_point(status: &DomainStatus) -> MainPoint {
+    let Tally {
+        queued,
+        refused,
+        on_hold,
+        ..
+    } = status.tally;
+    let point = |state, headline: String, sentences| MainPoint {
+        state,
+        headline,
+        sentences,
+    };
+    if status.state.is_full() {
+        let mut sentences = vec![format!(
+            "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
+            when_full(status)
+        )];
+        sentences.extend((queued > 0).then(|| waiting(status)));
+        return point(
+            State::Full,
+            "Full: no new mail is accepted".to_owned(),
+            sentences,
+        );
+    }
+    if queued > 0 {
+        if let Some((headline, progress)) = progress(status) {
+            return point(State::Delivering, headline, vec![progress]);
+        }
+        let headline = if status.is_in_outage() {
+            DOWN.to_owned()
+        } else {
+            format!("{} queued", count(queued, "message"))
+        };
+        return point(State::Holding, headline, vec![waiting(status)]);
+    }
+    if refused > 0 {
+        let refusal = format!("Your server refused {}", count(refused, "message"));
+        let (fate, new) = (refused_fate(status).to_owned(), arriving(status));
+        return if status.is_in_outage() {
+            point(
+                State::Refused,
+                DOWN.to_owned(),
+                vec![new, refusal + ".", fate],
+            )
+        } else {
+            point(State::Refused, refusal, vec![fate, new])
+        };
+    }
+    if status.state.down().is_some() {
+        return point(State::Down, DOWN.to_owned(), vec![arriving(status)]);
+    }
+    if on_hold > 0 {
+        let headline = format!("{} on hold", count(on_hold, "message"));
+        return point(
+            State::OnHold,
+            headline,
+            vec![ON_HOLD.to_owned(), arriving(status)],
+        );
+    }
+    let missed = status.tally.finished.missed;
+    if missed > 0 {
+        let headline = format!("{} expired without a notice", count(missed, "message"));
+        return point(State::Missed, headline, vec![arriving(status)]);
+    }
+    let headline = if status.is_all_delivered() {
+        "All delivered"
+    } else {
+        "No mail is queued"
+    };
+    let protected = status
+        .state
+        .problems
+        .is_empty()
+        .then(|| "Your domain is protected.".to_owned());
+    point(
+        State::Idle,
+        headline.to_owned(),
+        protected.into_iter().chain([arriving(status)]).collect(),
+    )
+}
+
+/// What the owner should know besides the main point.
+fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
+    let Tally {
+        refused, on_hold, ..
+    } = status.tally;
+    let mut points = Vec::new();
+    if refused > 0 && state != State::Refused {
+        let (messages, fate) = (count(refused, "message"), refused_fate(status));
+        points.push(format!("Your server refused {messages}. {fate}"));
+    }
+    if on_hold > 0 && state != State::OnHold {
+        points.push(format!(
+            "{} on hold. {ON_HOLD}",
+            count_is(on_hold, "message")
+        ));
+    }
+    if let Some(soon) = status.state.expiring() {
+        let left = soon.first.since(status.now);
+        let when = if left.is_zero() {
+            "now".to_owned()
+        } else {
+            format!("in {}", span_in_words(left))
+        };
+        points.push(format!(
+            "The oldest message expires {when}, unless it is delivered before."
+        ));
+        if soon.unnotified > 0 {
+            let (messages, or_more) = (count(soon.unnotified, "expiring message"), soon.or_more());
+            points.push(format!(
+                "For {messages}{or_more}, the sender will not be told."
+            ));
+        }
+    }
+    // A remark names the bounced mail while it is listed.
+    let is_listed = status.tally.finished.bounced > 0;
+    if let Some(bounced) = status.bounced.filter(|it| it.messages > 0 && !is_listed) {
+        let (messages, since) = (count(bounced.messages, "message"), day(bounced.since));
+        points.push(format!("Since {since}, {messages} bounced to the sender."));
+    }
+    for problem in &status.state.problems {
+        if let Kind::QuotaHigh { percent } = problem.kind {
+            points.push(format!(
+                "The quota is {percent}% full. When it is full, {}.",
+                when_full(status)
+            ));
+        }
+    }
+    points
+}
+
+fn reasons(status: &DomainStatus) -> Vec<String> {
+    let down = status.state.down().map(|(_, why)| why);
+    let reply = Some(status.last_reply.as_str()).filter(|it| !it.is_empty() && Some(*it) != down);
+    let down = down.map(|why| format!("The last check of your server: {why}"));
+    let reply = reply.map(|reply| format!("The last attempt to deliver: {reply}"));
+    down.into_iter()
+        .chain(reply)
+        .map(|it| for_customers(&it))
+        .collect()
+}
+
+/// How far the delivery of an outage's mail is, while it moves.
+fn progress(status: &DomainStatus) -> Option<(String, String)> {
+    let progress = status.state.progress?;
+    let headline = format!(
+        "Delivering: {} of {}",
+        grouped(progress.delivered),
+        grouped(progress.all)
+    );
+    let text = format!(
+        "Your server is up again, and has accepted {} since. {} still queued.",
+        count(progress.delivered, "message"),
+        count_is(status.tally.queued, "message"),
+    );
+    Some((headline, text))
+}
+
+/// Why queued mail is not delivered, if this problem says so.
+fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
+    let lasted = span_in_words(now.since(problem.since.unwrap_or(now)));
+    Some(match &problem.kind {
+        Kind::RefusesNodes { demand, .. } => {
+            format!(
+                "Your server {}. To have this mail delivered, {}. ",
+                demand.meaning(),
+                demand.fix()
+            )
+        }
+        Kind::Stalled { .. } => format!("Your server has accepted no mail for {lasted}. "),
+        Kind::Down { .. } => format!("Your server has been down for {lasted}. "),
+        _ => return None,
+    })
+}
+
+/// Why mail is queued, where it is safe, and when it is delivered.
+fn waiting(status: &DomainStatus) -> String {
+    let DomainStatus {
+        policy,
+        primary,
+        now,
+        ..
+    } = status;
+    let mut problems = status.state.problems.iter();
+    let why = problems
+        .find_map(|it| obstacle(it, *now))
+        .unwrap_or_default();
+    let waited = status
+        .state
+        .oldest
+        .map_or(Duration::ZERO, |at| now.since(at));
+    let then = match &status.signed_in_at {
+        _ if policy.pause().is_some() => "The mail is delivered when the pause ends.".to_owned(),
+        _ if !policy.signed_in_only => next_try(status),
+        Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
+        Some(address) => format!("The mail is being delivered to {address}."),
+        None if policy.at_host => {
+            format!("The mail is delivered to {primary}, in order, while you receive it.")
+        }
+        None => "The mail is delivered, in order, while you receive it here.".to_owned(),
+    };
+    let oldest = if status.is_in_outage() {
+        String::new()
+    } else {
+        format!(" The oldest has waited for {}.", span_in_words(waited))
+    };
+    format!(
+        "{why}{} queued, safe on {}.{oldest} {then}",
+        count_is(status.tally.queued, "message"),
+        status.copies,
+    )
+}
+
+/// When the primary is tried again, and what follows.
+fn next_try(status: &DomainStatus) -> String {
+    if status.is_in_outage() {
+        return "All mail is delivered as soon as your server is back.".to_owned();
+    }
+    let server = if status.by_mx {
+        "The mail servers that your MX records name before ours are"
+    } else {
+        "Your server is"
+    };
+    let call = if status.policy.atrn {
+        ", or when you fetch it"
+    } else {
+        ""
+    };
+    let next = until(status.next_try_at, status.now);
+    format!(
+        "{server} tried again {next}. All mail is delivered, in order, as soon as it is accepted{call}."
+    )
+}
+
+/// What happens to new mail while no mail is queued.
+fn arriving(status: &DomainStatus) -> String {
+    let DomainStatus {
+        policy,
+        primary,
+        now,
+        ..
+    } = status;
+    match policy.stop {
+        Some(holdfast_ledger::Stop::Paused(_)) => {
+            return "New mail is queued until the pause ends.".to_owned();
+        }
+        None if policy.signed_in_only => {
+            return "New mail is queued until you receive it.".to_owned();
+        }
+        None => {}
+    }
+    let Some(reach) = &status.reach else {
+        return format!("New mail that arrives here is delivered to {primary} at once.");
+    };
+    match &reach.down {
+        Some(_) if policy.atrn => "New mail is queued until you fetch it.".to_owned(),
+        Some(_) => format!(
+            "Your server has been down for {}. New mail is queued, and delivered as soon as it is back.",
+            span_in_words(now.since(reach.since))
+        ),
+        None if policy.while_up == WhileUp::Pass => {
+            "Your server is up. Senders who connect here are connected to it.".to_owned()
+        }
+        None if health::puts_off(policy, reach, *now) => {
+            "Your server is up, so senders who connect here are asked to use it. If a sender keeps coming back, its \
+             mail is accepted, and passed on at once."
+                .to_owned()
+        }
+        None => "Your server is up. New mail that arrives here is passed on to it at once.".to_owned(),
+    }
+}
+
+fn refused_fate(status: &DomainStatus) -> &'static str {
+    if status.is_retried {
+        "Refused mail is kept, and tried again automatically. You can also decide about it under Mail."
+    } else {
+        "Refused mail is kept until you decide about it under Mail."
+    }
+}
+
+fn when_full(status: &DomainStatus) -> &'static str {
+    if status.policy.full_for_good {
+        "new mail is rejected, and its sender gets it back at once"
+    } else {
+        "senders of new mail are asked to try again later"
+    }
+}
+
+/// `in 23 s`
+pub(crate) fn until(at: Option<Timestamp>, now: Timestamp) -> String {
+    match at.map(|at| at.since(now)) {
+        Some(wait) if wait >= Duration::from_secs(1) => format!("in {}", span_in_words(wait)),
+        _ => "at any moment".to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests;

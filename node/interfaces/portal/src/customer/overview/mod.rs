@@ -1,0 +1,218 @@
+//! The overview of a domain, and the list of an account's domains.
+
+pub(crate) mod first_steps;
+pub(crate) mod headline;
+pub(crate) mod live;
+pub(crate) mod other_problems;
+pub(crate) mod settings_table;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::explain;
+use holdfast_operations::domains::state::Audience;
+
+use super::deliver_now::Outcome;
+use super::session::SignedIn;
+use crate::Portal;
+use crate::page::{Frame, Problem, render};
+use first_steps::Step;
+use headline::Summary;
+
+/// How long the page shows the result of an attempt. The time is in the page's address, so a bookmark of the page does
+/// not repeat an old result.
+const ATTEMPT_SHOWN_FOR: Duration = Duration::from_secs(60);
+
+#[derive(Template)]
+#[template(path = "customer/overview/overview.html")]
+struct Page {
+    frame: Frame,
+    summary: Summary,
+    steps: Vec<Step>,
+    /// What happens to mail now.
+    rules: Vec<String>,
+    notice: String,
+    is_failure: bool,
+}
+
+/// The first part of the page that changes while it is open.
+#[derive(Template)]
+#[template(path = "customer/overview/live_part.html")]
+struct SummaryPart<'a> {
+    frame: &'a Frame,
+    summary: &'a Summary,
+    steps: Vec<Step>,
+}
+
+/// The second part.
+#[derive(Template)]
+#[template(path = "customer/overview/rules.html")]
+struct RulesPart {
+    rules: Vec<String>,
+}
+
+/// Both parts. `live.js` splits them at the comment.
+pub(crate) fn parts(
+    portal: &Portal,
+    frame: &Frame,
+    record: &DomainRecord,
+) -> Result<String, Problem> {
+    let summary = Summary::read(portal, record)?;
+    let rules = rules(portal, record)?;
+    let unable = |error: askama::Error| Problem::Unable(error.to_string());
+    let summary = SummaryPart {
+        frame,
+        summary: &summary,
+        steps: first_steps::steps(portal, &record.name, &summary.status)?,
+    };
+    let summary = summary.render().map_err(unable)?;
+    let rules = RulesPart { rules }.render().map_err(unable)?;
+    Ok(format!("{summary}<!-- says -->{rules}"))
+}
+
+fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<String>, Problem> {
+    let sentences = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
+    Ok(sentences
+        .iter()
+        .map(|it| holdfast_mail::readable::for_customers(it))
+        .collect())
+}
+
+/// The result of a form, in the page's address.
+#[derive(serde::Deserialize)]
+pub(crate) struct Done {
+    /// When the customer asked for delivery, in milliseconds of Unix time.
+    #[serde(default)]
+    tried: Option<u64>,
+    #[serde(default)]
+    done: String,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(done): Query<Done>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    let summary = Summary::read(&portal, &record)?;
+    let now = holdfast_cluster::now();
+    let is_fresh = |tried: &u64| now.since(Timestamp(*tried)) < ATTEMPT_SHOWN_FOR;
+    let outcome = done
+        .tried
+        .filter(is_fresh)
+        .map(|tried| Outcome::of(&portal.cluster.view(), &record.name, Timestamp(tried)))
+        .transpose()?;
+    let is_too_often = done.done == "often";
+    render(&Page {
+        frame: Frame::of(&who, record.name.as_str(), "overview"),
+        steps: first_steps::steps(&portal, &record.name, &summary.status)?,
+        rules: rules(&portal, &record)?,
+        notice: match outcome {
+            Some(outcome) => outcome.text(&summary.status),
+            None if is_too_often => {
+                "You asked for delivery too often. Wait a minute and try again.".to_owned()
+            }
+            None => String::new(),
+        },
+        is_failure: is_too_often || outcome.is_some_and(|it| !it.is_good()),
+        summary,
+    })
+}
+
+struct Line {
+    name: Domain,
+    summary: Summary,
+}
+
+#[derive(Template)]
+#[template(path = "customer/overview/domains.html")]
+struct List {
+    frame: Frame,
+    /// The domains that have not proven themselves yet.
+    ordered: Vec<Domain>,
+    lines: Vec<Line>,
+    /// The last domain on this page. Empty: there are no more.
+    next: String,
+}
+
+/// Domains on one page.
+const DOMAINS_SHOWN: usize = 200;
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Position {
+    #[serde(default)]
+    after: Option<String>,
+}
+
+/// At most `limit` of the sorted domains after this one.
+pub(crate) fn names_after<'a>(
+    domains: &'a [Domain],
+    after: Option<&str>,
+    limit: usize,
+) -> &'a [Domain] {
+    let begin = after.map_or(0, |after| {
+        domains.partition_point(|name| name.as_str() <= after)
+    });
+    let rest = &domains[begin..];
+    &rest[..rest.len().min(limit)]
+}
+
+/// The list of the account's domains, or the domain if there is only one.
+pub(crate) async fn domains(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Query(position): Query<Position>,
+) -> Result<Response, Problem> {
+    let (domains, ordered) = (&who.session.account.domains, &who.session.account.ordered);
+    match (&domains[..], &ordered[..]) {
+        ([only], []) => return Ok(Redirect::to(&format!("/d/{only}")).into_response()),
+        ([], [only]) => return Ok(Redirect::to(&format!("/orders/{only}")).into_response()),
+        _ => {}
+    }
+    let shown = names_after(domains, position.after.as_deref(), DOMAINS_SHOWN);
+    let last = shown.last().filter(|last| domains.last() != Some(last));
+    let mut lines = Vec::new();
+    for domain in shown {
+        if let Some(record) = query::domain(&portal.cluster.view(), domain)? {
+            lines.push(Line {
+                name: domain.clone(),
+                summary: Summary::read(&portal, &record)?,
+            });
+        }
+    }
+    render(&List {
+        frame: Frame::of(&who, "", ""),
+        ordered: if position.after.is_none() {
+            ordered.clone()
+        } else {
+            Vec::new()
+        },
+        lines,
+        next: last.map_or_else(String::new, Domain::to_string),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn pages_have_every_domain_even_if_the_last_one_of_a_page_was_removed() {
+        let domains = ["a.example", "b.example", "d.example"];
+        let domains = domains.map(|name| Domain::parse(name).unwrap());
+        let names = |after, limit| -> Vec<&str> {
+            let names = names_after(&domains, after, limit);
+            names.iter().map(Domain::as_str).collect()
+        };
+        assert_eq!(names(None, 2), ["a.example", "b.example"]);
+        assert_eq!(names(Some("b.example"), 2), ["d.example"]);
+        assert_eq!(names(Some("c.example"), 2), ["d.example"]);
+        assert_eq!(names(Some("d.example"), 2), [""; 0]);
+    }
+}

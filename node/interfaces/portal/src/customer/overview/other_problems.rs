@@ -1,0 +1,104 @@
+//! What a customer should look at besides the queue: mail that was not delivered, changes that may be slips, and
+//! what is not known.
+
+use holdfast_mail::Domain;
+use holdfast_operations::domains::recipients::loss_sentence;
+use holdfast_operations::domains::state::{Audience, Kind};
+use holdfast_operations::mail_search::State as MailState;
+
+use super::headline::Tone;
+use crate::domain_status::DomainStatus;
+use crate::page::{count, for_customers};
+
+pub(crate) struct Remark {
+    pub(crate) tone: Tone,
+    pub(crate) text: String,
+    /// Each with its address below the domain's, and its text.
+    pub(crate) links: Vec<(String, &'static str)>,
+    /// The expired messages that its buttons are about.
+    pub(crate) expired: Option<(MailState, u64)>,
+}
+
+/// The gravest first.
+pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
+    let problems = status.state.problems.iter();
+    let mut remarks: Vec<Remark> = problems
+        .filter_map(|it| of_problem(domain, status, &it.kind))
+        .collect();
+    let finished = status.tally.finished;
+    let ended = [
+        (
+            MailState::Bounced,
+            finished.expired,
+            "bounced to the sender",
+            "Show bounced mail",
+        ),
+        (
+            MailState::Dropped,
+            finished.missed,
+            "dropped without a notice to the sender",
+            "Show dropped mail",
+        ),
+    ];
+    for (state, named, how, link) in ended {
+        let messages = status.tally.of(state);
+        if messages > named {
+            remarks.push(Remark {
+                tone: Tone::Plain,
+                text: format!("Not delivered: {} {how}.", count(messages, "message")),
+                links: vec![(format!("mail?state={}", state.word()), link)],
+                expired: None,
+            });
+        }
+    }
+    remarks
+}
+
+/// `None`: the summary tells of the problem.
+fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Remark> {
+    let mut remark = Remark {
+        tone: kind.colour().into(),
+        text: kind.what(status.now),
+        links: Vec::new(),
+        expired: None,
+    };
+    let mut link = |path: &str, text| remark.links.push((path.to_owned(), text));
+    match kind {
+        Kind::Missed { messages } => {
+            link("mail?state=dropped&missed=yes", "Show this mail");
+            remark.expired = Some((MailState::Dropped, *messages));
+        }
+        Kind::Expired { messages } => {
+            link("mail?state=bounced", "Show bounced mail");
+            remark.expired = Some((MailState::Bounced, *messages));
+        }
+        Kind::Shortened { mail, .. } => {
+            link("settings", "Change the lifetime");
+            if mail.in_grace > 0 {
+                link("grace", "End the grace now");
+            }
+            remark.text = status.grace.as_ref()?.text.clone();
+        }
+        Kind::LostRecipients { names } => {
+            link("recipients", "Show the lost names");
+            remark.text = format!("Recipients: {}", loss_sentence(*names));
+        }
+        Kind::Paused { .. } => link("delivery", "End or prolong the pause"),
+        Kind::ServerChange { .. } => link("delivery", "Show or cancel the change"),
+        Kind::TargetGone { .. } => link("notices", "Remove or test it"),
+        Kind::Unchecked { .. } => link("dns", "Check them now"),
+        Kind::QuotaTiny
+        | Kind::BoundReached(_)
+        | Kind::RecipientsUnknown
+        | Kind::SourceFailed { .. }
+        | Kind::SentWaiting { .. }
+        | Kind::HostWaiting { .. } => {
+            remark.text = format!("{} {}", remark.text, kind.fix(domain, Audience::Customer));
+        }
+        _ => return None,
+    }
+    Some(Remark {
+        text: for_customers(&remark.text),
+        ..remark
+    })
+}

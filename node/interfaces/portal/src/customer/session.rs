@@ -1,0 +1,135 @@
+//! Checks who sends a request: every page needs a session, and every form also the session's key.
+
+use std::sync::Arc;
+
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use holdfast_cluster::now;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{Command, Reply};
+use holdfast_mail::Domain;
+use holdfast_operations::Person;
+use holdfast_operations::accounts::{Session, SessionKey};
+use holdfast_operations::audit::{commit, deadline};
+
+use crate::inbox::{Visitor, sessions};
+pub(crate) use crate::web::Fields;
+use crate::web::cost::{Party, Payer};
+use crate::web::{Client, Problem, STRANGERS, cookie};
+use crate::{Portal, api};
+
+/// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
+pub(crate) const COOKIE: &str = "__Host-holdfast";
+
+/// A client with a valid session.
+pub(crate) struct SignedIn {
+    pub(crate) session: Session,
+    pub(crate) client: Client,
+}
+
+/// A form of a signed-in client.
+pub(crate) struct Posted {
+    pub(crate) who: SignedIn,
+    pub(crate) fields: Fields,
+}
+
+impl FromRequestParts<Arc<Portal>> for SignedIn {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
+        Self::of(portal, parts)
+    }
+}
+
+impl FromRequestParts<Arc<Portal>> for Posted {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
+        let who = SignedIn::of(portal, parts)?;
+        let fields = Fields::from_request_parts(parts, portal).await?;
+        if !SessionKey::is_form_key(&who.session, fields.get("key")) {
+            return Err(Problem::ForeignForm);
+        }
+        Ok(Self { who, fields })
+    }
+}
+
+/// Who is charged for a request. `None`: it lacks what the payer is known by.
+pub(crate) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Party> {
+    let (account, person) = match payer {
+        Payer::Account => {
+            let name = SignedIn::of(portal, parts).ok()?.session.account.name;
+            (name.clone(), name)
+        }
+        Payer::Token => {
+            let name = api::account_of(portal, parts)?.name;
+            (name.clone(), format!("token of {name}"))
+        }
+        Payer::Link => {
+            let Some(visitor) = Visitor::of_session(portal, parts).ok()? else {
+                // The form of a link that has ended is read, so that its writer gets the text back.
+                let person = format!("former {}", sessions(portal, parts).ok()?.first()?.address);
+                return Some(Party {
+                    customer: STRANGERS.to_owned(),
+                    person,
+                });
+            };
+            (visitor.maker.name.clone(), visitor.person().who)
+        }
+        Payer::Provider => {
+            let person = api::provider_of(portal, parts)?;
+            return Some(Party {
+                customer: person.clone(),
+                person,
+            });
+        }
+        Payer::Anyone => return None,
+    };
+    let customer = query::customer(&portal.cluster.view(), &account).ok()??;
+    Some(Party { customer, person })
+}
+
+impl SignedIn {
+    fn of(portal: &Portal, parts: &Parts) -> Result<Self, Problem> {
+        let client = Client::of(parts)?;
+        let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
+        let session = portal.session_key()?.read(&portal.cluster, text, now())?;
+        let session = session.ok_or(Problem::NotSignedIn)?;
+        Ok(Self { session, client })
+    }
+
+    pub(crate) fn person(&self) -> Person {
+        Person {
+            who: self.session.account.name.clone(),
+            from: self.client.0.to_string(),
+        }
+    }
+
+    /// The domain, if the account has it. Otherwise the answer is the same whether the domain exists or not.
+    pub(crate) fn domain(&self, portal: &Portal, name: &str) -> Result<DomainRecord, Problem> {
+        domain_of(portal, &self.session.account.domains, name)
+    }
+}
+
+pub(crate) fn domain_of(
+    portal: &Portal,
+    domains: &[Domain],
+    name: &str,
+) -> Result<DomainRecord, Problem> {
+    let name = Domain::parse(name).map_err(|_| Problem::NotFound)?;
+    let domain = domains.iter().find(|domain| domain.own_name() == name);
+    let domain = domain.ok_or(Problem::NotFound)?;
+    query::domain(&portal.cluster.view(), domain)?.ok_or(Problem::NotFound)
+}
+
+impl Portal {
+    /// Proposes a command, with the person's name for the audit.
+    pub(crate) async fn change(&self, person: &Person, command: Command) -> Result<Reply, Problem> {
+        Ok(person.propose(&self.cluster, command).await?)
+    }
+
+    /// Proposes a command that is in the history instead, because it comes too often for the audit.
+    pub(crate) async fn change_unaudited(&self, command: Command) -> Result<Reply, Problem> {
+        Ok(commit(&self.cluster, command, deadline()).await?)
+    }
+}

@@ -1,0 +1,106 @@
+//! The page on which a customer pauses delivery, and changes the server's address.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::customers::server_change::{self, ServerChange};
+use holdfast_ledger::{Pause, Refusal, query};
+use holdfast_operations::domains::explain::{BY_MX, primary_of, primary_text};
+use holdfast_operations::self_service::Act;
+
+use crate::Portal;
+use crate::customer::account;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, count_is, render, span_in_words};
+
+/// The times of a pause that the page offers, seconds.
+const TIMES: [(u64, &str); 5] = [
+    (3_600, "1 hour"),
+    (4 * 3_600, "4 hours"),
+    (86_400, "1 day"),
+    (3 * 86_400, "3 days"),
+    (7 * 86_400, "7 days"),
+];
+
+#[derive(Template)]
+#[template(path = "customer/settings/delivery.html")]
+struct Page {
+    frame: Frame,
+    pause: Option<Pause>,
+    times: [(u64, &'static str); 5],
+    queued: String,
+    server: String,
+    change: Option<ServerChange>,
+    /// Why the account cannot ask for a change.
+    obstacle: Option<&'static str>,
+    wait: String,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    let (record, view) = (who.domain(&portal, &name)?, portal.cluster.view());
+    let (domain, account) = (&record.name, &who.session.account.name);
+    let policy = query::policy(&view, domain)?;
+    let obstacle = server_change::obstacle(&view, domain, account, portal.cluster.time())?;
+    render(&Page {
+        frame: Frame::of(&who, domain.as_str(), "delivery"),
+        pause: policy.pause(),
+        times: TIMES,
+        queued: count_is(query::pending(&view, domain)?, "message"),
+        server: primary_of(&view, &record)?,
+        change: server_change::waiting(&view, domain)?,
+        obstacle: obstacle.map(advice),
+        wait: policy.server_change.map(span_in_words).unwrap_or_default(),
+    })
+}
+
+fn advice(obstacle: Refusal) -> &'static str {
+    match obstacle {
+        Refusal::NoTrustedFactor => {
+            "You can change this address once your account has had codes for seven days. Set them up on the page of \
+             your account. Until then, ask your provider."
+        }
+        Refusal::NoWitness => {
+            "You can change this address once a confirmed mailbox has had your notices for seven days, and none was \
+             removed in that time. Add one under Notices. Until then, ask your provider."
+        }
+        Refusal::LacksRight => {
+            "To change this address, ask the person who has your domain's main account, or your provider."
+        }
+        _ => "Only your provider can change this address.",
+    }
+}
+
+pub(crate) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let (domain, person) = (posted.who.domain(&portal, &name)?.name, posted.who.person());
+    let (act, fields) = (Act::new(&portal.cluster, &person, &domain), &posted.fields);
+    match fields.get("do") {
+        "pause" => {
+            act.pause(Duration::from_secs(fields.number("seconds")?))
+                .await?
+        }
+        "end" => act.end_pause().await?,
+        "server" => {
+            let to = act.check_server(fields.get("server")).await?;
+            account::confirm(&portal, &posted).await?;
+            act.request_server_change(to).await?;
+        }
+        "cancel" => act.cancel_server_change().await?,
+        _ => {
+            return Err(Problem::Wrong(
+                "the form is incomplete or damaged".to_owned(),
+            ));
+        }
+    }
+    Ok(Redirect::to(&format!("/d/{}/delivery", domain.own_name())).into_response())
+}

@@ -1,0 +1,142 @@
+//! The DNS records that a domain needs, and a check of the present ones.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::readable::for_customers;
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_operations::domains::check::zone::{Advice, Found};
+use holdfast_operations::domains::setup::restored;
+
+use crate::Portal;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, render};
+
+/// The shortest time between two checks of a domain, because all nodes ask the DNS and the primary.
+pub(crate) const CHECK_PERIOD: Duration = Duration::from_secs(10);
+
+struct Check {
+    /// The class in `style.css`: `good`, `waiting` or `bad`.
+    kind: &'static str,
+    word: &'static str,
+    what: String,
+    fix: String,
+    /// Only the operator can fix it.
+    is_ours: bool,
+    /// The nodes that found it. Empty: all nodes.
+    nodes: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/dns.html")]
+struct Page {
+    frame: Frame,
+    /// `None`: the records should stay as they are.
+    zone: Option<Advice>,
+    /// The MX records name the customer's server already.
+    by_mx: bool,
+    is_checked: bool,
+    verdict: &'static str,
+    checks: Vec<Check>,
+    silent: Vec<(String, String)>,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    page(&portal, &who, &record, None).await
+}
+
+pub(crate) async fn check(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let record = posted.who.domain(&portal, &name)?;
+    if !RateLimit::within(&portal.checks, record.name.clone(), CHECK_PERIOD, 1) {
+        return Err(Problem::Wrong(
+            "the domain was checked a moment ago. Wait ten seconds".to_owned(),
+        ));
+    }
+    let found = restored::check(&portal.cluster, &record).await?;
+    page(&portal, &posted.who, &record, Some(found)).await
+}
+
+async fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    record: &DomainRecord,
+    found: Option<Found>,
+) -> Result<Response, Problem> {
+    let zone = restored::advice(&portal.cluster, record, 0).await?;
+    let is_checked = found.is_some();
+    let (checks, silent) = found.map_or_else(Default::default, checks_of);
+    let verdict = match checks.iter().find(|check| !check.is_ours) {
+        Some(Check { kind: "bad", .. }) => {
+            "There is a fault: mail may be lost, or go to the wrong server."
+        }
+        _ if zone.is_none() => "Your records are not checked at present.",
+        Some(Check {
+            kind: "waiting", ..
+        }) => "Your records work. Read the warnings.",
+        Some(_) => "Your records are correct.",
+        None => "None of our servers could check the records.",
+    };
+    render(&Page {
+        frame: Frame::of(who, record.name.as_str(), "dns"),
+        by_mx: query::route(&portal.cluster.view(), &record.name)?.by_mx,
+        zone,
+        is_checked,
+        verdict,
+        checks,
+        silent,
+    })
+}
+
+fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
+    let most = found.findings.values().map(Vec::len).max().unwrap_or(0);
+    let check = |(finding, nodes): (Finding, Vec<String>)| {
+        let (kind, word) = match finding.weight {
+            Weight::Fault => ("bad", "Fault"),
+            Weight::Warning => ("waiting", "Warning"),
+            Weight::Good => ("good", "OK"),
+        };
+        let is_ours = finding.is_ours();
+        Check {
+            kind,
+            word,
+            what: for_customers(&finding.what),
+            // Customers have no command line. The lines are on this page.
+            fix: if is_ours {
+                "nothing. Your operator has to fix it".to_owned()
+            } else {
+                for_customers(
+                    &finding
+                        .fix
+                        .replace("the lines of `domain dns`", "the records below"),
+                )
+            },
+            is_ours,
+            nodes: match nodes.len() {
+                len if len == most => String::new(),
+                _ => nodes.join(", "),
+            },
+        }
+    };
+    (
+        found.findings.into_iter().map(check).collect(),
+        found
+            .silent
+            .into_iter()
+            .map(|(node, why)| (node, for_customers(&why)))
+            .collect(),
+    )
+}

@@ -1,0 +1,235 @@
+//! The page on which a customer says who is told of events, and the page behind the link in each mail.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::query;
+use holdfast_mail::Domain;
+use holdfast_operations::Person;
+use holdfast_operations::notices::targets::{self, Line, NewTarget, Targets, id_of, kind_of};
+
+use crate::customer::session::{Fields, Posted, SignedIn};
+use crate::page::{Frame, Problem, render, span_in_words};
+use crate::{Client, Portal};
+
+#[derive(Template)]
+#[template(path = "customer/settings/notices.html")]
+struct Page {
+    frame: Frame,
+    result: Outcome,
+    notify_after: String,
+    targets: Vec<Target>,
+    lines: Vec<Line>,
+}
+
+/// What came of a form.
+#[derive(Default)]
+struct Outcome {
+    text: String,
+    is_failure: bool,
+    /// Of a new webhook.
+    secret: String,
+}
+
+impl Outcome {
+    fn good(text: String) -> Self {
+        Self {
+            text,
+            ..Self::default()
+        }
+    }
+
+    fn of_test(sent: &Line) -> Self {
+        let (to, reply) = (&sent.target, &sent.reply);
+        let text = match sent.state {
+            "delivered" => return Self::good(format!("{to} has accepted it.")),
+            "queued" if reply.is_empty() => {
+                format!("It is on its way to {to}. Reload this page to see the result.")
+            }
+            "queued" => format!("{to} has not accepted it: {reply}. It is tried again."),
+            _ => format!("{to} has refused it: {reply}."),
+        };
+        Self {
+            text,
+            is_failure: true,
+            ..Self::default()
+        }
+    }
+}
+
+impl Portal {
+    pub(crate) fn targets<'a>(&'a self, person: &'a Person, domain: &'a Domain) -> Targets<'a> {
+        Targets {
+            cluster: &self.cluster,
+            person,
+            owner: Some(domain),
+        }
+    }
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    page(
+        &portal,
+        &who,
+        &who.domain(&portal, &name)?.name,
+        Outcome::default(),
+    )
+}
+
+pub(crate) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    Posted { who, fields }: Posted,
+) -> Result<Response, Problem> {
+    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
+    let (targets, target) = (portal.targets(&person, &domain), fields.get("target"));
+    let result = match fields.get("do") {
+        "add" => {
+            let new = NewTarget {
+                address: fields.get("address"),
+                format: fields.get("format"),
+                is_private: false,
+            };
+            let added = targets.add(&new).await?;
+            let to = shown_address(&added);
+            match added.kind() {
+                TargetKind::Mail => Outcome::good(format!(
+                    "A mail with a code is on its way to {to}. Open its link, or type the code here."
+                )),
+                _ => Outcome {
+                    secret: added.secret,
+                    ..Outcome::good(format!("Notices go to {to} from now on."))
+                },
+            }
+        }
+        "confirm" => {
+            let to = targets.confirm(target, fields.get("code")).await?.address;
+            Outcome::good(format!("Notices go to {to} from now on."))
+        }
+        "test" => Outcome::of_test(&targets.test(target).await?),
+        "remove" => {
+            let to = shown_address(&targets.remove(target).await?);
+            Outcome::good(format!("Notices no longer go to {to}."))
+        }
+        _ => {
+            return Err(Problem::Wrong(
+                "the form is incomplete or damaged".to_owned(),
+            ));
+        }
+    };
+    page(&portal, &who, &domain, result)
+}
+
+fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+    result: Outcome,
+) -> Result<Response, Problem> {
+    let view = portal.cluster.view();
+    render(&Page {
+        frame: Frame::of(who, domain.as_str(), "notices"),
+        result,
+        notify_after: span_in_words(query::policy(&view, domain)?.notify_after),
+        targets: query::targets(&view, Some(domain))?,
+        lines: targets::lines(&view, Some(domain))?,
+    })
+}
+
+/// The link in a mail. Its reader needs no account: the code shows that the mailbox is theirs.
+#[derive(serde::Deserialize)]
+pub(crate) struct Link {
+    #[serde(default)]
+    domain: String,
+    #[serde(default)]
+    target: String,
+    #[serde(default)]
+    code: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/consent.html")]
+struct Consent {
+    frame: Frame,
+    about: String,
+    address: String,
+    is_confirmed: bool,
+    is_removed: bool,
+}
+
+impl Link {
+    fn mailbox(&self, portal: &Portal) -> Result<(Option<Domain>, Target), Problem> {
+        let view = portal.cluster.view();
+        let owner = match self.domain.as_str() {
+            "" => None,
+            name => Some(names::stored(
+                &view,
+                &Domain::parse(name).map_err(|_| Problem::NotFound)?,
+            )?),
+        };
+        let target = targets::find(&view, owner.as_ref(), &self.target)?;
+        targets::has_code(&target, &self.code)
+            .then_some((owner, target))
+            .ok_or(Problem::NotFound)
+    }
+}
+
+impl Consent {
+    fn of(owner: Option<&Domain>, target: Target) -> Self {
+        Self {
+            frame: Frame::anonymous(),
+            about: owner.map_or_else(
+                || "all domains".to_owned(),
+                |it| it.to_unicode().into_owned(),
+            ),
+            address: target.address,
+            is_confirmed: target.confirmed,
+            is_removed: false,
+        }
+    }
+}
+
+/// Changes nothing, because programs open the links in mail.
+pub(crate) async fn ask(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+) -> Result<Response, Problem> {
+    let (owner, target) = link.mailbox(&portal)?;
+    render(&Consent::of(owner.as_ref(), target))
+}
+
+pub(crate) async fn answer(
+    State(portal): State<Arc<Portal>>,
+    Query(link): Query<Link>,
+    Client(from): Client,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    let (owner, mut target) = link.mailbox(&portal)?;
+    let person = Person {
+        who: holdfast_ledger::MAILBOX_OWNER.to_owned(),
+        from: from.to_string(),
+    };
+    let targets = Targets {
+        cluster: &portal.cluster,
+        person: &person,
+        owner: owner.as_ref(),
+    };
+    let is_removed = fields.get("do") == "stop";
+    if is_removed {
+        targets.remove(&link.target).await?;
+    } else if !target.confirmed {
+        target = targets.confirm(&link.target, &link.code).await?;
+    }
+    render(&Consent {
+        is_removed,
+        ..Consent::of(owner.as_ref(), target)
+    })
+}

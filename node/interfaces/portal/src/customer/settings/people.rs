@@ -1,0 +1,126 @@
+//! The page on which a customer invites and removes colleagues. `customer/account/join.rs` has the page behind the link.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::Response;
+use holdfast_ledger::customers::colleague::{self, INVITATION_TIME};
+use holdfast_mail::Domain;
+use holdfast_operations::self_service::Act;
+
+use crate::Portal;
+use crate::customer::account;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, day, render, span_in_words};
+
+#[derive(Template)]
+#[template(path = "customer/settings/people.html")]
+struct Page {
+    frame: Frame,
+    result: String,
+    /// Of a new invitation. It is shown only once.
+    link: String,
+    lines: Vec<Line>,
+    may_read: bool,
+    has_codes: bool,
+    valid_for: String,
+}
+
+struct Line {
+    name: String,
+    about: String,
+    may_read: bool,
+    has_joined: bool,
+    is_removable: bool,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    render(&page(&portal, &who, &who.domain(&portal, &name)?.name)?)
+}
+
+pub(crate) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let (who, fields) = (&posted.who, &posted.fields);
+    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
+    let (act, name) = (
+        Act::new(&portal.cluster, &person, &domain),
+        fields.get("name"),
+    );
+    let (result, link) = match fields.get("do") {
+        "invite" => {
+            // An open browser must not be enough for an account that stays.
+            account::confirm(&portal, &posted).await?;
+            let new = act.invite(name, fields.get("read") == "yes").await?;
+            let link = format!(
+                "{}/join?domain={}&code={}",
+                portal.url,
+                domain.own_name(),
+                new.code
+            );
+            (format!("{} is invited.", new.name), link)
+        }
+        "remove" => {
+            act.remove_colleague(name).await?;
+            (format!("{name} was removed."), String::new())
+        }
+        _ => {
+            return Err(Problem::Wrong(
+                "the form is incomplete or damaged".to_owned(),
+            ));
+        }
+    };
+    render(&Page {
+        result,
+        link,
+        ..page(&portal, who, &domain)?
+    })
+}
+
+fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Problem> {
+    let (view, account) = (portal.cluster.view(), &who.session.account);
+    let may_remove = |inviter: &str| colleague::may_remove(&view, domain, &account.name, inviter);
+    let mut lines = Vec::new();
+    for it in colleague::colleagues(&view, domain)? {
+        lines.push(Line {
+            about: format!(
+                "Invited by {}, and joined on {}.",
+                it.invited_by,
+                day(it.since)
+            ),
+            is_removable: may_remove(&it.invited_by)?,
+            name: it.name,
+            may_read: it.may_read,
+            has_joined: true,
+        });
+    }
+    for it in colleague::invitations(&view, domain, portal.cluster.time())? {
+        lines.push(Line {
+            about: format!(
+                "Invited by {}. The link is valid until {}.",
+                it.by,
+                it.expires_at.minute()
+            ),
+            is_removable: may_remove(&it.by)?,
+            name: it.name,
+            may_read: it.may_read,
+            has_joined: false,
+        });
+    }
+    Ok(Page {
+        frame: Frame::of(who, domain.as_str(), "people"),
+        result: String::new(),
+        link: String::new(),
+        lines,
+        may_read: account.may_read,
+        has_codes: account.second_factor.is_some(),
+        valid_for: span_in_words(INVITATION_TIME),
+    })
+}

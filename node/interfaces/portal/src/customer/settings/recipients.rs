@@ -1,0 +1,373 @@
+//! The list of a domain's recipients.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use askama::Template;
+use axum::body::Bytes;
+use axum::extract::{Path, Query, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_decoder::lists::Uploaded;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{Command, RECIPIENTS_MAX, Refusal, SourceRecord};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::recipient_source;
+use holdfast_operations::domains::recipients::{self, Change, Mode, loss_sentence};
+use holdfast_operations::domains::state::Kind;
+use holdfast_operations::{Error, Fix, Person};
+use holdfast_recipient_files::{Difference, EVERYONE};
+
+use crate::Portal;
+use crate::customer::session::{Fields, Posted, SignedIn};
+use crate::page::{Frame, Problem, count, render};
+use crate::web::Room;
+
+/// Names on the page. The download has all.
+const SHOWN_MAX: usize = 500;
+
+/// Entries of one list in a request. A full list may name some people twice.
+pub(crate) const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Address {
+    #[serde(default)]
+    done: String,
+    #[serde(default)]
+    lost: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/recipients.html")]
+struct Page {
+    frame: Frame,
+    mode: &'static str,
+    names: Vec<String>,
+    total: String,
+    has_more: bool,
+    /// The domain has a list, but accepts mail for all recipients.
+    has_no_effect: bool,
+    lost: Option<Lost>,
+    /// Where the list comes from, in sentences. Empty: people keep it.
+    source: String,
+    /// The result of the last form.
+    notice: &'static str,
+    problem: String,
+}
+
+/// The names that the list has lost, and that are still accepted.
+struct Lost {
+    at: Timestamp,
+    text: String,
+    names: Vec<String>,
+    total: String,
+    has_more: bool,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(address): Query<Address>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    let notice = match address.done.as_str() {
+        "list" => "The list was changed.",
+        "nothing" => "Nothing was changed: no name was added or removed.",
+        "same" => "Nothing was changed: you have selected what the page showed.",
+        "confirmed" => "Confirmed. The lost names are no recipients any more.",
+        "mode" => "Changed.",
+        _ => "",
+    };
+    page(&portal, &who, &record, notice, String::new())
+}
+
+fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    record: &DomainRecord,
+    notice: &'static str,
+    problem: String,
+) -> Result<Response, Problem> {
+    let view = portal.cluster.view();
+    let names = query::recipients(&view, &record.name, None, SHOWN_MAX)?;
+    let total = query::recipients_count(&view, &record.name)?;
+    let mode = Mode::of(&query::policy(&view, &record.name)?);
+    let lost = query::lost_names(&view, &record.name, None, SHOWN_MAX)?;
+    render(&Page {
+        lost: query::loss(&view, &record.name)?.map(|loss| Lost {
+            at: loss.at,
+            text: loss_sentence(loss.names),
+            total: count(loss.names, "name"),
+            has_more: loss.names > lost.len() as u64,
+            names: lost,
+        }),
+        frame: Frame::of(who, record.name.as_str(), "recipients"),
+        source: query::source(&view, &record.name)?
+            .as_ref()
+            .map_or_else(String::new, about_source),
+        mode: mode.name(),
+        total: count(total, "name"),
+        has_more: total > names.len() as u64,
+        has_no_effect: mode == Mode::Any && total > 0,
+        names,
+        notice,
+        problem,
+    })
+}
+
+fn about_source(record: &SourceRecord) -> String {
+    let now = holdfast_cluster::now();
+    let last = match (record.fault(now), record.fetched_at) {
+        (Some((_, why)), _) => Kind::SourceFailed { why }.what(now),
+        (None, Some(at)) => format!("It was last fetched at {}.", at.minute()),
+        (None, None) => "It was not fetched yet.".to_owned(),
+    };
+    let url = recipient_source::shown_url(&record.source);
+    let whole = if record.source.whole {
+        " Your provider has declared its answers whole."
+    } else {
+        ""
+    };
+    format!(
+        "The list is fetched from {url}, and each fetch undoes the changes made here.{whole} {last}"
+    )
+}
+
+/// The whole list or its lost names, with one name on each line. This file can be imported again.
+pub(crate) async fn export(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(address): Query<Address>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    let view = portal.cluster.view();
+    let (names, what) = if address.lost == "yes" {
+        (
+            query::lost_names(&view, &record.name, None, usize::MAX)?,
+            "lost-names",
+        )
+    } else {
+        (
+            query::recipients(&view, &record.name, None, usize::MAX)?,
+            "recipients",
+        )
+    };
+    let text: String = names.iter().map(|name| format!("{name}\n")).collect();
+    let headers = [
+        (header::CONTENT_TYPE, "text/plain; charset=utf-8".to_owned()),
+        (
+            header::CONTENT_DISPOSITION,
+            format!("attachment; filename=\"{}-{what}.txt\"", record.name),
+        ),
+    ];
+    Ok((headers, text).into_response())
+}
+
+/// The change that a form asks for.
+#[derive(Default)]
+struct Asked {
+    add: BTreeSet<String>,
+    remove: BTreeSet<String>,
+    /// The added names replace the whole list.
+    replace: bool,
+    /// Sentences about the lines without a recipient.
+    left_out: Vec<String>,
+}
+
+pub(crate) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    room: Room,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let record = posted.who.domain(&portal, &name)?;
+    let domain = record.name.clone();
+    let person = posted.who.person();
+    let fields = &posted.fields;
+    let back =
+        |done| Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response());
+    if fields.get("do") == "mode" {
+        let Some(mode) = fields.changed("mode")? else {
+            return back("same");
+        };
+        let wrong = || Problem::Wrong("select who gets mail".to_owned());
+        let change = Mode::named(mode).ok_or_else(wrong)?.change();
+        let command = Command::SetPolicy { domain, change };
+        portal.change(&person, command).await?;
+        return back("mode");
+    }
+    if fields.get("do") == "lost" {
+        confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
+        return back("confirmed");
+    }
+    let asked = match asked(&domain, fields, &room).await {
+        Ok(asked) => asked,
+        Err(why) => {
+            // The page has the form again, with the formats that it can read.
+            let page = page(&portal, &posted.who, &record, "", why.text())?;
+            return Ok((why.status(), page).into_response());
+        }
+    };
+    let listed = query::recipients(&portal.cluster.view(), &domain, None, usize::MAX)?;
+    let listed = listed.into_iter().collect();
+    let difference = Difference::of(&listed, &asked.add, &asked.remove, asked.replace);
+    let change = Change {
+        add: difference.added.clone(),
+        remove: difference.removed.clone(),
+        clear: false,
+        is_confirmed: fields.get("lose") == "yes",
+    };
+    let lost = query::loss(&portal.cluster.view(), &domain)?.map_or(0, |loss| loss.names);
+    let collapse = match recipients::preview(&portal.cluster, &domain, &change).await {
+        Ok(changed) if changed.lost > lost => Collapse::Guarded,
+        Ok(_) => Collapse::None,
+        Err(error) if error.fix == Some(Fix::ConfirmRemoval) => Collapse::Unguarded,
+        Err(why) => return Err(why.into()),
+    };
+    let is_large = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
+    if collapse == Collapse::Unguarded || is_large && fields.get("do") != "confirm" {
+        return preview(&posted.who, &record, difference, &asked.left_out, collapse);
+    }
+    let changed = recipients::change(&portal.cluster, &person, &domain, change).await?;
+    back(if changed.added + changed.removed == 0 {
+        "nothing"
+    } else {
+        "list"
+    })
+}
+
+/// Ends the loss that the customer has seen. Returns the number of its names.
+pub(crate) async fn confirm_loss(
+    portal: &Portal,
+    person: &Person,
+    domain: &Domain,
+    lost_at: Timestamp,
+) -> Result<u64, Problem> {
+    portal.cluster.read_barrier().await;
+    let Some(loss) = query::loss(&portal.cluster.view(), domain)? else {
+        return Err(Problem::Wrong("the list has no lost names".to_owned()));
+    };
+    let domain = domain.clone();
+    let command = Command::ConfirmRecipients { domain, lost_at };
+    portal.change(person, command).await?;
+    Ok(loss.names)
+}
+
+async fn asked(domain: &Domain, fields: &Fields, room: &Room) -> Result<Asked, Problem> {
+    let entries = |text: &str| -> Result<BTreeSet<String>, Problem> {
+        let entries = text.split([',', ';', '\n']).map(str::trim);
+        let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
+        if entries.clone().nth(ENTRIES_MAX).is_some() {
+            return Err(Error::from(Refusal::TooManyRecipients).into());
+        }
+        entries
+            .map(|entry| recipients::parse(entry, domain).map(|name| name.to_lowercase()))
+            .collect::<Result<_, _>>()
+            .map_err(|why| Problem::Wrong(why.to_string()))
+    };
+    let mut asked = Asked {
+        remove: entries(fields.get("remove"))?,
+        replace: fields.get("replace") == "yes",
+        ..Asked::default()
+    };
+    let typed = fields.get("add");
+    if fields.get("do") == "confirm" {
+        asked.add = entries(typed)?;
+        return Ok(asked);
+    }
+    // Typed names can be on one line. Text from a table has separators of its own.
+    let typed = match entries(typed) {
+        Ok(_) => typed.replace([',', ';'], "\n"),
+        Err(_) => typed.to_owned(),
+    };
+    for file in [Bytes::from(typed), fields.file("file")] {
+        if file.iter().all(u8::is_ascii_whitespace) {
+            continue;
+        }
+        let job = Uploaded {
+            domain: domain.to_string(),
+            names_max: RECIPIENTS_MAX,
+        };
+        let found = holdfast_decoder::run(room.customer(), job, &[&file]).await?;
+        let found = found.answer.map_err(Problem::Wrong)?;
+        asked.add.extend(found.names);
+        asked.left_out.extend(found.left_out);
+    }
+    if asked.replace && asked.add.is_empty() {
+        let why = "the new list has no names. With an empty list, all recipients would get mail";
+        return Err(Problem::Wrong(why.to_owned()));
+    }
+    Ok(asked)
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/recipients_preview.html")]
+struct Preview {
+    frame: Frame,
+    difference: Difference,
+    headline: String,
+    /// The change adds `*`, so that all recipients get mail.
+    is_everyone: bool,
+    collapse: Collapse,
+    left_out: Vec<String>,
+}
+
+/// What happens if the change removes most of a long list.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Collapse {
+    None,
+    /// The names stay accepted until the customer confirms their loss.
+    Guarded,
+    /// The cluster's feature level keeps no lost names.
+    Unguarded,
+}
+
+impl Preview {
+    /// The names on the page. The form has all.
+    fn some<'a>(&self, names: &'a [String]) -> &'a [String] {
+        &names[..names.len().min(SHOWN_MAX)]
+    }
+
+    fn more(&self, names: &[String]) -> String {
+        match names.len().saturating_sub(SHOWN_MAX) {
+            0 => String::new(),
+            more => format!("and {} more", count(more as u64, "name")),
+        }
+    }
+}
+
+fn preview(
+    who: &SignedIn,
+    record: &DomainRecord,
+    difference: Difference,
+    left_out: &[String],
+    collapse: Collapse,
+) -> Result<Response, Problem> {
+    let after = difference.kept + difference.added.len();
+    if after > RECIPIENTS_MAX && !difference.added.is_empty() {
+        return Err(Error::from(Refusal::TooManyRecipients).into());
+    }
+    let names = |names: &[String]| count(names.len() as u64, "name");
+    render(&Preview {
+        frame: Frame::of(who, record.name.as_str(), "recipients"),
+        headline: if difference.is_empty() {
+            format!(
+                "Nothing would change: {} stay",
+                count(difference.kept as u64, "name")
+            )
+        } else {
+            format!(
+                "{} to add, {} to remove, {} stay as they are",
+                names(&difference.added),
+                names(&difference.removed),
+                difference.kept,
+            )
+        },
+        is_everyone: difference.added.iter().any(|name| name == EVERYONE),
+        collapse,
+        left_out: left_out.to_vec(),
+        difference,
+    })
+}

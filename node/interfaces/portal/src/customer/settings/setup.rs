@@ -1,0 +1,167 @@
+//! The steps at a customer's own server, so that it knows the nodes, and a test message to it.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use holdfast_ledger::query::DomainRecord;
+use holdfast_net::rate_limit::RateLimit;
+use holdfast_operations::domains::setup::node_addresses::Published;
+use holdfast_operations::domains::setup::{Guide, Product, guide};
+use holdfast_operations::domains::test_message::{self, Outcome, Tested};
+
+use super::dns::CHECK_PERIOD;
+use crate::Portal;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, for_customers, render};
+
+/// Test messages of one domain within [`CHECK_PERIOD`].
+const CHECKS_MAX: u32 = 2;
+
+#[derive(serde::Deserialize)]
+pub(crate) struct Asked {
+    #[serde(default, rename = "for")]
+    product: String,
+}
+
+/// A product in the list.
+struct Choice {
+    word: &'static str,
+    title: &'static str,
+    is_chosen: bool,
+}
+
+/// What became of a test message.
+struct Answer {
+    is_good: bool,
+    text: String,
+}
+
+#[derive(Template)]
+#[template(path = "customer/settings/setup.html")]
+struct Page {
+    frame: Frame,
+    choices: Vec<Choice>,
+    /// The chosen product; empty: none.
+    product: &'static str,
+    guide: Guide,
+    /// What keeps the steps from being complete. Only the operator can change it.
+    warnings: Vec<String>,
+    mailbox: String,
+    answer: Option<Answer>,
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    Query(asked): Query<Asked>,
+) -> Result<Response, Problem> {
+    let record = who.domain(&portal, &name)?;
+    let mailbox = format!("postmaster@{}", record.name.to_unicode());
+    let page = page(&portal, &who, &record, &asked.product, mailbox).await;
+    render(&page)
+}
+
+/// Sends a test message, and shows the primary's answer.
+pub(crate) async fn test(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    posted: Posted,
+) -> Result<Response, Problem> {
+    let record = posted.who.domain(&portal, &name)?;
+    let domain = record.name.clone();
+    if !RateLimit::within(&portal.tests, domain, CHECK_PERIOD, CHECKS_MAX) {
+        return Err(Problem::Wrong(
+            "the domain was tested a moment ago. Wait ten seconds".to_owned(),
+        ));
+    }
+    let mailbox = posted.fields.get("mailbox").to_owned();
+    let person = posted.who.person();
+    let tested = test_message::send(&portal.cluster, &person, &record, &mailbox).await?;
+    let product = posted.fields.get("for");
+    let page = page(&portal, &posted.who, &record, product, mailbox).await;
+    render(&Page {
+        answer: Some(answer(&tested)),
+        ..page
+    })
+}
+
+async fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    record: &DomainRecord,
+    asked: &str,
+    mailbox: String,
+) -> Page {
+    let product = Product::named(asked).or_else(|| Product::of_host(&record.primary.host));
+    let (mut steps, mut warnings) = (Guide::default(), Vec::new());
+    if let Some(product) = product {
+        let published = Published::look_up(&portal.cluster).await;
+        let found = published.warnings(portal.cluster.resolver()).await;
+        warnings = found.iter().map(|it| for_customers(it)).collect();
+        // Without an address, the steps would be wrong.
+        if !published.addresses().is_empty() {
+            steps = guide(product, &record.name.own_name(), &published);
+        }
+    }
+    let choice = |it: Product| Choice {
+        word: it.word(),
+        title: it.title(),
+        is_chosen: product == Some(it),
+    };
+    Page {
+        frame: Frame::of(who, record.name.as_str(), "setup"),
+        choices: Product::ALL.map(choice).into(),
+        product: product.map_or("", Product::word),
+        guide: steps,
+        warnings,
+        mailbox,
+        answer: None,
+    }
+}
+
+fn answer(tested: &Tested) -> Answer {
+    let reply = match tested.reply.as_str() {
+        "" => ".".to_owned(),
+        reply => format!(": {}", for_customers(reply)),
+    };
+    Answer {
+        is_good: tested.outcome == Outcome::Accepted,
+        text: match tested.outcome {
+            Outcome::Accepted => format!("Your server took the test message{reply}"),
+            Outcome::Refused => format!("Your server refused the test message{reply}"),
+            Outcome::Queued => {
+                format!("The test message is queued, and is tried again by itself{reply}")
+            }
+            Outcome::Unknown => {
+                "The test message has left the queue, and your server's reply is not known."
+                    .to_owned()
+            }
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::MessageId;
+
+    use super::*;
+
+    #[test]
+    fn the_servers_reply_is_told() {
+        let mut tested = Tested {
+            message: MessageId(1),
+            outcome: Outcome::Refused,
+            reply: "550 5.7.51 TenantInboundAttribution".to_owned(),
+            server: String::new(),
+            node: String::new(),
+        };
+        let refused = answer(&tested);
+        assert!(!refused.is_good && refused.text.ends_with("TenantInboundAttribution"));
+        tested.outcome = Outcome::Queued;
+        tested.reply.clear();
+        assert!(answer(&tested).text.ends_with("by itself."));
+    }
+}

@@ -1,0 +1,111 @@
+//! The domain's keys for DKIM, their DNS records, and whether replies will pass DMARC.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{Path, State};
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_mail::Domain;
+use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_operations::signing::{self, Check, KeyState, ShownKey};
+
+use crate::Portal;
+use crate::customer::question::Question;
+use crate::customer::session::{Posted, SignedIn};
+use crate::page::{Frame, Problem, render};
+
+#[derive(Template)]
+#[template(path = "customer/settings/signing.html")]
+struct Page {
+    frame: Frame,
+    is_signing: bool,
+    is_waiting: bool,
+    /// The keys that wait or sign, the newest first.
+    keys: Vec<ShownKey>,
+    retired: Vec<ShownKey>,
+    check: Option<Check>,
+}
+
+/// The class in `style.css`, and the word.
+fn badge(finding: &Finding) -> (&'static str, &'static str) {
+    match finding.weight {
+        Weight::Fault => ("bad", "Fault"),
+        Weight::Warning => ("waiting", "Warning"),
+        Weight::Good => ("good", "OK"),
+    }
+}
+
+fn heading(key: &ShownKey) -> &'static str {
+    match key.state {
+        KeyState::Waiting => "Your new key",
+        KeyState::Active | KeyState::Retired => "Your key",
+    }
+}
+
+pub(crate) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+) -> Result<Response, Problem> {
+    page(&portal, &who, &who.domain(&portal, &name)?.name, None)
+}
+
+pub(crate) async fn change(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    Posted { who, fields }: Posted,
+) -> Result<Response, Problem> {
+    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
+    match fields.get("do") {
+        "check" => {
+            let check = signing::check(&portal.cluster, &domain).await?;
+            portal.replies.forget(&domain);
+            return page(&portal, &who, &domain, Some(check));
+        }
+        "make" => signing::make_key(&portal.cluster, &person, &domain).await?,
+        "ask" => return render(&question(&who, &domain)),
+        "stop" => signing::stop(&portal.cluster, &person, &domain).await?,
+        _ => {
+            return Err(Problem::Wrong(
+                "the form is incomplete or damaged".to_owned(),
+            ));
+        }
+    }
+    Ok(Redirect::to(&format!("/d/{domain}/signing")).into_response())
+}
+
+fn question(who: &SignedIn, domain: &Domain) -> Question {
+    let sentences = [
+        "Your keys are deleted, and mail that you send through us is not signed any more.",
+        "Other servers may reject it until a new key is in your DNS.",
+    ];
+    Question {
+        frame: Frame::of(who, domain.as_str(), "signing"),
+        title: "Stop signing?".to_owned(),
+        sentences: sentences.map(str::to_owned).into(),
+        messages: Vec::new(),
+        path: "signing",
+        fields: vec![("do".to_owned(), "stop".to_owned())],
+        yes: "Stop signing".to_owned(),
+        back: "signing".to_owned(),
+    }
+}
+
+fn page(
+    portal: &Portal,
+    who: &SignedIn,
+    domain: &Domain,
+    check: Option<Check>,
+) -> Result<Response, Problem> {
+    let all = signing::keys(&portal.cluster, domain)?.into_iter();
+    let (retired, keys): (Vec<_>, Vec<_>) = all.partition(|key| key.state == KeyState::Retired);
+    let has = |state| keys.iter().any(|key| key.state == state);
+    render(&Page {
+        frame: Frame::of(who, domain.as_str(), "signing"),
+        is_signing: has(KeyState::Active),
+        is_waiting: has(KeyState::Waiting),
+        keys,
+        retired,
+        check,
+    })
+}

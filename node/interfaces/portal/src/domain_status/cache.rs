@@ -1,0 +1,52 @@
+//! Remembers what takes long to count. A long list keeps a node busy, and an open page asks every second.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::time::{Duration, Instant};
+
+use holdfast_ledger::KvError;
+use parking_lot::{Mutex, MutexGuard};
+
+/// A result is used for this many times as long as it took to count.
+const USED_FOR: u32 = 20;
+
+/// Results that took less are not remembered.
+const QUICK: Duration = Duration::from_millis(5);
+
+/// Each result, and until when it is used.
+pub(crate) struct Cache<K, T>(Mutex<HashMap<K, (Instant, T)>>);
+
+impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
+    pub(crate) fn new() -> Self {
+        Self(Mutex::default())
+    }
+
+    pub(crate) fn get(
+        &self,
+        key: &K,
+        count: impl FnOnce() -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        let begun = Instant::now();
+        if let Some((until, found)) = self.known().get(key)
+            && begun < *until
+        {
+            return Ok(found.clone());
+        }
+        let found = count()?;
+        let took = begun.elapsed();
+        let mut known = self.known();
+        known.retain(|_, (until, _)| begun < *until);
+        if took > QUICK {
+            known.insert(key.clone(), (begun + took * USED_FOR, found.clone()));
+        }
+        Ok(found)
+    }
+
+    pub(crate) fn forget(&self, key: &K) {
+        self.known().remove(key);
+    }
+
+    fn known(&self) -> MutexGuard<'_, HashMap<K, (Instant, T)>> {
+        self.0.lock()
+    }
+}

@@ -1,0 +1,119 @@
+//! What only the other nodes know: on how many nodes a queued message is, and when its delivery is tried next.
+//!
+//! A node has an entry of the log only together with the bodies that the entry needs. So a node that has the entry that
+//! accepted a message also has the message, and one request to each node is enough for all messages.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use holdfast_context::Cluster;
+use holdfast_ledger::Seq;
+use holdfast_mail::{Domain, Timestamp};
+
+use crate::page::count;
+
+/// How often the nodes are asked.
+const ASK_EVERY: Duration = Duration::from_secs(2);
+
+/// The latest answers of the nodes.
+#[derive(Clone, Default)]
+pub(crate) struct Copies(Arc<ArcSwap<Answers>>);
+
+#[derive(Debug, Default)]
+struct Answers {
+    voters: usize,
+    nodes: Vec<NodeLog>,
+    /// The next attempt for each domain, in milliseconds of Unix time.
+    tries: HashMap<String, u64>,
+}
+
+#[derive(Clone, Debug)]
+struct NodeLog {
+    region: String,
+    /// The index of its last entry.
+    last: u64,
+}
+
+impl Copies {
+    /// Keeps the answers up to date until the task is aborted.
+    pub(crate) async fn keep(self, cluster: Cluster) {
+        loop {
+            let reports = cluster.reports_with_tries().await;
+            let voters = reports.iter().filter(|report| report.member.voter).count();
+            let answers = reports
+                .iter()
+                .filter_map(|report| report.status.as_ref().ok());
+            let tries = answers.flat_map(|status| &status.tries);
+            let tries = tries
+                .map(|next| (next.domain.clone(), next.at_ms))
+                .collect();
+            let nodes = reports.into_iter().filter_map(|report| {
+                let last = report.status.ok()?.last_log?.index;
+                let region = report.member.region;
+                Some(NodeLog { region, last })
+            });
+            let nodes = nodes.collect();
+            self.0.store(Arc::new(Answers {
+                voters,
+                nodes,
+                tries,
+            }));
+            tokio::time::sleep(ASK_EVERY).await;
+        }
+    }
+
+    /// `3 nodes in 3 regions`: the nodes that have the message and have answered. At least a majority has it.
+    pub(crate) fn of(&self, seq: Seq) -> String {
+        copies(&self.0.load(), seq)
+    }
+
+    /// When the domain's primary is tried again, according to the node that delivers the domain's mail.
+    pub(crate) fn next_try(&self, domain: &Domain, now: Timestamp) -> Option<Timestamp> {
+        let at = Timestamp(*self.0.load().tries.get(domain.as_str())?);
+        (at > now).then_some(at)
+    }
+}
+
+fn copies(answers: &Answers, seq: Seq) -> String {
+    let has_it = |node: &&NodeLog| node.last >= seq.index();
+    let holders: Vec<_> = answers.nodes.iter().filter(has_it).collect();
+    let regions: BTreeSet<_> = holders.iter().map(|node| &node.region).collect();
+    let majority = answers.voters / 2 + 1;
+    match (holders.len(), regions.len()) {
+        (nodes, _) if nodes < majority => count(majority as u64, "server"),
+        (nodes, 1) => count(nodes as u64, "server"),
+        (nodes, regions) => format!(
+            "{} in {}",
+            count(nodes as u64, "server"),
+            count(regions as u64, "region")
+        ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_with_the_entry_has_the_message() {
+        let node = |region: &str, last| NodeLog {
+            region: region.to_owned(),
+            last,
+        };
+        let mut answers = Answers {
+            voters: 3,
+            nodes: vec![node("eu", 10), node("eu", 10), node("us", 9)],
+            tries: HashMap::new(),
+        };
+        assert_eq!(copies(&answers, Seq::new(9, 3)), "3 servers in 2 regions");
+        assert_eq!(copies(&answers, Seq::new(10, 0)), "2 servers");
+        answers.nodes.truncate(1);
+        assert_eq!(
+            copies(&answers, Seq::new(1, 0)),
+            "2 servers",
+            "a majority has every accepted message"
+        );
+    }
+}

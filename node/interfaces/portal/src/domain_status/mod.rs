@@ -1,0 +1,194 @@
+//! What is known about a domain: the facts behind its pages and the API's answers.
+
+pub(crate) mod cache;
+pub(crate) mod copies;
+pub(crate) mod replies;
+
+use holdfast_ledger::customers::inbox::Reading;
+use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
+use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::explain;
+use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
+use holdfast_operations::mail_search::{self, Tally};
+
+use super::Portal;
+use crate::customer::settings::grace::Grace;
+use crate::page::{bytes, count, grouped};
+
+pub(super) struct DomainStatus {
+    /// It alone decides the colour, and what is a problem.
+    pub(super) state: DomainState,
+    pub(super) policy: Policy,
+    /// Where the mail goes, in words.
+    pub(super) primary: String,
+    /// The domain's MX records name the primary.
+    pub(super) by_mx: bool,
+    /// A list of recipients decides who gets mail.
+    pub(super) has_list: bool,
+    pub(super) tally: Tally,
+    /// The open mail of the domain and its hosts.
+    pub(super) charged: Counts,
+    /// What counts against the quota.
+    pub(super) used: Counts,
+    /// The recipients that got a fate this month.
+    pub(super) fates: FateCounts,
+    /// The cluster counts, and no mail of this month or the last has ended undelivered.
+    pub(super) has_only_delivered: bool,
+    pub(super) grace: Option<Grace>,
+    pub(super) loss: Option<Loss>,
+    /// `None`: the cluster does not count it yet.
+    pub(super) bounced: Option<Bounced>,
+    /// Whether the primary can be reached. `None`: it was not checked, or mail goes to another address.
+    pub(super) reach: Option<Reach>,
+    /// Recipients whose mail the primary has accepted since it is up again.
+    pub(super) delivered: Option<u64>,
+    pub(super) next_try_at: Option<Timestamp>,
+    /// The primary's last answer about the oldest queued message.
+    pub(super) last_reply: String,
+    /// On how many nodes the oldest queued message is, in words.
+    pub(super) copies: String,
+    /// The address to which mail goes while the customer is signed in.
+    pub(super) signed_in_at: Option<String>,
+    /// Refused mail is tried again automatically.
+    pub(super) is_retried: bool,
+    pub(super) now: Timestamp,
+}
+
+/// Messages that were bounced.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Bounced {
+    pub(super) messages: u64,
+    /// The beginning of the month, or of the count.
+    pub(super) since: Timestamp,
+}
+
+impl Bounced {
+    fn of(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Option<Self>, KvError> {
+        let Some(counted_since) = query::usage_since(view)? else {
+            return Ok(None);
+        };
+        let month = Month::of(now);
+        let usage = query::own_usage(view, domain, month)?;
+        Ok(Some(Self {
+            messages: usage.map_or(0, |usage| usage.returned.messages),
+            since: counted_since.max(month.start()),
+        }))
+    }
+}
+
+/// The domain's messages by state.
+pub(super) fn tally(portal: &Portal, view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
+    let counted = portal
+        .tallies
+        .get(domain, || mail_search::tally(view, domain))?;
+    // The ledger has these numbers.
+    Ok(Tally {
+        queued: query::pending(view, domain)?,
+        finished: query::finished_counts(view, domain)?,
+        ..counted
+    })
+}
+
+/// The last month counts too, so that the first of a month does not hide yesterday's bounces.
+fn has_only_delivered(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    let this = Month::of(now);
+    for month in [this, Month::of(Timestamp(this.start().0.saturating_sub(1)))] {
+        let usage = query::own_usage(view, domain, month)?;
+        if usage.is_some_and(|usage| usage.returned.messages + usage.discarded.messages > 0) {
+            return Ok(false);
+        }
+    }
+    Ok(query::usage_since(view)?.is_some())
+}
+
+impl DomainStatus {
+    pub(super) fn read(portal: &Portal, record: &DomainRecord) -> Result<Self, KvError> {
+        let view = portal.cluster.view();
+        let domain = &record.name;
+        let policy = query::policy(&view, domain)?;
+        let now = holdfast_cluster::now();
+        let oldest = query::queued(&view, domain, None, 1)?.into_iter().next();
+        let reach = query::reach(&view, domain)?.filter(|_| !policy.signed_in_only);
+        let health = query::health(&view, domain)?;
+        let is_back = |reach: &Reach| reach.down.is_none() && health.since >= reach.since;
+        let session = query::receive_session(&view, domain)?.filter(|here| now < here.until);
+        let refused = query::refused(&view, domain, 1)?;
+        Ok(Self {
+            state: States::new(&view, &portal.cluster.service(), now).of(domain)?,
+            primary: explain::destination(&view, record)?,
+            by_mx: query::route(&view, domain)?.by_mx,
+            has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
+            tally: tally(portal, &view, domain)?,
+            used: query::quota_used(&view, domain)?,
+            fates: query::own_usage(&view, domain, Month::of(now))?
+                .map_or_else(FateCounts::default, |usage| usage.fates),
+            has_only_delivered: has_only_delivered(&view, domain, now)?,
+            grace: Grace::of(portal, &view, domain)?,
+            loss: query::loss(&view, domain)?,
+            charged: query::charged(&view, domain)?,
+            bounced: Bounced::of(&view, domain, now)?,
+            delivered: reach
+                .as_ref()
+                .filter(|reach| is_back(reach))
+                .map(|_| health.taken),
+            reach,
+            next_try_at: portal
+                .copies
+                .next_try(domain, now)
+                .filter(|_| oldest.is_some()),
+            copies: oldest
+                .as_ref()
+                .map_or_else(String::new, |first| portal.copies.of(first.seq)),
+            last_reply: oldest.map_or_else(String::new, |first| first.last_reply),
+            signed_in_at: session.map(|here| here.to.to_string()),
+            is_retried: refused
+                .first()
+                .is_some_and(|first| first.retry_at.is_some()),
+            policy,
+            now,
+        })
+    }
+
+    /// A server that answers, and only refuses the nodes, is not down for its owner.
+    pub(super) fn is_in_outage(&self) -> bool {
+        let refuses_nodes = |kind: &Kind| matches!(kind, Kind::RefusesNodes { .. });
+        self.state.down().is_some() && !self.state.has(refuses_nodes)
+    }
+
+    /// Whether reading is on, or can be turned on.
+    pub(super) fn offers_reading(&self) -> bool {
+        self.policy.reading != Reading::Forbidden
+    }
+
+    /// Whether all mail that the cluster has accepted lately was delivered.
+    pub(super) fn is_all_delivered(&self) -> bool {
+        let is_empty = |state| self.tally.of(state) == 0;
+        self.has_only_delivered
+            && self.charged.messages == 0
+            && mail_search::State::UNDELIVERED.into_iter().all(is_empty)
+    }
+
+    /// The used part of the quota, in percent. `None`: there is no quota.
+    pub(super) fn quota_used(&self) -> Option<u64> {
+        quota::percent(&self.policy, self.used)
+    }
+
+    /// `41 MB of 1.0 GB, 97 of 100 messages`
+    pub(super) fn quota_text(&self) -> String {
+        let stored = self.used;
+        let of_bytes = |quota| format!("{} of {}", bytes(stored.bytes), bytes(quota));
+        let of_messages = |quota| {
+            format!(
+                "{} of {}",
+                grouped(stored.messages),
+                count(quota, "message")
+            )
+        };
+        let parts = [
+            self.policy.quota_bytes.map(of_bytes),
+            self.policy.quota_messages.map(of_messages),
+        ];
+        parts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+    }
+}

@@ -1,0 +1,223 @@
+//! The way into an inbox, and out of it. A link, or an address with its code, counts once, and only a POST uses it up.
+
+use std::sync::Arc;
+
+use askama::Template;
+use axum::extract::{FromRequestParts, Query, State};
+use axum::http::StatusCode;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_context::history;
+use holdfast_ledger::{Command, Refusal, level, query};
+
+use super::visitor::inbox_of;
+use super::{Visitor, code};
+use crate::Portal;
+use crate::customer::inbox_admin::{mailing, note_link};
+use crate::customer::session::Fields;
+use crate::page::{Frame, Problem, render, with_parameter};
+use crate::web::Client;
+
+/// The inboxes that the browser has already.
+pub(crate) struct Present(Vec<Visitor>);
+
+impl Present {
+    /// Where the browser opens this inbox, if it has it.
+    pub(crate) fn path_of(&self, address: &str) -> Option<String> {
+        let visitor = self.0.iter().find(|it| it.name() == address)?;
+        Some(visitor.frame().link("/inbox"))
+    }
+}
+
+impl FromRequestParts<Arc<Portal>> for Present {
+    type Rejection = Problem;
+
+    async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
+        Visitor::all(portal, parts).map(Self)
+    }
+}
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Link {
+    address: String,
+    code: String,
+    ended: bool,
+    /// The person has asked for a link by mail.
+    asked: bool,
+}
+
+#[derive(Template)]
+#[template(path = "inbox/sign_in.html")]
+struct Page {
+    frame: Frame,
+    link: Link,
+    /// Tells this browser from all others, so that it can send the form again.
+    browser: String,
+    problem: Option<Refusal>,
+    has_inbox: bool,
+}
+
+pub(super) async fn ask(
+    Present(present): Present,
+    Query(link): Query<Link>,
+) -> Result<Response, Problem> {
+    // People come back by the link that they were sent.
+    let is_meant = |it: &&Visitor| match link.code.as_str() {
+        "" => link.address.is_empty() && !link.ended,
+        code => it.key.hash == code::hash(code),
+    };
+    if let Some(visitor) = present.iter().find(is_meant) {
+        return Ok(Redirect::to(&visitor.frame().link("/inbox")).into_response());
+    }
+    page(link, code::nonce()?, None, &present)
+}
+
+fn page(
+    link: Link,
+    browser: String,
+    problem: Option<Refusal>,
+    present: &[Visitor],
+) -> Result<Response, Problem> {
+    let frame = Frame {
+        is_inbox: true,
+        ..Frame::anonymous()
+    };
+    render(&Page {
+        frame,
+        link,
+        browser,
+        problem,
+        has_inbox: !present.is_empty(),
+    })
+}
+
+pub(super) async fn enter(
+    State(portal): State<Arc<Portal>>,
+    client: Client,
+    present: Present,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    let [address, code, browser] = ["address", "code", "browser"].map(|name| fields.get(name));
+    if let Some(entered) = use_code(&portal, client, &present, address, code, browser).await? {
+        return Ok(entered);
+    }
+    let link = Link {
+        address: address.to_owned(),
+        ..Link::default()
+    };
+    let page = page(
+        link,
+        browser.to_owned(),
+        Some(Refusal::InboxKeyEnded),
+        &present.0,
+    )?;
+    Ok((StatusCode::UNAUTHORIZED, page).into_response())
+}
+
+/// Uses the code up, and opens its inbox. `None`: the inbox has no such code, or it has ended.
+pub(crate) async fn use_code(
+    portal: &Portal,
+    client: Client,
+    present: &Present,
+    address: &str,
+    code: &str,
+    browser: &str,
+) -> Result<Option<Response>, Problem> {
+    let (hash, browser) = (code::hash(code), code::read_nonce(browser)?.to_be_bytes());
+    let Some(visitor) = Visitor::with_key(portal, address, &hash, client)? else {
+        return Ok(None);
+    };
+    portal.may_enter(&visitor.person().who)?;
+    let command = Command::UseInboxKey {
+        domain: visitor.domain.clone(),
+        name: visitor.inbox.name.clone(),
+        hash,
+        browser,
+    };
+    match portal.change_unaudited(command).await {
+        Err(Problem::Wrong(_)) => return Ok(None),
+        other => other?,
+    };
+    note(portal, &visitor, history::LINK_USED);
+    visitor
+        .move_in(portal, present.0.first().cloned())
+        .map(Some)
+}
+
+/// The answer comes before any look at the address, so neither its words nor its time tell who exists.
+pub(super) async fn request_link(
+    State(portal): State<Arc<Portal>>,
+    client: Client,
+    fields: Fields,
+) -> Redirect {
+    let typed = String::from_iter(fields.get("address").chars().take(320));
+    let next = with_parameter("/inbox/enter?asked=true", "address", &typed);
+    tokio::spawn(async move {
+        if let Err(problem) = mail_link(&portal, &typed, client).await {
+            tracing::info!(
+                why = problem.text(),
+                "a link that was asked for was not mailed"
+            );
+        }
+    });
+    Redirect::to(&next)
+}
+
+async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<(), Problem> {
+    let found = {
+        let view = portal.cluster.view();
+        match inbox_of(&view, typed)?.filter(|_| portal.cluster.level() >= level::PEOPLE) {
+            Some((_, domain, inbox)) => {
+                query::link_sender_on_request(&view, &domain, &inbox, portal.cluster.time())?
+                    .map(|account| (domain, inbox, account))
+            }
+            None => None,
+        }
+    };
+    let Some((domain, inbox, account)) = found else {
+        return Ok(());
+    };
+    // Requests that come at the same time all pass the look above.
+    portal.may_enter(&format!("link for {}@{domain}", inbox.name))?;
+    mailing::mail_on_request(portal, &domain, &inbox, &account.name, client).await
+}
+
+#[derive(Template)]
+#[template(path = "inbox/sign_out.html")]
+struct Leave {
+    frame: Frame,
+}
+
+pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> {
+    render(&Leave {
+        frame: visitor.frame(),
+    })
+}
+
+/// Ends the key, so that no copy of the session is left on a borrowed machine.
+pub(super) async fn leave(
+    State(portal): State<Arc<Portal>>,
+    visitor: Visitor,
+    fields: Fields,
+) -> Result<Response, Problem> {
+    visitor.check_form(&fields)?;
+    let revoke = Command::RevokeInboxKeys {
+        domain: visitor.domain.clone(),
+        name: visitor.inbox.name.clone(),
+        hashes: vec![visitor.key.hash],
+    };
+    portal.change_unaudited(revoke).await?;
+    note(&portal, &visitor, history::LINK_REVOKED);
+    Ok(visitor.move_out())
+}
+
+fn note(portal: &Portal, visitor: &Visitor, kind: &str) {
+    note_link(
+        portal,
+        kind,
+        &visitor.domain,
+        &visitor.inbox.name,
+        &visitor.person(),
+    );
+}

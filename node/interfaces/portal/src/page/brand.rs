@@ -1,0 +1,59 @@
+//! The provider's brand in the pages.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::header;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use holdfast_operations::provider::brand::{self, Brand, Letterhead};
+
+use crate::Portal;
+use crate::web::{FOR_EVER, Problem};
+
+tokio::task_local! {
+    /// The page of an error has no other way to the state.
+    static BRAND: Brand;
+}
+
+pub(crate) async fn with_brand(
+    State(portal): State<Arc<Portal>>,
+    request: Request,
+    next: Next,
+) -> Response {
+    // If the state cannot be read, the page says so.
+    let brand = holdfast_ledger::query::brand(&portal.cluster.view()).unwrap_or_default();
+    BRAND.scope(brand, next.run(request)).await
+}
+
+pub(crate) fn current() -> Brand {
+    BRAND.try_with(Clone::clone).unwrap_or_default()
+}
+
+pub(crate) async fn style() -> impl IntoResponse {
+    let text = brand::colours(&current()).map_or_else(String::new, |[light, dark]| {
+        format!(
+            ":root {{ --brand: {light}; }}\n\
+             @media (prefers-color-scheme: dark) {{ :root {{ --brand: {dark}; --brand-ink: #000000; }} }}\n"
+        )
+    });
+    (
+        [
+            (header::CONTENT_TYPE, "text/css; charset=utf-8"),
+            (header::CACHE_CONTROL, FOR_EVER),
+        ],
+        text,
+    )
+}
+
+pub(crate) async fn logo(State(portal): State<Arc<Portal>>) -> Result<Response, Problem> {
+    let Letterhead { brand, logo } = Letterhead::read(&portal.cluster.view())?;
+    if logo.is_empty() {
+        return Err(Problem::NotFound);
+    }
+    let fields = [
+        (header::CONTENT_TYPE, brand.logo_type.as_str()),
+        (header::CACHE_CONTROL, FOR_EVER),
+    ];
+    Ok((fields, logo).into_response())
+}

@@ -1,0 +1,267 @@
+//! Searches a domain's mail as a mail program does: by words, and the newest first.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_ledger::customers::inbox::Inbox;
+use holdfast_ledger::{KvError, KvRead, Seq, State, query};
+use holdfast_mail::{Domain, Summary};
+use holdfast_operations::mail_search::{self, finished};
+use tokio::time::Instant;
+
+use super::index::Index;
+use super::rows::{self, Found, Row};
+use super::words::{Text, Words};
+use crate::Portal;
+
+/// A search that takes longer ends early, and the person can continue it.
+const TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Positions that are read at a time.
+const BATCH: usize = 128;
+
+pub(crate) struct Search<'a> {
+    pub(crate) domain: &'a Domain,
+    pub(crate) states: &'a [State],
+    /// Only mail that expired without a notice, and is not dismissed.
+    pub(crate) only_missed: bool,
+    pub(crate) words: Words,
+    /// Only the mail of this inbox, each message once. The words are not compared with its other recipients.
+    pub(crate) inbox: Option<&'a Inbox>,
+}
+
+impl Search<'_> {
+    /// About `limit` rows before a position. The result's `next` is the `before` of the next page.
+    pub(crate) async fn page(
+        &self,
+        portal: &Portal,
+        before: Option<Seq>,
+        limit: usize,
+    ) -> Result<Found, KvError> {
+        let until = Instant::now() + TIME_MAX;
+        let mut found = Found {
+            mail: Vec::new(),
+            next: Some(before.unwrap_or(Seq(u64::MAX))),
+        };
+        while let Some(before) = found.next
+            && found.mail.len() < limit
+            && Instant::now() < until
+        {
+            let (rows, next) = self.step(
+                &portal.cluster.view(),
+                &portal.index,
+                before,
+                limit - found.mail.len(),
+            )?;
+            for row in rows {
+                let summary = rows::summary(portal, &row, until + TIME_MAX).await?;
+                if self.has_words(&row, &summary) {
+                    found.mail.push((row, summary));
+                }
+            }
+            found.next = next;
+            tokio::task::yield_now().await;
+        }
+        Ok(found)
+    }
+
+    /// A limited part of the search. Its rows may lack the words, if the index does not know them.
+    fn step(
+        &self,
+        view: &dyn KvRead,
+        index: &Index,
+        mut before: Seq,
+        limit: usize,
+    ) -> Result<(Vec<Row>, Option<Seq>), KvError> {
+        let positions = query::positions(view, self.domain, self.states, before, BATCH)?;
+        let Some(&newest) = positions.first() else {
+            return Ok((Vec::new(), None));
+        };
+        // The finished mail of a host comes in at old positions, which a block would skip.
+        let is_selective = (!self.words.is_empty() || self.inbox.is_some())
+            && !query::route(view, self.domain)?.direct;
+        let block = is_selective
+            .then(|| index.block(view, self.domain, newest))
+            .transpose()?;
+        let fits = |text: &Text| self.may_fit(text);
+        let mut rows = Vec::new();
+        for &seq in &positions {
+            if rows.len() >= limit || block.as_ref().is_some_and(|it| seq < it.first) {
+                return Ok((rows, Some(before)));
+            }
+            before = seq;
+            if block.as_ref().is_none_or(|it| it.may_fit(seq, fits)) {
+                rows.extend(self.rows_at(view, seq)?);
+            }
+        }
+        let next = block.map_or(before, |it| it.skip(before, fits));
+        Ok((rows, (positions.len() == BATCH).then_some(next)))
+    }
+
+    fn rows_at(&self, view: &dyn KvRead, seq: Seq) -> Result<Vec<Row>, KvError> {
+        let open = mail_search::at(view, self.domain, self.states, seq)?;
+        let ended = finished::at(view, self.domain, self.states, seq)?.into_iter();
+        let ended = ended.filter(|it| !self.only_missed || it.is_missed());
+        let open = open.into_iter().map(|it| Row::Open(Box::new(it)));
+        let rows = open.chain(ended.map(Row::Finished)).collect();
+        match self.inbox {
+            Some(inbox) => Ok(rows::in_inbox(view, self.domain, inbox, rows)?
+                .into_iter()
+                .collect()),
+            None => Ok(rows),
+        }
+    }
+
+    fn may_fit(&self, text: &Text) -> bool {
+        self.inbox
+            .is_none_or(|it| it.names().any(|name| text.may_be_for(name)))
+            && self.words.are_in(text, self.inbox.is_none())
+    }
+
+    fn has_words(&self, row: &Row, summary: &Summary) -> bool {
+        self.words.is_empty() || self.words.are_in(&row.text(summary), self.inbox.is_none())
+    }
+}
+
+/// Fills the index for a long list in the background, because the person who looks at it will search next.
+pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
+    /// A search through fewer messages is quick without it.
+    const LONG: u64 = 5_000;
+    /// So many messages fit into the index.
+    const BLOCKS_MAX: usize = 100;
+    if messages < LONG || portal.index.has(domain) {
+        return;
+    }
+    let Ok(turn) = portal.preparing.clone().try_acquire_owned() else {
+        return;
+    };
+    let (portal, domain) = (portal.clone(), domain.clone());
+    tokio::task::spawn_blocking(move || {
+        let (states, _turn) = ([State::OPEN, State::FINISHED].concat(), turn);
+        let mut before = Seq(u64::MAX);
+        for _ in 0..BLOCKS_MAX {
+            let view = portal.cluster.view();
+            let Some(newest) = query::positions(&view, &domain, &states, before, 1)?.pop() else {
+                break;
+            };
+            before = portal.index.block(&view, &domain, newest)?.first;
+        }
+        // A search reads the same rows, and reports an error.
+        Ok::<_, KvError>(())
+    });
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::{Batch, Command, Disposal, MemoryKv, Primary, apply_batch, level};
+    use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient, Timestamp};
+
+    use super::*;
+
+    fn domain() -> Domain {
+        Domain::parse("example.org").unwrap()
+    }
+
+    fn enter(kv: &mut MemoryKv, index: u64, commands: Vec<Command>) {
+        let at = Timestamp(index);
+        apply_batch(kv, index, &Batch { at, commands }, &mut Vec::new()).unwrap();
+    }
+
+    /// Message n is n bytes long and for `to<n % 700>`. Of 400, one is on hold, one deleted and one discarded.
+    fn accept(kv: &mut MemoryKv, numbers: std::ops::Range<u64>) {
+        for n in numbers {
+            let id = MessageId::new(Timestamp(n), n.into());
+            let to = Address::parse(&format!("to{}@example.org", n % 700), false).unwrap();
+            let subject = format!("a{}z b{}z", n % 3, n % 1900);
+            let envelope = Envelope {
+                summary: Some(Box::new(Summary {
+                    subject,
+                    ..Summary::default()
+                })),
+                ..Envelope::new(
+                    BodyRef {
+                        id,
+                        len: n,
+                        digest: [0; 32],
+                    },
+                    vec![Recipient::new(to)],
+                )
+            };
+            let how = [Disposal::Hold, Disposal::Delete, Disposal::Discard].get(n as usize % 400);
+            let dispose = how.map(|&how| Command::Dispose {
+                domain: domain(),
+                how,
+                messages: vec![id],
+                queued: how == Disposal::Discard,
+                by: String::new(),
+                states: Vec::new(),
+            });
+            enter(
+                kv,
+                n,
+                [Command::Accept { envelope }]
+                    .into_iter()
+                    .chain(dispose)
+                    .collect(),
+            );
+        }
+    }
+
+    #[test]
+    fn a_search_finds_each_message_once_and_the_newest_first_also_after_more_mail_has_come() {
+        let mut kv = MemoryKv::new();
+        let bootstrap = holdfast_fixtures::ledger::bootstrap(level::NEWEST);
+        let primary = Primary {
+            host: "mx.example".to_owned(),
+            port: 25,
+        };
+        let add = Command::SetDomain {
+            domain: domain(),
+            primary,
+            must_be_new: true,
+            must_exist: false,
+        };
+        enter(&mut kv, 1, vec![bootstrap, add]);
+        let (index, domain, all) = (
+            Index::default(),
+            domain(),
+            [State::OPEN, State::FINISHED].concat(),
+        );
+        let inbox = Inbox::new("to7", vec!["to650".to_owned()]);
+        for (from, to) in [(2, 100), (100, 4_500), (4_500, 4_510), (4_510, 5_000)] {
+            accept(&mut kv, from..to);
+            let expect = |states: &[State], typed, inbox, is: &dyn Fn(u64) -> bool| {
+                let search = Search {
+                    domain: &domain,
+                    states,
+                    only_missed: false,
+                    words: Words::of(typed),
+                    inbox,
+                };
+                let (mut found, mut next) = (Vec::new(), Some(Seq(u64::MAX)));
+                while let Some(before) = next {
+                    let (rows, after) = search.step(&kv, &index, before, 50).unwrap();
+                    found.extend(rows.iter().map(Row::bytes));
+                    next = after;
+                }
+                assert_eq!(
+                    found,
+                    Vec::from_iter((2..to).rev().filter(|n| is(*n))),
+                    "{states:?} {typed} of {to}"
+                );
+            };
+            expect(&all, "", None, &|_| true);
+            expect(&all, "b77z", None, &|n| n % 1900 == 77);
+            expect(&all, "nothing", None, &|_| false);
+            expect(&[State::Queued], "a1z", None, &|n| {
+                n % 3 == 1 && n % 400 > 2
+            });
+            expect(&[State::OnHold, State::Discarded], "a0z", None, &|n| {
+                n % 3 == 0 && [0, 2].contains(&(n % 400))
+            });
+            expect(&all, "", Some(&inbox), &|n| [7, 650].contains(&(n % 700)));
+            expect(&all, "to7", Some(&inbox), &|_| false);
+        }
+        assert!(index.has(&domain));
+    }
+}

@@ -1,0 +1,139 @@
+//! What a search compares: the words that a person types, and the text of a message in a list.
+
+use std::borrow::Cow;
+
+use holdfast_ledger::customers::inbox::CATCH_ALL;
+use holdfast_mail::Summary;
+use holdfast_mail::address::to_unicode;
+use icu_normalizer::DecomposingNormalizerBorrowed;
+
+/// Words of one search. More are ignored, which only finds more.
+const WORDS_MAX: usize = 12;
+
+/// Each word must be somewhere in the text, in any order, in any case, and with or without accents.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Words(Vec<String>);
+
+/// In lower case.
+pub(crate) struct Text {
+    /// From, To and Subject. `None`: the message has no summary.
+    header: Option<Box<str>>,
+    /// The addresses of the envelope, which may be blind copies.
+    envelope: Box<str>,
+}
+
+impl Words {
+    pub(crate) fn of(typed: &str) -> Self {
+        // People paste `"Lee, Kim" <kim@example.org>`.
+        let words = typed.split(|c: char| c.is_whitespace() || "\"<>,;".contains(c));
+        let words = words.filter(|word| !word.is_empty()).take(WORDS_MAX);
+        Self(
+            words
+                .map(|word| without_accents(&to_unicode(&word.to_lowercase())).into_owned())
+                .collect(),
+        )
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// A message without a summary may have any words.
+    pub(crate) fn are_in(&self, text: &Text, with_envelope: bool) -> bool {
+        let Some(header) = &text.header else {
+            return true;
+        };
+        let has =
+            |word: &String| header.contains(word) || with_envelope && text.envelope.contains(word);
+        self.0.iter().all(has)
+    }
+}
+
+impl Text {
+    pub(crate) fn of<'a>(
+        summary: Option<&Summary>,
+        addresses: impl IntoIterator<Item = &'a str>,
+    ) -> Self {
+        Self {
+            header: summary.map(|it| lines(it.texts())),
+            envelope: lines(addresses),
+        }
+    }
+
+    /// Of a message whose content is searched too.
+    pub(crate) fn with_content(summary: &Summary, content: &str) -> Self {
+        Self {
+            header: Some(lines(summary.texts().into_iter().chain([content]))),
+            envelope: Box::default(),
+        }
+    }
+
+    /// False if no address of the envelope has this local part.
+    pub(crate) fn may_be_for(&self, name: &str) -> bool {
+        name == CATCH_ALL || self.envelope.contains(&*without_accents(name))
+    }
+
+    /// What it needs in memory.
+    pub(crate) fn octets(&self) -> usize {
+        size_of::<Self>() + self.header.as_deref().map_or(0, str::len) + self.envelope.len()
+    }
+}
+
+/// An international domain is there in both of its forms.
+fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
+    let mut all = String::new();
+    for text in texts.into_iter().map(str::to_lowercase) {
+        all.extend([&text, "\n"]);
+        if text.contains("xn--") {
+            all.extend([&to_unicode(&text), "\n"]);
+        }
+    }
+    without_accents(&all).into()
+}
+
+fn without_accents(text: &str) -> Cow<'_, str> {
+    if text.is_ascii() {
+        return text.into();
+    }
+    let apart = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
+    apart
+        .replace(|c| ('\u{300}'..='\u{36f}').contains(&c), "")
+        .into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_words_of_sender_recipient_and_subject_find_a_message() {
+        let summary = Summary {
+            from_name: "Riverside Shipyard".to_owned(),
+            from_address: "orders@xn--mller-kva.example".to_owned(),
+            to: "Kim Lee <kim@example.org>".to_owned(),
+            subject: "Angebot f\u{fc}r die F\u{e4}hre".to_owned(),
+            has_attachments: false,
+        };
+        let text = Text::of(
+            Some(&summary),
+            ["bounce@mailer.example", "boss@example.org"],
+        );
+        for (typed, with_envelope, is_found) in [
+            ("F\u{c4}HRE riverside", false, true),
+            ("\"Lee, Kim\" <kim@example.org>", false, true),
+            ("orders@m\u{fc}ller.example", false, true),
+            ("orders@xn--mller-kva.example", false, true),
+            ("fahre muller", false, true),
+            ("shipyard invoice", true, false),
+            ("shipyardorders", true, false),
+            ("boss@", true, true),
+            ("boss@", false, false),
+        ] {
+            assert_eq!(
+                Words::of(typed).are_in(&text, with_envelope),
+                is_found,
+                "{typed}"
+            );
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! Transfers leadership.
+//!
+//! While a transfer runs, no mail is accepted. So the next leader is checked first. If it does not take over within an
+//! election time-out, the old leader asks for votes itself.
+
+pub(crate) mod placement;
+pub(crate) mod succession;
+
+use std::time::Duration;
+
+use holdfast_mail::NodeId;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::time::Instant;
+
+use super::health::{Unfit, last_index, newest, weakness};
+use super::step::{NotDone, Step, at_leader, must_lead};
+use super::{MembershipError, STEP_TIME_MAX, name_of, voter_sets, voters};
+use crate::NodeReport;
+use crate::handle::Replica;
+use crate::links::{Table, broken_links};
+
+/// What to do where a node cannot lead.
+const OTHER_HEIR: &str =
+    "name another node, or none: `holdfast cluster transfer-leader` then chooses one that can";
+
+/// Transfers leadership to `to`, or to the voter with the newest log. Any node may call this.
+pub async fn hand_over(replica: &Replica, to: Option<NodeId>) -> Result<(), MembershipError> {
+    let others = replica.members().iter().map(|m| m.id.0).collect();
+    at_leader(replica, Step::HandOver(to), others, STEP_TIME_MAX).await
+}
+
+pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Result<(), NotDone> {
+    must_lead(replica)?;
+    transfer(replica, to, STEP_TIME_MAX).await?;
+    replica.0.placement.operator_chooses();
+    Ok(())
+}
+
+/// The next leader: `to`, or the voter with the most good links and the newest log. Never a drained node, and never one
+/// that cannot win an election at once. An unreachable successor would interrupt the mail until the next election.
+pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
+    let refuse = |why: String| Err(MembershipError::Refused(why));
+    let leader = replica.leader();
+    if let Some(node) = to {
+        let name = name_of(replica, node);
+        if !voters(replica).contains(&node.0) {
+            return refuse(format!(
+                "{name} is not a voter; nothing was changed\nfix: {OTHER_HEIR}"
+            ));
+        }
+        if replica.drained_since(node).is_some() {
+            return refuse(format!(
+                "{name} is drained; nothing was changed\nfix: {OTHER_HEIR}; or undrain it first: \
+                 holdfast node undrain {name}"
+            ));
+        }
+        if leader == to {
+            return Ok(node);
+        }
+    }
+    let reports = replica.reports().await;
+    let newest = newest(&reports);
+    let on_duty = replica.on_duty();
+    let (table, sets) = (Table::of(&reports), voter_sets(replica));
+    let links = broken_links(&reports);
+    let (mut best, mut weak) = (None, Vec::new());
+    for NodeReport { member, status, .. } in &reports {
+        let is_asked_for = to.is_none_or(|node| node == member.id);
+        let may = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
+        if !is_asked_for || !may {
+            continue;
+        }
+        let can_lead = table.can_lead(member.id.0, &sets);
+        let hinders = |other: NodeId| !can_lead || Some(other) == leader;
+        let bad = links
+            .iter()
+            .find(|it| it.other_end(member.id).is_some_and(hinders));
+        let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
+        match (bad.or_else(|| weakness(status, newest)), status) {
+            (None, Ok(status)) => {
+                let worth = (table.reach(member.id.0, &sets), last_index(status));
+                best = best.max(Some((worth, member.id)));
+            }
+            (why, _) => weak.push(format!("{} {}", member.name, why.unwrap_or_default())),
+        }
+    }
+    match (best, to) {
+        (Some((_, node)), _) => Ok(node),
+        (None, Some(_)) => refuse(format!(
+            "{}, and no mail would be accepted until another node is elected; nothing was changed\nfix: {OTHER_HEIR}",
+            weak.join(", ")
+        )),
+        (None, None) if weak.is_empty() => refuse(
+            "there is no other voter that is not drained; nothing was changed\nfix: let another \
+             node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)"
+                .into(),
+        ),
+        (None, None) => refuse(format!(
+            "no other voter can lead now: {}; nothing was changed\nfix: bring them back, and wait \
+             until they have caught up: holdfast cluster status",
+            weak.join(", ")
+        )),
+    }
+}
+
+/// Transfers leadership to `to`, or to the voter with the newest log, and waits `wait_max` for it. Only the leader
+/// can do this.
+///
+/// # Errors
+/// `Refused`: the transfer has not begun. `InDoubt`: it has begun, but no other node leads.
+pub(crate) async fn transfer(
+    replica: &Replica,
+    to: Option<NodeId>,
+    wait_max: Duration,
+) -> Result<NodeId, MembershipError> {
+    let me = replica.me().id;
+    if replica.leader() != Some(me) {
+        return Err(MembershipError::Refused(
+            "this node does not lead; nothing was changed".into(),
+        ));
+    }
+    match heir(replica, to).await? {
+        heir if heir == me => Ok(me),
+        heir => step_down(replica, heir, wait_max).await,
+    }
+}
+
+/// From here on, no node accepts mail until one is elected.
+async fn step_down(
+    replica: &Replica,
+    heir: NodeId,
+    wait_max: Duration,
+) -> Result<NodeId, MembershipError> {
+    let raft = &replica.0.raft;
+    let vote = || raft.metrics().borrow_watched().vote;
+    let before = vote().leader_id;
+    let begun = raft.trigger().transfer_leader(heir.0).await;
+    begun.map_err(|stopped| MembershipError::Refused(stopped.to_string()))?;
+    let deadline = Instant::now() + wait_max;
+    while Instant::now() < deadline {
+        let now = vote();
+        if now.committed && now.leader_id != before {
+            let leader = NodeId(now.leader_id.node_id);
+            if leader != replica.me().id {
+                return Ok(leader);
+            }
+            return Err(MembershipError::InDoubt(format!(
+                "{} was asked to lead and did not take over. {} leads again, and mail is accepted\nfix: see who \
+                 does not answer: holdfast cluster status",
+                name_of(replica, heir),
+                replica.me().name
+            )));
+        }
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+    Err(MembershipError::InDoubt(format!(
+        "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which takes \
+         some seconds where a quorum of the voters can reach each other. What was accepted is safe\nfix: see who leads \
+         and who does not answer: holdfast cluster status",
+        name_of(replica, heir),
+        wait_max.as_secs()
+    )))
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::Command;
+
+    use super::*;
+    use crate::tests::Alone;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn a_leader_whose_heir_does_not_take_over_leads_again() {
+        let alone = Alone::start().await;
+        let replica = &alone.replica;
+        let heir = NodeId(99);
+        let Err(MembershipError::InDoubt(early)) = step_down(replica, heir, Duration::ZERO).await
+        else {
+            panic!("no node is elected at once");
+        };
+        assert!(early.contains("No mail is accepted until"), "{early}");
+
+        let Err(MembershipError::InDoubt(later)) = step_down(replica, heir, STEP_TIME_MAX).await
+        else {
+            panic!("there is no other node that could lead");
+        };
+        assert!(later.starts_with("node 99 was asked to lead"), "{later}");
+        assert!(later.contains("alone leads again"), "{later}");
+        let proposed = replica.propose(Command::Sweep, Instant::now() + STEP_TIME_MAX);
+        proposed.await.unwrap();
+        alone.close().await;
+    }
+}

@@ -1,0 +1,255 @@
+//! Moves leadership to the node with which senders wait least.
+//!
+//! A message waits for the round trip between its node and the leader, and for that between the leader and the last
+//! node of its nearest quorum. Each node measures its round trips, and the leader compares the mean wait of all nodes
+//! for each possible leader. It hands over only if all voters answer, and the gain is clear for a whole minute.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use holdfast_cluster_proto as wire;
+use holdfast_mail::{NodeId, mutant};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
+
+use super::transfer;
+use crate::membership::{MembershipError, name_of};
+use crate::{NodeReport, Replica, broken_links};
+
+const LOOK_EVERY: Duration = Duration::from_secs(10);
+
+/// How long another node must be the better leader.
+const STEADY: Duration = Duration::from_secs(60);
+
+/// The least gain: this time, and one in so many parts of the wait.
+const GAIN_MIN: Duration = Duration::from_millis(10);
+const GAIN_PARTS: u32 = 10;
+
+/// How long an operator's choice stands, and how long a node waits before it hands over for a gain again.
+const REST: Duration = Duration::from_secs(3600);
+
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The shortest of so many round trips counts: those of five minutes. A busy leader must not seem far away.
+const SAMPLES: usize = 300;
+
+/// What this node tells a leader about its place.
+#[derive(Default)]
+pub(crate) struct Placement {
+    round_trips: Mutex<BTreeMap<u64, VecDeque<Duration>>>,
+    /// When an operator last moved leadership away from this node.
+    operator_chose: Mutex<Option<Instant>>,
+}
+
+impl Placement {
+    /// Records a round trip to a node. `None`: it has not answered.
+    pub(crate) fn record(&self, node: u64, round_trip: Option<Duration>) {
+        let mut all = self.round_trips.lock();
+        let Some(round_trip) = round_trip else {
+            all.remove(&node);
+            return;
+        };
+        let samples = all.entry(node).or_default();
+        samples.push_front(round_trip);
+        samples.truncate(SAMPLES);
+    }
+
+    pub(crate) fn round_trips(&self) -> Vec<wire::RoundTrip> {
+        let shortest = |(node, samples): (&u64, &VecDeque<Duration>)| {
+            let micros = samples.iter().min()?.as_micros().try_into().ok()?;
+            let node = *node;
+            Some(wire::RoundTrip { node, micros })
+        };
+        self.round_trips
+            .lock()
+            .iter()
+            .filter_map(shortest)
+            .collect()
+    }
+
+    pub(crate) fn operator_chooses(&self) {
+        *self.operator_chose.lock() = Some(Instant::now());
+    }
+
+    pub(crate) fn keeps_leader(&self) -> bool {
+        self.operator_chose
+            .lock()
+            .is_some_and(|at| at.elapsed() < REST)
+    }
+}
+
+/// Another leader, and the mean wait with the present one and with it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Better {
+    node: NodeId,
+    wait_now: Duration,
+    wait_then: Duration,
+}
+
+pub(crate) async fn run(replica: Replica) {
+    let me = replica.me().id;
+    let mut better_since: Option<Instant> = None;
+    loop {
+        sleep(LOOK_EVERY).await;
+        let better = if replica.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
+            better_leader(&replica.reports().await, me)
+        } else {
+            None
+        };
+        let Some(better) = better else {
+            better_since = None;
+            continue;
+        };
+        if better_since.get_or_insert_with(Instant::now).elapsed() < STEADY {
+            continue;
+        }
+        better_since = None;
+        let name = name_of(&replica, better.node);
+        match transfer(&replica, Some(better.node), HAND_OVER_TIME_MAX).await {
+            Ok(_) => tracing::info!(
+                "leadership transferred to {name}: a message then waits {} ms for other nodes, not {} ms",
+                better.wait_then.as_millis(),
+                better.wait_now.as_millis()
+            ),
+            Err(error @ MembershipError::InDoubt(_)) => {
+                tracing::warn!("{name} is the nearer leader: {error}");
+            }
+            Err(error) => {
+                tracing::info!("{name} would be the nearer leader: {error}");
+                continue;
+            }
+        }
+        sleep(REST).await;
+    }
+}
+
+/// `None` also if a voter does not answer, or does not report its round trips. While a link is broken,
+/// `succession.rs` decides.
+fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<Better> {
+    if !broken_links(reports).is_empty() {
+        return None;
+    }
+    let voters = reports.iter().filter(|report| report.member.voter);
+    let voters: Option<Vec<&wire::MemberStatus>> =
+        voters.map(|report| report.status.as_ref().ok()).collect();
+    let voters = voters.filter(|voters| !voters.iter().any(|it| it.keeps_leader))?;
+    let wait_now = mean_wait(&voters, voters.iter().find(|it| it.node_id == leader.0)?)?;
+    let candidates = voters.iter().filter(|it| !it.drained && !it.disk_low);
+    let waits = candidates.filter_map(|it| Some((mean_wait(&voters, it)?, NodeId(it.node_id))));
+    let (wait_then, node) = waits.min()?;
+    let is_clear = wait_then + GAIN_MIN.max(wait_now / GAIN_PARTS) <= wait_now;
+    is_clear.then_some(Better {
+        node,
+        wait_now,
+        wait_then,
+    })
+}
+
+/// How long a message waits for other nodes if `leader` leads: the mean of the voters.
+fn mean_wait(voters: &[&wire::MemberStatus], leader: &wire::MemberStatus) -> Option<Duration> {
+    let measured = |from: &wire::MemberStatus, to: &wire::MemberStatus| {
+        let round_trip = from.round_trips.iter().find(|it| it.node == to.node_id);
+        round_trip.map(|it| Duration::from_micros(it.micros))
+    };
+    // The mean of both ends, so that each leader gets the same figure for a link.
+    let to_leader = |voter: &&wire::MemberStatus| {
+        if voter.node_id == leader.node_id {
+            Some(Duration::ZERO)
+        } else {
+            Some((measured(voter, leader)? + measured(leader, voter)?) / 2)
+        }
+    };
+    let mut round_trips: Vec<Duration> = voters.iter().map(to_leader).collect::<Option<_>>()?;
+    round_trips.sort_unstable();
+    let quorum = *round_trips.get(voters.len() / 2)?;
+    let count = u32::try_from(voters.len()).ok()?;
+    Some(quorum + round_trips.iter().sum::<Duration>() / count)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::Timestamp;
+
+    use super::*;
+    use crate::RaftMember;
+
+    /// Three voters with these round trips, milliseconds: 1 to 2, 1 to 3, and 2 to 3.
+    fn voters(links: [u64; 3]) -> Vec<NodeReport> {
+        let voter = |id: u64| {
+            let to = |node: u64| wire::RoundTrip {
+                node,
+                micros: 1000 * links[usize::try_from(id + node - 3).unwrap()],
+            };
+            let status = wire::MemberStatus {
+                node_id: id,
+                round_trips: (1..=3).filter(|node| *node != id).map(to).collect(),
+                ..wire::MemberStatus::default()
+            };
+            let member = RaftMember {
+                id: NodeId(id),
+                name: String::new(),
+                region: String::new(),
+                voter: true,
+            };
+            NodeReport {
+                member,
+                status: Ok(status),
+                links: None,
+                round_trip: Duration::ZERO,
+                answered_at: Timestamp(0),
+            }
+        };
+        (1..=3).map(voter).collect()
+    }
+
+    fn next(voters: &[NodeReport], leader: u64) -> Option<u64> {
+        better_leader(voters, NodeId(leader)).map(|it| it.node.0)
+    }
+
+    #[test]
+    fn the_node_in_the_middle_leads_unless_the_gain_is_small() {
+        for (links, by_leader) in [
+            ([82, 162, 240], [None, Some(1), Some(1)]),
+            ([82, 162, 180], [None, None, Some(1)]),
+            ([200, 200, 200], [None; 3]),
+            ([1, 5, 9], [None; 3]),
+        ] {
+            let found = [1, 2, 3].map(|leader| next(&voters(links), leader));
+            assert_eq!(found, by_leader, "{links:?}");
+        }
+    }
+
+    #[test]
+    fn nothing_moves_against_an_operator_or_while_something_is_unknown() {
+        type Change = fn(&mut wire::MemberStatus);
+        let cases: [(Change, _); 4] = [
+            (|it| it.keeps_leader = true, None),
+            (|it| it.round_trips.clear(), None),
+            (|it| it.drained = true, Some(2)),
+            (|it| it.disk_low = true, Some(2)),
+        ];
+        for (change, expected) in cases {
+            let mut voters = voters([82, 162, 240]);
+            change(voters[0].status.as_mut().unwrap());
+            assert_eq!(next(&voters, 3), expected);
+        }
+        let mut voters = voters([82, 162, 240]);
+        voters[1].status = Err("no answer".to_owned());
+        assert_eq!(next(&voters, 3), None);
+    }
+
+    #[test]
+    fn a_longer_round_trip_counts_only_when_it_lasts_and_a_silent_node_has_none() {
+        let placement = Placement::default();
+        let after = |count, ms| {
+            (0..count).for_each(|_| placement.record(2, Some(Duration::from_millis(ms))));
+            placement.round_trips()[0].micros / 1000
+        };
+        assert_eq!(
+            [after(1, 80), after(SAMPLES - 1, 900), after(1, 900)],
+            [80, 80, 900]
+        );
+        placement.record(2, None);
+        assert_eq!(placement.round_trips(), []);
+    }
+}

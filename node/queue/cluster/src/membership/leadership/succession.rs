@@ -1,0 +1,188 @@
+//! Moves leadership away from a node with bad links, or with a disk that hangs.
+//!
+//! Raft keeps a leader for as long as its heartbeats arrive, also if its entries do not, or if no follower can call it.
+//! Such a leader cannot hand over, because its successor would need its last entries. So it falls silent, and the others
+//! elect. Each body must also be durable on the leader, so its disk alone can stop all mail. Where no other node would do
+//! better, as when all disks are slow or a body is damaged, the leader stays.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_mail::{NodeId, mutant};
+use tokio::time::{Instant, sleep};
+
+use super::transfer;
+use crate::Replica;
+use crate::links::{Table, is_quorum};
+use crate::membership::{name_of, voter_sets};
+use crate::raft::types::VoterSets;
+
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+
+/// How long the table must ask for a move while mail stands. Rows that were on their way have arrived by then.
+const URGENT_AFTER: Duration = Duration::from_secs(2);
+
+/// The same for a leader that only reaches fewer nodes.
+/// After a partition, the links come back one by one as TCP tries them again.
+const HAND_OVER_AFTER: Duration = Duration::from_secs(12);
+
+/// A leader whose flushes take so many seconds is relieved by nodes whose flushes take less than one.
+const SLOW_FLUSH_SECONDS: u64 = 5;
+
+const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Silence lasts at least so many election time-outs. The others need two before they begin.
+const SILENCES: u32 = 4;
+
+/// Whether this leader sends no heartbeats and no entries.
+#[derive(Debug, Default)]
+pub(crate) struct Silence(AtomicBool);
+
+impl Silence {
+    pub(crate) fn is_on(&self) -> bool {
+        self.0.load(Ordering::Relaxed)
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Move {
+    FallSilent,
+    HandOver(NodeId),
+    /// A transfer because of the leader's disk.
+    Relieve(NodeId),
+}
+
+/// What a leader should do. `heirs`: the voters that are not drained, and have disk space.
+fn next_move(table: &Table, leader: u64, voters: &VoterSets, heirs: &[NodeId]) -> Option<Move> {
+    if table.must_leave_the_lead(leader, voters) {
+        return Some(Move::FallSilent);
+    }
+    let is_quick = |node| table.flush_seconds(node) == Some(0);
+    let mut heirs = heirs
+        .iter()
+        .copied()
+        .filter(|heir| is_quick(heir.0) && table.talk(leader, heir.0));
+    if table.flush_seconds(leader) >= Some(SLOW_FLUSH_SECONDS) {
+        let is_helped =
+            |heir: &NodeId| is_quorum(voters, |it| is_quick(it) && table.talk(heir.0, it));
+        return heirs.find(is_helped).map(Move::Relieve);
+    }
+    if table.can_lead(leader, voters) && table.rows().any(|row| row.keeps_leader) {
+        return None;
+    }
+    let is_better = |NodeId(heir): &NodeId| {
+        table.can_lead(*heir, voters) && table.reach(*heir, voters) > table.reach(leader, voters)
+    };
+    let better = heirs.filter(is_better);
+    better
+        .max_by_key(|heir| table.reach(heir.0, voters))
+        .map(Move::HandOver)
+}
+
+fn wanted(replica: &Replica) -> Option<Move> {
+    let me = replica.me().id;
+    if replica.leader() != Some(me) || mutant("leader-with-bad-links-stays") {
+        return None;
+    }
+    let mut heirs = Vec::from_iter(replica.0.disk_space.with_space());
+    heirs.retain(|node| replica.drained_since(*node).is_none());
+    next_move(&replica.link_table(), me.0, &voter_sets(replica), &heirs)
+}
+
+pub(crate) async fn run(replica: Replica) {
+    let (mut last, mut since) = (None, Instant::now());
+    loop {
+        sleep(LOOK_EVERY).await;
+        let next = wanted(&replica);
+        // The best heir may change while the table fills.
+        let kind = next.as_ref().map(std::mem::discriminant);
+        if std::mem::replace(&mut last, kind) != kind {
+            since = Instant::now();
+        }
+        match next {
+            Some(Move::FallSilent) if since.elapsed() >= URGENT_AFTER => be_silent(&replica).await,
+            Some(Move::HandOver(heir)) if since.elapsed() >= HAND_OVER_AFTER => {
+                hand_over(&replica, heir, "reaches more nodes").await
+            }
+            Some(Move::Relieve(heir)) if since.elapsed() >= URGENT_AFTER => {
+                hand_over(&replica, heir, "has a quicker disk").await
+            }
+            _ => continue,
+        }
+        last = None;
+    }
+}
+
+async fn be_silent(replica: &Replica) {
+    tracing::warn!(
+        "this leader has no good links with a quorum: it falls silent, so that the other nodes elect a leader"
+    );
+    let until = Instant::now() + replica.0.profile.leader_silence_max() * SILENCES;
+    replica.0.silence.0.store(true, Ordering::Relaxed);
+    while replica.leader() == Some(replica.me().id)
+        && (Instant::now() < until || wanted(replica) == Some(Move::FallSilent))
+    {
+        sleep(LOOK_EVERY).await;
+    }
+    replica.0.silence.0.store(false, Ordering::Relaxed);
+}
+
+async fn hand_over(replica: &Replica, heir: NodeId, why: &str) {
+    let name = name_of(replica, heir);
+    match transfer(replica, Some(heir), HAND_OVER_TIME_MAX).await {
+        Ok(_) => tracing::info!("leadership transferred to {name}, which {why}"),
+        Err(error) => tracing::warn!("{name} {why} than this leader: {error}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::NodeReport;
+    use crate::membership::health::tests::linked;
+
+    fn move_of_n1(reports: &[NodeReport], heirs: &[u64]) -> Option<Move> {
+        let voters = vec![reports.iter().map(|it| it.member.id.0).collect()];
+        let heirs = Vec::from_iter(heirs.iter().copied().map(NodeId));
+        next_move(&Table::of(reports), 1, &voters, &heirs)
+    }
+
+    #[test]
+    fn a_leader_goes_only_if_another_node_would_do_better() {
+        let (silent, to) = (Some(Move::FallSilent), |node| {
+            Some(Move::HandOver(NodeId(node)))
+        });
+        for (nodes, broken, expected) in [
+            ("well well well", "", None),
+            ("well well well", "2>3 3>2", None),
+            ("well well well", "2>1", to(3)),
+            ("well well well", "2>1 3>1", silent),
+            ("well well well", "1>2 3>1", silent),
+            ("well well well", "2>1 3>1 2>3", None),
+            ("well well silent", "1>3", None),
+            ("well silent silent", "1>2 1>3", None),
+            ("well old old", "1>2 1>3", None),
+            (
+                "well well well silent silent",
+                "1>3 1>4 1>5 2>4 2>5 3>4 3>5",
+                to(2),
+            ),
+        ] {
+            assert_eq!(
+                move_of_n1(&linked(nodes, broken), &[2, 3]),
+                expected,
+                "{nodes}: {broken}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_drained_node_and_an_operators_choice_count_while_a_majority_accepts_mail() {
+        for (broken, expected) in [("2>1", None), ("2>1 3>1", Some(Move::FallSilent))] {
+            let mut reports = linked("well well well", broken);
+            assert_eq!(move_of_n1(&reports, &[2]), expected);
+            reports[1].links.as_mut().unwrap().keeps_leader = true;
+            assert_eq!(move_of_n1(&reports, &[2, 3]), expected);
+        }
+    }
+}

@@ -1,0 +1,300 @@
+//! Regular work of a node: deletes bodies, and watches the disk.
+
+pub(crate) mod comparison;
+pub(crate) mod disk_space;
+pub(crate) mod migration;
+pub(crate) mod state_hash;
+pub(crate) mod sweeping;
+mod wipe;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use holdfast_ledger::customers::allowance;
+use holdfast_ledger::{Command, Effect, KvError, Reply, level, query};
+use holdfast_mail::MessageId;
+use holdfast_storage::Disk;
+use holdfast_system::ticker::Rounds;
+use openraft::async_runtime::watch::WatchReceiver;
+use tokio::sync::broadcast;
+use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::Replica;
+use crate::handle::Inner;
+use disk_space::Stored;
+
+/// How often the free disk space is checked. In this time even the fastest senders cannot fill the space that is
+/// kept free.
+const DISK_CHECK_EVERY: Duration = Duration::from_millis(250);
+
+/// How often the space of deleted bodies is freed while the disk is nearly full. Nothing is done if no body was
+/// deleted meanwhile.
+const RECLAIM_EVERY: Duration = Duration::from_secs(5);
+
+/// How long finished mail that gave way may take to leave the disk. No more gives way in this time.
+const GIVE_WAY_EVERY: Duration = Duration::from_secs(15);
+
+/// How long a command that removes rows may take.
+const SWEEP_TIME_MAX: Duration = Duration::from_secs(30);
+
+/// How often the regular maintenance runs.
+const CHORES_EVERY: Duration = Duration::from_secs(2);
+
+/// How often this node searches for abandoned bodies.
+const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
+
+/// The same while the disk is nearly full. Only this search finds bodies that were released before the last restart,
+/// and a full disk is a cause of restarts.
+const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
+
+/// A search reads the id of every body. The delay after it is at least this many times as long as it took.
+const ORPHAN_SEARCH_DELAY: u32 = 30;
+
+/// How long `Cancel` for a refused message may take. After that, the body stays for a day.
+const DISCARD_TIME_MAX: Duration = Duration::from_secs(20);
+
+impl Replica {
+    /// Deletes the body of a message that was proposed and not accepted.
+    ///
+    /// The message is in an entry of the log. A node that does not have this entry yet needs the body for it, and gets
+    /// the body from a node that has not applied the entry. So every node keeps the body until it has applied `Cancel`,
+    /// which comes later in the log.
+    pub(crate) fn discard(&self, message: MessageId) {
+        let replica = self.clone();
+        tokio::spawn(async move {
+            let deadline = Instant::now() + DISCARD_TIME_MAX;
+            let cancelled = replica.propose(Command::Cancel { message }, deadline);
+            if let Err(why) = cancelled.await {
+                tracing::info!(msg = %message, "the body of a refused message stays for a day: {why}");
+            }
+        });
+    }
+}
+
+/// Releases the bodies that the ledger no longer needs.
+pub(crate) async fn release_bodies(replica: Replica) {
+    let mut effects = replica.effects();
+    loop {
+        match effects.recv().await {
+            Ok(Effect::BodyReleased { body }) => replica.bodies().release(body),
+            // The search for abandoned bodies finds those that are missed here.
+            Ok(_) | Err(broadcast::error::RecvError::Lagged(_)) => {}
+            Err(broadcast::error::RecvError::Closed) => return,
+        }
+    }
+}
+
+pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
+    let free_min = inner.disk_free_min.load(Ordering::Relaxed);
+    match disk.look(free_min) {
+        Ok(space) => {
+            inner.disk_free.store(space.free, Ordering::Relaxed);
+            inner.disk_total.store(space.total, Ordering::Relaxed);
+            if let Some(low) = inner.disk_space.update(space.free, free_min) {
+                tracing::warn!(
+                    free_bytes = space.free,
+                    "{}",
+                    if low {
+                        "the disk is nearly full: this node accepts no new mail"
+                    } else {
+                        "the disk has enough free space again"
+                    }
+                );
+            }
+        }
+        Err(error) => tracing::error!("cannot read the free disk space: {error}"),
+    }
+}
+
+/// Checks the free disk space regularly, independent of other work, because a flood of mail can fill the rest of
+/// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
+pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
+    let mut reclaiming = tokio::spawn(std::future::ready(()));
+    let mut giving_way = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
+    let mut counting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
+    let mut every = tokio::time::interval(DISK_CHECK_EVERY);
+    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    loop {
+        every.tick().await;
+        let (inner, disk) = (replica.0.clone(), disk.clone());
+        if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {
+            tracing::error!("the check of the free disk space failed: {error}");
+        }
+        // A leader without followers sends no heartbeats.
+        if replica.leader() == Some(replica.me().id) {
+            replica.0.disk_space.check_room();
+        }
+        if replica.0.disk_space.quorum_room().is_none() {
+            replica.0.disk_space.set_stored(None);
+        } else if counting.is_finished() {
+            counting = AbortOnDropHandle::new(tokio::spawn(count_stored(replica.clone())));
+        }
+        if !replica.0.disk_space.is_tight() {
+            continue;
+        }
+        if reclaiming.is_finished() {
+            reclaiming = tokio::spawn(reclaim(replica.clone()));
+        }
+        if giving_way.is_finished() {
+            giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(replica.clone())));
+        }
+    }
+}
+
+/// Finds out what the largest user stores. Among many domains that takes a while, and so is done less often.
+async fn count_stored(replica: Replica) {
+    let (view, begun) = (replica.view(), Instant::now());
+    let counted = holdfast_system::blocking(move || {
+        let (most, can_give_way) = (allowance::most_stored(&view)?, query::can_give_way(&view)?);
+        Ok::<_, KvError>(Stored { most, can_give_way })
+    });
+    match counted
+        .await
+        .map_err(|error| KvError(error.to_string()))
+        .flatten()
+    {
+        Ok(stored) => replica.0.disk_space.set_stored(Some(stored)),
+        Err(error) => tracing::error!("cannot count what the domains store: {error}"),
+    }
+    tokio::time::sleep(begun.elapsed() * 10).await;
+}
+
+/// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.
+async fn give_way(replica: Replica) {
+    let command = match eviction(&replica).await {
+        Ok(Some(command)) => command,
+        Ok(None) => return tokio::time::sleep(CHORES_EVERY).await,
+        Err(error) => {
+            tracing::error!("cannot read the finished mail: {error}");
+            return tokio::time::sleep(GIVE_WAY_EVERY).await;
+        }
+    };
+    loop {
+        match replica
+            .propose(command.clone(), Instant::now() + SWEEP_TIME_MAX)
+            .await
+        {
+            Ok(Reply::Disposed { messages, more }) => {
+                if messages > 0 {
+                    replica.0.incidents.evicted_for_disk();
+                    tracing::warn!(
+                        messages,
+                        "the disk is nearly full: finished mail gave up its content; its fates stay listed"
+                    );
+                }
+                if !more {
+                    break;
+                }
+            }
+            other => {
+                tracing::info!("finished mail cannot give way now; trying again later: {other:?}");
+                break;
+            }
+        }
+    }
+    tokio::time::sleep(GIVE_WAY_EVERY).await;
+}
+
+/// The command that makes room on this node's disk. `None`: nothing may be evicted.
+///
+/// Content goes on all nodes. So a minority of the disks never costs undelivered mail whose sender was not notified. Below
+/// feature level 8 no command spares that mail, and a minority evicts nothing.
+async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
+    // A node that catches up would ask for too much. A full one cannot catch up before there is room.
+    let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
+    if is_behind || !query::can_give_way(&replica.view())? {
+        return Ok(None);
+    }
+    let is_minority = is_tight_minority(replica).await;
+    let view = replica.view();
+    let kept = query::finished_total(&view)?.content_bytes;
+    let content_bytes = kept.saturating_sub(replica.0.disk_space.wanted());
+    if !is_minority {
+        return Ok(Some(Command::GiveWay { content_bytes }));
+    }
+    let may_evict = replica.level() >= level::EVICTED_COPIES && query::can_evict_copies(&view)?;
+    Ok(may_evict.then_some(Command::EvictCopies { content_bytes }))
+}
+
+/// Whether fewer than half of the voters say that their disks are tight. The leader's word is not enough: it leaves out
+/// the voters that do not answer, so one tight disk would decide while another node restarts.
+async fn is_tight_minority(replica: &Replica) -> bool {
+    if replica.0.disk_space.quorum_room().is_none() {
+        return true;
+    }
+    let mut voters = replica.reports().await;
+    voters.retain(|report| report.member.voter);
+    let answers = voters
+        .iter()
+        .filter_map(|report| report.status.as_ref().ok());
+    // An older version says only whether it is low.
+    let tight = answers.filter(|status| status.disk_tight || status.disk_low);
+    2 * tight.count() < voters.len()
+}
+
+async fn reclaim(replica: Replica) {
+    let bodies = replica.bodies().clone();
+    // A node that is low has enough space for this. A full one may not.
+    let free = if replica.0.disk_space.is_full() {
+        replica.0.disk_free.load(Ordering::Relaxed)
+    } else {
+        u64::MAX
+    };
+    let reclaimed = move || {
+        bodies.store().reclaim(free)?;
+        bodies.store().sync_deletions()
+    };
+    match holdfast_system::blocking(reclaimed).await {
+        Ok(Ok(())) => {}
+        Ok(Err(error)) => tracing::error!("cannot free the disk space of deleted bodies: {error}"),
+        Err(error) => tracing::error!("cannot free the disk space of deleted bodies: {error}"),
+    }
+    tokio::time::sleep(RECLAIM_EVERY).await;
+}
+
+/// Regular maintenance: released bodies and abandoned bodies.
+pub(crate) async fn run_chores(replica: Replica) {
+    let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
+    let mut every = tokio::time::interval(CHORES_EVERY);
+    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("chores");
+    loop {
+        rounds.after(every.tick()).await;
+        let (bodies, is_tight) = (replica.bodies().clone(), replica.0.disk_space.is_tight());
+        let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
+        if let Err(error) = swept.await.flatten() {
+            tracing::error!("cannot delete bodies that are no longer needed: {error}");
+        }
+        let delay = if is_tight {
+            (search_took * ORPHAN_SEARCH_DELAY)
+                .clamp(ORPHAN_SEARCH_EVERY_WHEN_TIGHT, ORPHAN_SEARCH_EVERY)
+        } else {
+            ORPHAN_SEARCH_EVERY
+        };
+        if searched_at.elapsed() >= delay {
+            let begun = Instant::now();
+            sweep(&replica).await;
+            (searched_at, search_took) = (Instant::now(), begun.elapsed());
+        }
+    }
+}
+
+async fn sweep(replica: &Replica) {
+    let all_applied = {
+        let raft = replica.0.raft.clone();
+        move || {
+            let metrics = raft.metrics();
+            let metrics = metrics.borrow_watched();
+            metrics.last_log_index == metrics.last_applied.map(|id| id.index)
+        }
+    };
+    let bodies = replica.bodies().clone();
+    let swept = holdfast_system::blocking(move || bodies.sweep_orphans(all_applied));
+    match swept.await.flatten() {
+        Ok(0) => {}
+        Ok(bodies) => tracing::info!(bodies, "abandoned bodies deleted"),
+        Err(error) => tracing::error!("cannot delete abandoned bodies: {error}"),
+    }
+}

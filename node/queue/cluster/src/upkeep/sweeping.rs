@@ -1,0 +1,92 @@
+//! Removes what has expired. The leader sweeps the state, and the ledger decides what goes
+//! (`ledger/src/apply/sweep.rs`). Each node frees the disk space of the bodies that it has deleted.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use holdfast_ledger::{Command, Reply, query};
+use holdfast_system::ticker::Rounds;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use crate::Replica;
+
+/// How often the leader checks whether a sweep is due.
+const CHECK_EVERY: Duration = Duration::from_secs(2);
+
+/// The longest delay between two sweeps.
+const SWEEP_EVERY: Duration = Duration::from_secs(3600);
+
+/// How long one step may take.
+const STEP_TIME_MAX: Duration = Duration::from_secs(30);
+
+pub(crate) async fn run(replica: Replica) {
+    futures::join!(sweep_state(&replica), free_space(&replica));
+}
+
+async fn sweep_state(replica: &Replica) {
+    let mut last = Instant::now();
+    let mut every = tokio::time::interval(CHECK_EVERY);
+    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("sweep");
+    loop {
+        rounds.after(every.tick()).await;
+        if last.elapsed() >= SWEEP_EVERY {
+            if sweep(replica, has_unchecked_answers).await {
+                last = Instant::now();
+            }
+        } else if is_urgent(replica) {
+            sweep(replica, |_| false).await;
+        }
+    }
+}
+
+fn is_urgent(replica: &Replica) -> bool {
+    // Nodes get the cluster's time only from the log. If the clocks were set forward and nothing is logged, no node
+    // would notice that mail is due.
+    if replica.0.peers.clock.is_ahead_of_the_log() {
+        return true;
+    }
+    let is_due = query::has_finished_mail_to_sweep(&replica.view(), replica.time());
+    is_due.unwrap_or_else(|error| {
+        tracing::error!("cannot read the finished mail: {error}");
+        false
+    })
+}
+
+/// Cached answers are not in the order of their age, so a complete sweep reads all of them.
+fn has_unchecked_answers(replica: &Replica) -> bool {
+    query::is_sweeping_answers(&replica.view()).unwrap_or_else(|error| {
+        tracing::error!("cannot read the verify cache: {error}");
+        false
+    })
+}
+
+/// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
+async fn sweep(replica: &Replica, goes_on: fn(&Replica) -> bool) -> bool {
+    while replica.leader() == Some(replica.me().id) {
+        let deadline = Instant::now() + STEP_TIME_MAX;
+        match replica.propose(Command::Sweep, deadline).await {
+            Ok(Reply::Swept { more }) if more || goes_on(replica) => {}
+            Ok(_) => return true,
+            Err(error) => {
+                tracing::info!("cannot remove expired rows now; trying again later: {error}");
+                break;
+            }
+        }
+    }
+    false
+}
+
+/// The body store frees space only while it writes. So a node would keep the mail of an outage on its disk for as long
+/// as little new mail comes.
+async fn free_space(replica: &Replica) {
+    loop {
+        tokio::time::sleep(SWEEP_EVERY).await;
+        let free = replica.0.disk_free.load(Ordering::Relaxed);
+        let bodies = replica.bodies().clone();
+        let freed = holdfast_system::blocking(move || bodies.store().reclaim(free));
+        if let Err(error) = freed.await.flatten() {
+            tracing::error!("cannot free the disk space of deleted bodies: {error}");
+        }
+    }
+}

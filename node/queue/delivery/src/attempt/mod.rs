@@ -1,0 +1,531 @@
+//! One attempt to deliver a message: a transaction for as many recipients as the primary accepts at once, then the
+//! next.
+
+pub(crate) mod answers;
+pub(crate) mod content;
+mod failover;
+
+use std::collections::BTreeSet;
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::history;
+use holdfast_ledger::level::{DOUBTS, FATES, ROUNDS};
+use holdfast_ledger::query::Leaving;
+use holdfast_ledger::{Outcome as Settled, Verdict};
+use holdfast_mail::answer::{Subject, is_spam, names_unknown_mailbox};
+use holdfast_mail::routing::retry;
+use holdfast_mail::{Envelope, MessageId};
+use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
+use holdfast_system::{failpoint, select};
+use holdfast_transport::primary::original_client;
+use holdfast_transport::primary::target::CurrentWay;
+use holdfast_transport::smtp_io::client::Connection;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::connection::session::Session;
+use crate::domain_delivery::state::DeliveryState;
+use crate::queue::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
+use crate::queue::{After, Job};
+use content::{LeasedContent, with_results};
+
+/// How long a worker that is told to stop waits for the answers that come before the content. Without them the primary
+/// has nothing, so another node can deliver the message. It is shorter than the time that a lost lease leaves, so that
+/// what an earlier transaction has delivered is still recorded.
+const ANSWERS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// After this time under way, a message is compared with the state again before each part of its content.
+const TRUSTED_FOR: Duration = Duration::from_secs(1);
+
+/// A message that a worker has taken.
+pub(super) struct Offer<'a> {
+    pub(super) state: &'a DeliveryState,
+    pub(super) job: &'a Job,
+    pub(super) envelope: &'a Arc<Envelope>,
+    pub(super) taken: Instant,
+    pub(super) stop: &'a CancellationToken,
+    /// Notified whenever the content moves.
+    pub(super) moves: &'a Notify,
+}
+
+impl Offer<'_> {
+    /// Whether no pause, no action on these recipients and no change of the server has come since the message was taken.
+    /// `way`: how mail went when the session was opened, unless the customer has opened it.
+    fn is_wanted(&self, recipients: &[u32], way: Option<&CurrentWay>) -> bool {
+        let state = self.state;
+        let is_queued = || match state.row(self.job.entry.seq) {
+            Ok(Some(row)) => (recipients.iter()).all(|it| row.pending.contains(it)),
+            _ => false,
+        };
+        let has_moved = |way: &CurrentWay| state.destination.way().is_some_and(|now| now != *way);
+        self.taken.elapsed() < TRUSTED_FOR
+            || !state.is_stopped() && is_queued() && !way.is_some_and(has_moved)
+    }
+}
+
+/// The result, over all transactions.
+#[derive(Default)]
+pub(super) struct Attempt {
+    pub(super) results: Vec<RecipientResult>,
+    /// The recipients that a host has got which sends no notifications on request.
+    pub(super) without_dsn: BTreeSet<u32>,
+    pub(super) in_doubt: bool,
+    pub(super) connection_failed: bool,
+    pub(super) unreadable: bool,
+    /// The worker was told to stop, or the message was withdrawn. The connection is of no more use.
+    pub(super) is_cut_off: bool,
+    /// An external server has refused this node for good, and another node tries next.
+    pub(super) is_for_next_node: bool,
+    /// The primary ended the session because of a rate limit, before it was asked about the message: its answer.
+    pub(super) on_rate_limit: Option<String>,
+    /// The primary answered about the message.
+    pub(super) asked: bool,
+    /// The primary got some of the content.
+    pub(super) is_begun: bool,
+}
+
+impl Attempt {
+    /// Offers the message to one host, for the recipients that are `left`.
+    pub(super) async fn make(offer: &Offer<'_>, session: &mut Session, mut left: Vec<u32>) -> Self {
+        let &Offer {
+            state,
+            envelope,
+            stop,
+            moves,
+            ..
+        } = offer;
+        let connection = &mut session.connection;
+        let way = session
+            .way
+            .as_ref()
+            .filter(|_| !connection.host().is_empty());
+        let mut at_once = answers::recipients_at_once(connection.recipients_max(), offer.job);
+        // The node whose BDAT broke may have been another one.
+        if offer.job.entry.doubts > 0 {
+            connection.avoid_chunking();
+        }
+        let mut attempt = Self::default();
+        let (sent, results) = with_results(envelope);
+        while !left.is_empty() {
+            let recipients: Vec<u32> = left.drain(..at_once.min(left.len())).collect();
+            let body = match state.cluster().bodies().read(&envelope.body).await {
+                Ok(body) => body,
+                Err(error) => {
+                    tracing::error!(
+                        msg = %envelope.id, domain = %state.domain(), %error,
+                        "the body of a queued message cannot be read; it is kept and tried again"
+                    );
+                    attempt.unreadable = true;
+                    break;
+                }
+            };
+            let leaving = state.cluster().may_leave(state.domain()).inspect_err(|error| {
+                tracing::error!(domain = %state.domain(), %error, "the state cannot be read, so no mail leaves");
+            });
+            let Ok(Leaving::Cleared(clearance)) = leaving else {
+                attempt.is_cut_off = true;
+                break;
+            };
+            let is_begun = AtomicBool::new(false);
+            let mut content = LeasedContent {
+                before: results.clone(),
+                body,
+                lease: &state.lease,
+                is_wanted: &|| offer.is_wanted(&recipients, way),
+                is_withdrawn: false,
+                is_begun: &is_begun,
+                moves,
+            };
+            let mail = Mail {
+                envelope: Arc::clone(&sent),
+                recipients: recipients.clone(),
+                only_ask: false,
+            };
+            failpoint::reach("before-delivery");
+            let begun = Instant::now();
+            let delivered = select! {
+                delivered = connection.deliver(clearance, mail, &mut content) => delivered,
+                () = cut_off(stop, &is_begun) => {
+                    attempt.is_cut_off = true;
+                    None
+                }
+            };
+            attempt.is_begun |= is_begun.load(Ordering::Relaxed);
+            attempt.is_cut_off |= content.is_withdrawn;
+            let Some(mut outcome) = delivered.filter(|_| !content.is_withdrawn) else {
+                break;
+            };
+            failpoint::reach("delivered");
+            if connection.has_named_client() {
+                original_client::judge(&mut outcome);
+            }
+            if outcome.is_untried {
+                // As after MAILMAX: the next session takes it. The primary is not away.
+                if outcome.is_too_much() {
+                    let first = outcome.results.into_iter().next();
+                    attempt.on_rate_limit = first.map(|result| result.reply);
+                }
+                break;
+            }
+            if state.is_external {
+                let mut judged = outcome.clone();
+                answers::judge_external(&mut judged, state.destination.relay.is_some());
+                if judged != outcome && state.holds_back_refusal(&offer.job.entry) {
+                    attempt.is_for_next_node = true;
+                } else {
+                    outcome = judged;
+                }
+            } else if envelope.is_submitted() {
+                answers::judge_own(&mut outcome);
+            }
+            let are_too_many = answers::are_too_many(&outcome);
+            let others = answers::take_one_too_many(&mut outcome);
+            if !others.is_empty() {
+                at_once = outcome.results.len();
+                left.splice(0..0, others);
+            }
+            log(state, connection, envelope, &outcome);
+            note(state, connection, envelope, &outcome, begun.elapsed());
+            attempt.add(outcome, connection.has_dsn());
+            // If the number of recipients was too high, fewer go with the next attempt.
+            if are_too_many || !connection.is_ready() {
+                break;
+            }
+        }
+        attempt
+    }
+
+    fn add(&mut self, outcome: Outcome, has_dsn: bool) {
+        let relayed = outcome
+            .results
+            .iter()
+            .filter(|it| it.fate == Fate::Delivered && !has_dsn);
+        self.without_dsn.extend(relayed.map(|it| it.recipient));
+        self.in_doubt |= outcome.in_doubt;
+        self.connection_failed |= outcome.connection_failed;
+        self.asked |= outcome.asked;
+        self.results.extend(outcome.results);
+    }
+
+    /// An answer that is known to be about this node, and that keeps the mail.
+    pub(super) fn about_us(&self) -> Option<(Subject, &str)> {
+        let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
+        deferred.find_map(|result| {
+            let about = result
+                .about
+                .filter(|about| matches!(about, Subject::Us(_)))?;
+            Some((about, result.reply.as_str()))
+        })
+    }
+
+    pub(super) fn has_deferred(&self) -> bool {
+        self.results.iter().any(|it| it.fate == Fate::Deferred)
+    }
+
+    /// Whether the connection broke without an answer.
+    pub(super) fn is_cut(&self) -> bool {
+        self.connection_failed
+            && self
+                .results
+                .iter()
+                .any(|it| it.fate == Fate::Deferred && it.about.is_none())
+    }
+
+    pub(super) fn is_throttled(&self) -> bool {
+        self.on_rate_limit.is_some()
+            || self
+                .results
+                .iter()
+                .any(|it| it.about == Some(Subject::Rate))
+    }
+
+    /// Whether the server has answered with a 5xx that seems to be about itself.
+    pub(super) fn has_permanent_fault(&self) -> bool {
+        self.results
+            .iter()
+            .any(|it| it.about == Some(Subject::Server) && it.reply.starts_with('5'))
+    }
+
+    /// Gives a result to the recipients that have none, so that the ledger learns of the attempt.
+    pub(super) fn defer_rest(&mut self, job: &Job, why: &str) {
+        for turn in &job.turns {
+            if self.results.iter().all(|it| it.recipient != turn.recipient) {
+                self.results.push(RecipientResult {
+                    recipient: turn.recipient,
+                    fate: Fate::Deferred,
+                    about: None,
+                    reply: why.to_owned(),
+                });
+            }
+        }
+    }
+
+    /// For the order of the mail. A broken connection and a rate limit would meet the next message too, so they only
+    /// interrupt. An external server is tried so rarely that no mail waits for an interrupted message.
+    pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
+        let is_answered = |result: &&RecipientResult| {
+            let is_rate = matches!(result.about, Some(Subject::MailboxRate | Subject::Rate));
+            result.fate != Fate::Deferred || self.in_doubt || !(self.connection_failed || is_rate)
+        };
+        let answered = self.results.iter().filter(is_answered);
+        let answered: Vec<u32> = answered.map(|result| result.recipient).collect();
+        let is_interrupted =
+            answered.len() < self.results.len() || self.unreadable || self.on_rate_limit.is_some();
+        let tries_max = if is_external {
+            1
+        } else if self.is_begun || self.unreadable || job.turns.len() > 1 {
+            TRIES_IF_SUSPECT
+        } else {
+            TRIES_MAX
+        };
+        Progress {
+            answered,
+            tries_max: is_interrupted.then_some(tries_max),
+        }
+    }
+
+    /// For the ledger. Versions below [`DOUBTS`] know no doubt, and those below [`FATES`] no spam.
+    pub(super) fn outcomes(
+        self,
+        message: MessageId,
+        level: u32,
+        deferral: Verdict,
+    ) -> Vec<Settled> {
+        let in_doubt = self.in_doubt && level >= DOUBTS;
+        let outcome = |result: RecipientResult| Settled {
+            message,
+            recipient: result.recipient,
+            verdict: match result.fate {
+                Fate::Delivered if self.without_dsn.contains(&result.recipient) => Verdict::Relayed,
+                Fate::Delivered => Verdict::Delivered,
+                Fate::Deferred if in_doubt => Verdict::InDoubt,
+                Fate::Deferred | Fate::Known => deferral,
+                Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,
+                Fate::Refused if level >= ROUNDS && is_for_all_nodes(&result) => {
+                    Verdict::RefusedForAll
+                }
+                Fate::Refused => Verdict::Refused,
+            },
+            reply: result.reply,
+        };
+        self.results.into_iter().map(outcome).collect()
+    }
+}
+
+/// Whether every node would get this refusal. One without a subject is the node's own, for an extension or a size that
+/// the server lacks.
+pub(super) fn is_for_all_nodes(refusal: &RecipientResult) -> bool {
+    refusal.about.is_none() || names_unknown_mailbox(&refusal.reply)
+}
+
+/// Returns some time after the worker was told to stop, unless the content was begun.
+async fn cut_off(stop: &CancellationToken, is_begun: &AtomicBool) {
+    stop.cancelled().await;
+    sleep(ANSWERS_TIME_MAX).await;
+    if is_begun.load(Ordering::Relaxed) {
+        pending::<()>().await;
+    }
+}
+
+/// What comes after an attempt. `delay` is the shortest wait of a message that was deferred.
+pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
+    let has = |about: fn(Subject) -> bool| {
+        let mut answers = attempt.results.iter().filter_map(|result| result.about);
+        answers.any(about)
+    };
+    let is_deferred = attempt.has_deferred();
+    if attempt.in_doubt {
+        After::Retry(retry::doubt_delay(job.entry.doubts.saturating_add(1)))
+    } else if attempt.connection_failed || attempt.on_rate_limit.is_some() {
+        After::UntilBack(delay)
+    } else if is_deferred && has(|about| about == Subject::MailboxRate) {
+        // From now on the mailbox has a pace, which decides when the message's turn comes.
+        After::Retry(Duration::ZERO)
+    } else if is_deferred && has(|about| matches!(about, Subject::Us(_))) {
+        After::Retry(retry::demand_delay(job.attempts.saturating_add(1)))
+    } else if is_deferred || attempt.unreadable {
+        After::Retry(delay)
+    } else if attempt.results.len() < job.turns.len() {
+        After::GoOn
+    } else {
+        After::Done
+    }
+}
+
+/// For the history: one event for all recipients with the same answer.
+fn note(
+    state: &DeliveryState,
+    connection: &Connection,
+    envelope: &Envelope,
+    outcome: &Outcome,
+    took: Duration,
+) {
+    let mut answers: Vec<(&str, &str, Vec<String>)> = Vec::new();
+    for result in &outcome.results {
+        let kind = match result.fate {
+            Fate::Delivered => "delivered",
+            Fate::Deferred | Fate::Known if outcome.in_doubt => "in_doubt",
+            Fate::Deferred | Fate::Known => "deferred",
+            Fate::Refused => "rejected",
+        };
+        let to = envelope.recipients.get(result.recipient as usize);
+        let to = to.map(|to| to.address.to_string());
+        let alike = answers
+            .iter_mut()
+            .find(|(known, reply, _)| (*known, *reply) == (kind, result.reply.as_str()));
+        match alike {
+            Some((.., recipients)) => recipients.extend(to),
+            None => answers.push((kind, &result.reply, to.into_iter().collect())),
+        }
+    }
+    for (kind, reply, to) in answers {
+        let answered = TraceEvent {
+            from: Some(envelope.reverse_path.as_str().to_owned()),
+            to,
+            text: reply.to_owned(),
+            domain: state.domain().to_string(),
+            primary: connection.address().to_string(),
+            ..history::about(kind, envelope.id)
+        };
+        state.cluster().note_lasting(answered, took);
+    }
+}
+
+fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outcome: &Outcome) {
+    let counters = &state.counters;
+    let count = |fate: Fate| outcome.results.iter().filter(|r| r.fate == fate).count();
+    let (delivered, deferred, refused) = (
+        count(Fate::Delivered),
+        count(Fate::Deferred),
+        count(Fate::Refused),
+    );
+    counters.delivered.inc_by(delivered as u64);
+    if delivered > 0 {
+        state.cluster().activity().delivered();
+    }
+    counters.deferred.inc_by(deferred as u64);
+    counters.refused.inc_by(refused as u64);
+    // The worst reply says most.
+    let reply = outcome
+        .results
+        .iter()
+        .max_by_key(|result| match result.fate {
+            Fate::Delivered => 0,
+            Fate::Deferred | Fate::Known => 1,
+            Fate::Refused => 2,
+        })
+        .map_or("", |result| result.reply.as_str());
+    tracing::info!(
+        msg = %envelope.id,
+        domain = %state.domain(),
+        primary = %connection.address(),
+        tls = connection.is_encrypted(),
+        delivered,
+        deferred,
+        refused,
+        in_doubt = outcome.in_doubt,
+        reply,
+        "delivery attempted"
+    );
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::rows::job;
+
+    fn result(recipient: u32, fate: Fate, about: Option<Subject>) -> RecipientResult {
+        RecipientResult {
+            recipient,
+            fate,
+            about,
+            reply: String::new(),
+        }
+    }
+
+    #[test]
+    fn a_message_that_the_primary_was_not_asked_about_waits_for_the_session_only() {
+        let attempt = Attempt {
+            on_rate_limit: Some("421 4.7.28 unusual rate of mail".to_owned()),
+            ..Attempt::default()
+        };
+        let delay = Duration::from_secs(2);
+        let after = |attempt: &Attempt| after(&job(1), attempt, delay);
+        assert_eq!(after(&attempt), After::UntilBack(delay));
+        assert_eq!(after(&Attempt::default()), After::GoOn);
+    }
+
+    #[test]
+    fn a_refusal_as_spam_is_recorded_as_such_once_the_upgrade_is_finalized() {
+        let (spam, unknown) = (
+            "550 5.7.1 Message rejected as spam",
+            "550 5.1.1 No such user",
+        );
+        for (reply, level, verdict) in [
+            (spam, FATES, Verdict::RefusedAsSpam),
+            (spam, FATES - 1, Verdict::Refused),
+            (unknown, FATES, Verdict::Refused),
+            (unknown, ROUNDS, Verdict::RefusedForAll),
+            (
+                "554 5.7.1 Recipient address rejected: Access denied",
+                ROUNDS,
+                Verdict::Refused,
+            ),
+        ] {
+            let refused = RecipientResult {
+                reply: reply.to_owned(),
+                ..result(0, Fate::Refused, Some(Subject::Mailbox))
+            };
+            let attempt = Attempt {
+                results: vec![refused],
+                ..Attempt::default()
+            };
+            let outcomes = attempt.outcomes(MessageId(1), level, Verdict::Deferred);
+            assert_eq!(outcomes[0].verdict, verdict);
+        }
+    }
+
+    #[test]
+    fn a_deferral_lets_later_mail_go_and_a_rate_limit_does_not() {
+        let attempt = Attempt {
+            results: vec![
+                result(0, Fate::Delivered, None),
+                result(1, Fate::Deferred, Some(Subject::Mailbox)),
+                result(2, Fate::Deferred, Some(Subject::MailboxRate)),
+                result(3, Fate::Refused, Some(Subject::Mailbox)),
+            ],
+            ..Attempt::default()
+        };
+        let progress = attempt.progress(&job(4), false);
+        assert_eq!(progress.answered, [0, 1, 3]);
+        assert_eq!(progress.tries_max, Some(TRIES_IF_SUSPECT));
+    }
+
+    #[test]
+    fn a_broken_connection_counts_against_a_message_as_far_as_the_primary_has_seen_it() {
+        let broken = |is_begun, in_doubt| Attempt {
+            results: vec![result(0, Fate::Deferred, None)],
+            connection_failed: true,
+            is_begun,
+            in_doubt,
+            ..Attempt::default()
+        };
+        for (attempt, is_external, answered, tries_max) in [
+            (broken(false, false), false, vec![], Some(TRIES_MAX)),
+            (broken(true, false), false, vec![], Some(TRIES_IF_SUSPECT)),
+            (broken(false, false), true, vec![], Some(1)),
+            (broken(true, true), false, vec![0], None),
+        ] {
+            let expected = Progress {
+                answered,
+                tries_max,
+            };
+            assert_eq!(attempt.progress(&job(1), is_external), expected);
+        }
+    }
+}

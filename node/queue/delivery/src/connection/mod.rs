@@ -1,0 +1,500 @@
+//! One worker: it has one session with the primary at a time, and delivers one message after another.
+
+pub(crate) mod session;
+pub(crate) mod tls_fallback;
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use holdfast_ledger::{KvError, Outcome, Seq, Verdict, level, query};
+use holdfast_mail::Envelope;
+use holdfast_mail::answer::{Demand, Subject};
+use holdfast_mail::routing::retry;
+use holdfast_system::select;
+use holdfast_transport::primary::dial::SESSIONS_MAX;
+use holdfast_transport::primary::failed_hosts::FailedHosts;
+use holdfast_transport::primary::target::Unreachable;
+use holdfast_transport::smtp_io::client::Connection;
+use tokio::sync::{Notify, mpsc};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::sync::CancellationToken;
+
+use crate::attempt::{Attempt, Offer, after};
+use crate::domain_delivery::recorder::Report;
+use crate::domain_delivery::state::{DeliveryState, jitter};
+use crate::queue::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
+use crate::queue::{After, Job};
+use crate::round::Step;
+use crate::servers::Seat;
+use session::{Session, Terms};
+
+/// How long a session without work stays open. New mail for a primary that is up then goes out at once, and the
+/// primary's connections are not occupied for long.
+const IDLE_KEPT: Duration = Duration::from_secs(2);
+
+/// How long each step may take until the next host is ready for a message that was deferred. What the first host has
+/// accepted is not recorded until then.
+const NEXT_HOST_WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// A server refuses one connection too many faster than it greets the others. So the refusal is judged after this time.
+const GREETING_TIME: Duration = Duration::from_millis(250);
+
+/// How a worker ended.
+pub(super) enum Ended {
+    Unreachable(Unreachable),
+    /// The connection broke during a message, or the primary closed it.
+    Lost,
+    /// There is no work, there are too many workers, or the worker was told to stop.
+    Quit,
+}
+
+/// What every worker of a domain gets.
+#[derive(Clone)]
+pub(super) struct Worker {
+    pub(super) state: Arc<DeliveryState>,
+    pub(super) reports: mpsc::UnboundedSender<Report>,
+    /// The number of workers.
+    pub(super) workers: Arc<AtomicUsize>,
+    pub(super) stop: CancellationToken,
+    /// This worker's part of the server's connections. `None`: the server is not known, or the customer has connected.
+    pub(super) seat: Option<Arc<Seat>>,
+}
+
+enum Next {
+    Job(Box<Job>),
+    LookAgain,
+    Leave,
+    /// The primary closed the connection.
+    Gone,
+}
+
+impl Worker {
+    /// Delivers messages until there are none, or the connection ends.
+    pub(super) async fn run(self, session: Option<Session>) -> Ended {
+        let state = &*self.state;
+        let opened = match session {
+            Some(session) => Ok(Some(session)),
+            None => self.connect().await,
+        };
+        let mut session = match opened {
+            Ok(Some(session)) => session,
+            Ok(None) => return Ended::Quit,
+            Err(why) if self.is_one_too_many(&why).await => return Ended::Quit,
+            Err(why) => return Ended::Unreachable(why),
+        };
+        self.begin(&session.connection);
+        let mut idle_since = Instant::now();
+        loop {
+            let leaves = self.stop.is_cancelled()
+                || !session.is_usable(state)
+                || state.is_crowded(self.workers.load(Ordering::Relaxed))
+                || self.seat.as_ref().is_some_and(|seat| seat.gives_way(false));
+            let next = if leaves {
+                Next::Leave
+            } else {
+                self.next(&mut session.connection, idle_since).await
+            };
+            match next {
+                Next::LookAgain => {}
+                Next::Gone => return Ended::Quit,
+                Next::Leave => {
+                    session.connection.quit().await;
+                    return Ended::Quit;
+                }
+                Next::Job(job) => match self.deliver(session, *job).await {
+                    Ok(next) => (session, idle_since) = (next, Instant::now()),
+                    Err(ended) => return ended,
+                },
+            }
+        }
+    }
+
+    async fn connect(&self) -> Result<Option<Session>, Unreachable> {
+        let since = self.state.begin_dialing();
+        let opened = self.open(&Terms::default(), Duration::MAX).await;
+        self.state.end_dialing(since);
+        if let Ok(Some(session)) = &opened {
+            self.state.mark_up(session.connection.address());
+        }
+        opened
+    }
+
+    /// Whether the server has refused this connection while others work. Then it has a limit, and is not away.
+    async fn is_one_too_many(&self, why: &Unreachable) -> bool {
+        let (Some(seat), Some(why)) = (&self.seat, why.turned_away()) else {
+            return false;
+        };
+        let mut limit = seat.refused();
+        if limit.is_none() && why.is_answer() {
+            sleep(GREETING_TIME).await;
+            limit = seat.refused();
+        }
+        if let Some(connections) = limit {
+            tracing::info!(domain = %self.state.domain(), connections, %why, "the primary takes no more connections");
+        }
+        limit.is_some()
+    }
+
+    /// `None`: mail goes another way now, or the worker was told to stop. Then another node may wait for the lease, and
+    /// a primary may take minutes to greet.
+    async fn open(
+        &self,
+        terms: &Terms,
+        wait_max: Duration,
+    ) -> Result<Option<Session>, Unreachable> {
+        select! {
+            opened = Session::open(&self.state, wait_max, terms) => opened,
+            () = self.stop.cancelled() => Ok(None),
+        }
+    }
+
+    fn begin(&self, connection: &Connection) {
+        self.state.counters.connections.inc();
+        if let Some(seat) = &self.seat {
+            seat.opened();
+        }
+        self.state.limit(connection.host(), connection.greeting());
+    }
+
+    /// The DNS says that no server accepts the domain's mail. Records all of it as refused, with `reply`.
+    pub(super) async fn refuse_all(self, reply: String) -> Ended {
+        let state = &*self.state;
+        while !self.stop.is_cancelled() {
+            let recorded = state.work.notified();
+            if let Some(job) = state.take() {
+                let message = job.entry.message;
+                tracing::info!(msg = %message, domain = %state.domain(), reply, "no server accepts it");
+                let refuse = |recipient: &u32| Outcome {
+                    message,
+                    recipient: *recipient,
+                    verdict: if state.level() >= level::ROUNDS {
+                        Verdict::RefusedForAll
+                    } else {
+                        Verdict::Refused
+                    },
+                    reply: reply.clone(),
+                };
+                let progress = Progress {
+                    answered: job.entry.pending.clone(),
+                    tries_max: None,
+                };
+                let outcomes = job.entry.pending.iter().map(refuse).collect();
+                self.report(job, &progress, outcomes, After::Done);
+            } else if state.is_drained() {
+                break;
+            } else {
+                select! {
+                    () = recorded => {}
+                    () = self.stop.cancelled() => {}
+                }
+            }
+        }
+        Ended::Quit
+    }
+
+    /// A look that finds nothing does not prolong the idle time, because the scheduler asks for one every few seconds.
+    async fn next(&self, connection: &mut Connection, idle_since: Instant) -> Next {
+        let work = self.state.work.notified();
+        if let Some(job) = self.state.take() {
+            return Next::Job(Box::new(job));
+        }
+        let wanted = async {
+            match &self.seat {
+                Some(seat) => seat.wanted().await,
+                None => pending().await,
+            }
+        };
+        select! {
+            () = work => Next::LookAgain,
+            () = wanted => Next::Leave,
+            () = self.stop.cancelled() => Next::Leave,
+            () = sleep_until(idle_since + IDLE_KEPT) => Next::Leave,
+            why = connection.until_closed() => {
+                tracing::debug!(domain = %self.state.domain(), %why, "idle session ended");
+                Next::Gone
+            }
+        }
+    }
+
+    /// Attempts one message and reports the result. Returns the session for the next one. `Err`: the worker ends.
+    async fn deliver(&self, session: Session, job: Job) -> Result<Session, Ended> {
+        let (seq, moves) = (job.entry.seq, Notify::new());
+        select! {
+            next = self.attempt(session, job, &moves) => next,
+            never = self.watch(seq, &moves) => match never {},
+        }
+    }
+
+    /// Tells the queue if the attempt makes no progress for long. A large message on a slow link makes progress.
+    async fn watch(&self, seq: Seq, moves: &Notify) -> Infallible {
+        let begun = Instant::now();
+        let mut has_content = false;
+        loop {
+            if let Some(seat) = &self.seat {
+                seat.moves();
+            }
+            if timeout(HANG_TIME, moves.notified()).await.is_err() {
+                break;
+            }
+            if !has_content {
+                self.state
+                    .hand_over
+                    .lock()
+                    .content_begins(seq, Instant::now());
+            }
+            has_content = true;
+        }
+        // A message whose content has begun cannot be left to another node: the server may have it.
+        if !has_content && let Ok(Some(row)) = self.state.row(seq) {
+            self.state.on_silence(&row, begun);
+        }
+        self.state.on_hang(seq);
+        pending().await
+    }
+
+    async fn attempt(
+        &self,
+        mut session: Session,
+        mut job: Job,
+        moves: &Notify,
+    ) -> Result<Session, Ended> {
+        let state = &*self.state;
+        let taken = Instant::now();
+        let envelope = match self.reread(&mut job) {
+            Ok(envelope) => envelope,
+            Err(after) => {
+                let progress = Progress {
+                    answered: Vec::new(),
+                    tries_max: matches!(after, After::Retry(_)).then_some(TRIES_IF_SUSPECT),
+                };
+                self.report(job, &progress, Vec::new(), after);
+                return Ok(session);
+            }
+        };
+        let sampling = match state.step(&job).await {
+            Step::Try(sampling) => sampling,
+            Step::Spare(outcomes) => {
+                let progress = Progress {
+                    answered: outcomes.iter().map(|outcome| outcome.recipient).collect(),
+                    tries_max: None,
+                };
+                self.report(job, &progress, outcomes, After::Done);
+                return Ok(session);
+            }
+        };
+        let mut terms = session.terms(state, job.entry.seq, &envelope);
+        if !session.fits(&terms) {
+            session = match self.reopen(session, &terms).await {
+                Ok(session) => session,
+                Err(ended) => {
+                    self.report(job, &Progress::default(), Vec::new(), After::GoOn);
+                    return Err(ended);
+                }
+            };
+        }
+        let recipients = job.turns.iter().map(|turn| turn.recipient).collect();
+        let offer = Offer {
+            state,
+            job: &job,
+            envelope: &envelope,
+            taken,
+            stop: &self.stop,
+            moves,
+        };
+        let mut attempt = Attempt::make(&offer, &mut session, recipients).await;
+        self.learn_about_tls(&session, job.entry.seq, &attempt);
+        session.failures = if attempt.has_delivered() {
+            0
+        } else {
+            session.failures.saturating_add(1)
+        };
+        if attempt.in_doubt && session.connection.has_others {
+            // This message goes to no other host now. Later ones need not end in the same way.
+            let hosts = state.cluster().cache::<FailedHosts>();
+            hosts.remember(state.domain(), session.connection.address());
+        }
+        let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
+            terms.tried.push(session.connection.address());
+            terms.avoid_tls = false;
+            tokio::spawn(session.connection.quit());
+            self.fail_over(terms, &offer, &mut attempt).await;
+            None
+        } else {
+            Some(session).filter(|_| !attempt.is_cut_off)
+        };
+        self.learn(&job, &attempt);
+        let after = after(&job, &attempt, self.delay(&job));
+        let next = if attempt.connection_failed {
+            Err(Ended::Lost)
+        } else {
+            session.ok_or(Ended::Quit)
+        };
+        let progress = attempt.progress(&job, state.is_external);
+        if let Some(sampling) = sampling {
+            sampling.end(&attempt);
+        }
+        let deferral = state.attempted(&job, &mut attempt, taken);
+        let outcomes = attempt.outcomes(job.entry.message, state.level(), deferral);
+        self.report(job, &progress, outcomes, after);
+        next
+    }
+
+    /// Whether TLS or clear text fails at the best host.
+    fn learn_about_tls(&self, session: &Session, seq: Seq, attempt: &Attempt) {
+        let (state, connection) = (&*self.state, &session.connection);
+        let is_encrypted = connection.is_encrypted();
+        if attempt.connection_failed && is_encrypted && connection.is_lost() {
+            state.on_tls_disconnect(seq, session.opened);
+        }
+        if attempt.has_delivered() {
+            state.delivered(seq, is_encrypted);
+        }
+        let mut answers = attempt.results.iter();
+        if !is_encrypted && answers.any(|it| it.about == Some(Subject::Us(Demand::Tls))) {
+            state.clear_text_refused();
+        }
+    }
+
+    /// Offers what was deferred to the next hosts, one after the other. If one of them accepts what the hosts before it
+    /// deferred for reasons of their own, later mail goes there first.
+    async fn fail_over(&self, mut terms: Terms, offer: &Offer<'_>, attempt: &mut Attempt) {
+        let (state, job) = (offer.state, offer.job);
+        let mut blamed: Vec<_> = terms
+            .tried
+            .iter()
+            .copied()
+            .filter(|_| attempt.blames_host())
+            .collect();
+        while terms.tried.len() < SESSIONS_MAX && state.lease.is_live() {
+            let Ok(Some(mut next)) = self.open(&terms, NEXT_HOST_WAIT_MAX).await else {
+                return;
+            };
+            state.counters.connections.inc();
+            let address = next.connection.address();
+            let answer = Attempt::make(offer, &mut next, attempt.for_next_host(job)).await;
+            if answer.has_delivered() {
+                for address in blamed.drain(..) {
+                    state
+                        .cluster()
+                        .cache::<FailedHosts>()
+                        .remember(state.domain(), address);
+                }
+            } else if answer.blames_host() {
+                blamed.push(address);
+            }
+            attempt.merge(answer);
+            terms.tried.push(address);
+            let goes_on = next.connection.has_others && !attempt.for_next_host(job).is_empty();
+            if next.connection.is_ready() {
+                // The outcome must not wait for the answer.
+                tokio::spawn(next.connection.quit());
+            }
+            if !goes_on {
+                return;
+            }
+        }
+    }
+
+    /// Reads the message again, because it may have expired or been deleted since its page was read. `Err`: there is
+    /// nothing to attempt.
+    fn reread(&self, job: &mut Job) -> Result<Arc<Envelope>, After> {
+        let state = &*self.state;
+        let message = job.entry.message;
+        let delay = self.delay(job);
+        let unreadable = |error: KvError| {
+            tracing::error!(msg = %message, %error, "a queued message cannot be read");
+            After::Retry(delay)
+        };
+        let row = state.row(job.entry.seq).map_err(unreadable)?;
+        job.entry = row.ok_or(After::Done)?;
+        let pending = &job.entry.pending;
+        job.turns.retain(|turn| pending.contains(&turn.recipient));
+        if job.turns.is_empty() {
+            // These recipients were decided meanwhile. There may be others.
+            return Err(After::GoOn);
+        }
+        let envelope = query::envelope(&state.cluster().view(), message).map_err(unreadable)?;
+        envelope.map(Arc::new).ok_or(After::Done)
+    }
+
+    /// Replaces the session by one that fits the next message. The old one ends first, because a primary may accept
+    /// only so many connections from this node.
+    async fn reopen(&self, old: Session, terms: &Terms) -> Result<Session, Ended> {
+        old.connection.quit().await;
+        let opened = self.open(terms, Duration::MAX).await;
+        let needs_tls = match &opened {
+            Ok(new) => new.as_ref().is_some_and(|it| it.connection.is_encrypted()),
+            Err(_) => true,
+        };
+        if terms.avoid_tls && needs_tls {
+            // The message must not wait for a way that does not exist.
+            self.state.clear_text_refused();
+        }
+        let new = opened.map_err(Ended::Unreachable)?.ok_or(Ended::Quit)?;
+        self.begin(&new.connection);
+        Ok(new)
+    }
+
+    /// What the attempt says about the primary and its mailboxes.
+    fn learn(&self, job: &Job, attempt: &Attempt) {
+        let state = &*self.state;
+        let counters = &state.counters;
+        counters.attempts.inc();
+        if attempt.unreadable {
+            counters.unreadable.inc();
+        }
+        if attempt.in_doubt {
+            counters.in_doubt.inc();
+        }
+        if attempt.connection_failed {
+            counters.lost.inc();
+            // The domain's delivery learns of it when this worker ends.
+            state.on_disconnect(job.entry.seq, &job.turns);
+        } else if attempt.asked {
+            state.answered(&job.turns, attempt);
+        }
+        if let Some(reply) = &attempt.on_rate_limit {
+            state.on_rate_limit(reply);
+        }
+    }
+
+    /// Ends the attempt. The next message of its lines may go at once. This one is settled when its outcomes are recorded.
+    fn report(&self, job: Job, progress: &Progress, outcomes: Vec<Outcome>, after: After) {
+        let row = job.entry;
+        self.state.finished(row.seq, progress);
+        if outcomes.is_empty() {
+            self.state.settle([(row.seq, after)]);
+        } else {
+            // The recorder ends only with the domain's delivery.
+            let _ = self.reports.send(Report {
+                row,
+                outcomes,
+                after,
+            });
+        }
+    }
+
+    fn delay(&self, job: &Job) -> Duration {
+        let attempt = job.attempts.saturating_add(1);
+        if self.state.is_external {
+            retry::external_delay(attempt)
+        } else {
+            // The try at the end of the time for greylisting decides whether another node goes on.
+            let now = self.state.cluster().time();
+            let left = job
+                .entry
+                .round
+                .greylisted_until(self.state.me(), now)
+                .since(now);
+            let delay = retry::delay(attempt, jitter());
+            if left.is_zero() {
+                delay
+            } else {
+                delay.min(left + retry::RETRY_DELAY_MIN)
+            }
+        }
+    }
+}

@@ -1,0 +1,500 @@
+//! What the workers of one domain share: its queue, the number of connections, and the lease.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::{Cluster, history};
+use holdfast_ledger::query::{Leaving, QueueEntry};
+use holdfast_ledger::{KvError, Seq, query};
+use holdfast_mail::{Domain, NodeId};
+use holdfast_storage::View;
+use holdfast_transport::primary::health;
+use holdfast_transport::primary::server::Server;
+use holdfast_transport::primary::target::Destination;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use crate::Options;
+use crate::attempt::Attempt;
+use crate::connection::tls_fallback::TlsFallback;
+use crate::lease::Lease;
+use crate::metrics::Counters;
+use crate::queue::dispatch::{Opening, QueueState, Rows, Unreadable};
+use crate::queue::mailboxes::{Limits, MailboxTurn};
+use crate::queue::order::Progress;
+use crate::queue::{After, Job, Page, QueuedMessage};
+use crate::round::{HandOver, Samples};
+use crate::servers::probes::{Permit, Probes};
+use crate::servers::{Place, ServerName, Servers};
+
+pub(crate) struct DeliveryState {
+    pub(crate) destination: Destination,
+    /// The domain belongs to no customer. Its server is tried rarely, and its refusals are final.
+    pub(crate) is_external: bool,
+    pub(crate) lease: Lease,
+    pub(crate) counters: Counters,
+    /// All domains share them.
+    probes: Arc<Probes>,
+    servers: Arc<Servers>,
+    connections_max: usize,
+    /// Cancelled when the delivery has nothing to send for the first time.
+    pub(crate) started: CancellationToken,
+    /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
+    per_minute: u32,
+    /// Wakes workers without work: there may be some.
+    pub(crate) work: Notify,
+    /// Wakes the domain's delivery: another worker may start, or a probe is wanted.
+    pub(crate) wake: Arc<Notify>,
+    flushes: AtomicU64,
+    /// The number of sessions that the primary accepted.
+    sessions: AtomicU64,
+    queue_state: Mutex<QueueState>,
+    tls_fallback: Mutex<TlsFallback>,
+    /// It may be locked while `queue_state` is, and not the other way round.
+    pub(crate) hand_over: Mutex<HandOver>,
+    pub(crate) samples: Arc<Samples>,
+    /// See [`ServerName::shared`].
+    pub(crate) shared_server: Mutex<Option<String>>,
+    /// While no mail is due and no session is open: when that ends.
+    idle_until: Mutex<Option<Instant>>,
+    gives_way: AtomicBool,
+    /// How often mail was said to be queued, new or again.
+    arrivals: AtomicU64,
+}
+
+impl DeliveryState {
+    pub(crate) fn new(
+        destination: Destination,
+        is_external: bool,
+        lease: Lease,
+        options: &Options,
+    ) -> Self {
+        let connections_max = options.connections_max.load(Ordering::Relaxed);
+        Self {
+            destination,
+            is_external,
+            lease,
+            counters: options.counters.clone(),
+            probes: Arc::clone(&options.probes),
+            servers: Arc::clone(&options.servers),
+            connections_max,
+            started: CancellationToken::new(),
+            per_minute: options.mailbox_per_minute.load(Ordering::Relaxed),
+            work: Notify::new(),
+            wake: Arc::default(),
+            flushes: AtomicU64::new(0),
+            sessions: AtomicU64::new(0),
+            queue_state: Mutex::new(QueueState::new(connections_max)),
+            tls_fallback: Mutex::default(),
+            hand_over: Mutex::default(),
+            samples: Arc::clone(&options.samples),
+            shared_server: Mutex::default(),
+            idle_until: Mutex::default(),
+            gives_way: AtomicBool::new(false),
+            arrivals: AtomicU64::new(0),
+        }
+    }
+
+    pub(crate) fn cluster(&self) -> &Cluster {
+        &self.destination.cluster
+    }
+
+    pub(crate) fn domain(&self) -> &Domain {
+        &self.destination.domain
+    }
+
+    /// The cluster's feature level. If it cannot be read, the first.
+    pub(crate) fn level(&self) -> u32 {
+        query::level(&self.cluster().view()).unwrap_or(1)
+    }
+
+    pub(crate) fn me(&self) -> NodeId {
+        self.cluster().me().id
+    }
+
+    /// There may be new mail.
+    pub(crate) fn on_new_mail(&self) {
+        self.queue_state().on_new_mail();
+        self.announce_work();
+    }
+
+    /// There is new mail.
+    pub(crate) fn on_arrival(&self) {
+        self.on_new_mail();
+        self.arrivals.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// Mail is back at its old place in the queue.
+    pub(crate) fn on_requeue(&self) {
+        self.queue_state().on_requeue();
+        self.arrivals.fetch_add(1, Ordering::Relaxed);
+        self.announce_work();
+    }
+
+    /// The domain's record has changed, so the primary may be another one.
+    pub(crate) fn on_domain_change(&self) {
+        self.queue_state().on_domain_change();
+        self.flush();
+    }
+
+    /// All mail is to be tried now: the primary is said to be back. Any client can say so, as often as it likes, so
+    /// connections that work stay as they are.
+    pub(crate) fn flush(&self) {
+        self.queue_state().flush(Instant::now());
+        self.flushes.fetch_add(1, Ordering::Relaxed);
+        self.announce_work();
+    }
+
+    /// Changes with every flush.
+    pub(crate) fn flushes(&self) -> u64 {
+        self.flushes.load(Ordering::Relaxed)
+    }
+
+    /// Changes when mail may have become due: it is new, back in the queue, or flushed.
+    pub(crate) fn work_mark(&self) -> u64 {
+        self.flushes() + self.arrivals.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn idle_until(&self) -> Option<Instant> {
+        *self.idle_until.lock()
+    }
+
+    /// Notes until when the delivery has nothing to do, if all its mail waits. Returns that time if it is to end now.
+    pub(crate) fn rests_until(&self, until: Option<Instant>) -> Option<Instant> {
+        let until = until.filter(|_| self.queue_state().is_idle());
+        *self.idle_until.lock() = until;
+        let gives_way = self.gives_way.swap(false, Ordering::Relaxed);
+        until.filter(|_| gives_way)
+    }
+
+    /// Another domain needs the place. The delivery ends if it still has nothing to do.
+    pub(crate) fn give_way(&self) {
+        self.gives_way.store(true, Ordering::Relaxed);
+        self.wake.notify_one();
+    }
+
+    /// All mail that is left waits for its time.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue_state().is_idle()
+    }
+
+    /// These messages wait no longer.
+    pub(crate) fn retry_now(&self, messages: &[Seq]) {
+        if !messages.is_empty() {
+            self.queue_state().retry_now(messages, Instant::now());
+            self.announce_work();
+        }
+    }
+
+    /// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
+    pub(crate) fn mark_up(&self, address: SocketAddr) {
+        let is_first = self.sessions.fetch_add(1, Ordering::Relaxed) == 0;
+        if is_first && health::is_recorded_down(self.cluster(), self.domain()) {
+            self.note("back", address.to_string(), String::new());
+        }
+        let activity = self.cluster().activity();
+        activity.reached(self.domain());
+        activity
+            .blocked()
+            .reached(self.me(), self.domain().as_str());
+        health::mark_up(self.cluster(), self.domain());
+    }
+
+    /// The primary has accepted a session after an outage.
+    pub(crate) fn record_recovery(&self) {
+        self.sessions.fetch_add(1, Ordering::Relaxed);
+        self.cluster().activity().reached(self.domain());
+        health::record_recovery(self.cluster(), self.domain());
+    }
+
+    /// For the history: the primary went away, or is back.
+    pub(crate) fn note(&self, kind: &str, primary: String, text: String) {
+        self.cluster().note(TraceEvent {
+            domain: self.domain().to_string(),
+            primary,
+            text,
+            ..history::trace_event(kind)
+        });
+    }
+
+    /// Changes with every session.
+    pub(crate) fn sessions(&self) -> u64 {
+        self.sessions.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn server(&self) -> Option<Server> {
+        Server::of_domain(self.cluster(), self.domain())
+    }
+
+    /// The domain's place among those that want connections to its server.
+    pub(crate) fn place_at(&self, server: ServerName) -> Place {
+        *self.shared_server.lock() = server.shared();
+        let (domain, wake) = (self.domain().clone(), Arc::clone(&self.wake));
+        Place::new(
+            Arc::clone(&self.servers),
+            server,
+            self.connections_max,
+            domain,
+            wake,
+        )
+    }
+
+    /// `None`: this node probes too many primaries, or this one for too many domains.
+    pub(crate) fn probe_permit(&self) -> Option<Permit> {
+        self.probes.permit(self.server())
+    }
+
+    /// The primary answered a probe.
+    pub(crate) fn on_primary_back(&self) {
+        self.queue_state().on_primary_back(Instant::now());
+    }
+
+    /// A state that cannot be read gives no way to the primary either, and that is reported.
+    pub(crate) fn is_stopped(&self) -> bool {
+        matches!(
+            self.cluster().may_leave(self.domain()),
+            Ok(Leaving::Stopped(_) | Leaving::Rehearsal)
+        )
+    }
+
+    /// The next message, for a worker that has a session.
+    pub(crate) fn take(&self) -> Option<Job> {
+        if !self.lease.is_live() || self.is_stopped() {
+            return None;
+        }
+        self.queue_state().take(self, Instant::now())
+    }
+
+    /// Whether one more worker than `workers` has something to do. Wakes workers without work if there is some for
+    /// them.
+    pub(crate) fn opening(&self, workers: usize) -> Opening {
+        let opening = self.queue_state().opening(self, workers, Instant::now());
+        if matches!(opening, Opening::ForIdle(_)) {
+            self.work.notify_waiters();
+        }
+        opening
+    }
+
+    /// There are more workers than the primary should get connections.
+    pub(crate) fn is_crowded(&self, workers: usize) -> bool {
+        self.queue_state().is_crowded(workers, Instant::now())
+    }
+
+    /// A worker begins to open a session. Returns the time for [`Self::end_dialing`].
+    pub(crate) fn begin_dialing(&self) -> Instant {
+        let now = Instant::now();
+        self.queue_state().begin_dialing(now);
+        now
+    }
+
+    /// The worker that began then has its session, or failed.
+    pub(crate) fn end_dialing(&self, since: Instant) {
+        self.queue_state().end_dialing(since);
+    }
+
+    /// Sets the limits of a primary with that name and greeting, and those of the domain.
+    pub(crate) fn limit(&self, host: &str, greeting: &str) {
+        let published = Limits::of(host, greeting);
+        let mut limits = match self.per_minute {
+            0 => published,
+            number => Limits::a_minute(number),
+        };
+        let both = [published.connections, self.own_connections()];
+        limits.connections = both.into_iter().flatten().min();
+        self.queue_state().limit(limits);
+    }
+
+    /// The domain's own limit.
+    fn own_connections(&self) -> Option<usize> {
+        match query::policy(&self.cluster().view(), self.domain()) {
+            Ok(policy) => policy.connections?.try_into().ok(),
+            Err(error) => {
+                tracing::error!(domain = %self.domain(), %error, "the policy cannot be read; using one connection");
+                Some(1)
+            }
+        }
+    }
+
+    /// The attempt at a message makes no progress. The mail behind it may go.
+    pub(crate) fn on_hang(&self, seq: Seq) {
+        self.queue_state().on_hang(seq);
+        self.announce_work();
+    }
+
+    /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
+    pub(crate) fn finished(&self, seq: Seq, progress: &Progress) {
+        self.queue_state().finished(seq, progress, Instant::now());
+    }
+
+    /// The primary answered about a message.
+    pub(crate) fn answered(&self, turns: &[MailboxTurn], attempt: &Attempt) {
+        let now = Instant::now();
+        if self.queue_state().answered(turns, attempt, jitter(), now) {
+            self.wake.notify_one();
+        }
+    }
+
+    /// The connection broke in the middle of the message, which is for these mailboxes.
+    pub(crate) fn on_disconnect(&self, seq: Seq, turns: &[MailboxTurn]) {
+        self.queue_state().on_disconnect(seq, turns, Instant::now());
+    }
+
+    /// Whether the primary may be up although a connection broke.
+    pub(crate) fn may_be_up(&self) -> bool {
+        self.queue_state().may_be_up()
+    }
+
+    /// The primary is up, and accepted no mail because of a rate limit. `why` is for operators.
+    pub(crate) fn on_rate_limit(&self, why: &str) {
+        tracing::info!(domain = %self.domain(), why, "the primary limits the rate, mail waits");
+        self.cluster().activity().failed(self.domain(), why);
+        self.queue_state().on_rate_limit(jitter(), Instant::now());
+    }
+
+    /// A connection could not be made, or broke, while other workers go on.
+    pub(crate) fn failed(&self, backoff: Option<Duration>) {
+        self.queue_state().failed(backoff, Instant::now());
+    }
+
+    /// A session under TLS that was opened then broke in the middle of the message.
+    pub(crate) fn on_tls_disconnect(&self, message: Seq, opened: Instant) {
+        self.tls_fallback()
+            .on_disconnect(message, opened, Instant::now());
+    }
+
+    /// The primary accepts no mail in clear text.
+    pub(crate) fn clear_text_refused(&self) {
+        self.tls_fallback().clear_text_refused();
+    }
+
+    pub(crate) fn delivered(&self, message: Seq, is_encrypted: bool) {
+        self.tls_fallback().delivered(message, is_encrypted);
+        let blocked = self.cluster().activity().blocked();
+        blocked.clear(self.me(), self.server_for_operators());
+    }
+
+    /// Whether TLS has failed so often that the message goes in clear text, if the route allows it.
+    pub(crate) fn avoids_tls(&self, message: Seq) -> bool {
+        self.tls_fallback().is_due(message, Instant::now())
+    }
+
+    /// The outcomes of these messages are committed.
+    pub(crate) fn recorded(&self, messages: impl IntoIterator<Item = Seq>) {
+        let mut queue_state = self.queue_state();
+        for seq in messages {
+            queue_state.recorded(seq);
+        }
+        drop(queue_state);
+        self.announce_work();
+    }
+
+    /// Attempts are over, and the view shows what was recorded of them.
+    pub(crate) fn settle(&self, attempts: impl IntoIterator<Item = (Seq, After)>) {
+        let mut queue_state = self.queue_state();
+        let now = Instant::now();
+        for (seq, after) in attempts {
+            queue_state.settle(seq, after, now);
+        }
+        drop(queue_state);
+        self.announce_work();
+    }
+
+    pub(crate) fn is_all_sent(&self) -> bool {
+        self.queue_state().is_all_sent()
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.queue_state().is_drained()
+    }
+
+    /// Whether the ledger has queued mail for the domain.
+    pub(crate) fn has_mail(&self) -> Result<bool, KvError> {
+        Ok(query::pending(&self.cluster().view(), self.domain())? > 0)
+    }
+
+    /// The row as the view has it now.
+    pub(crate) fn row(&self, seq: Seq) -> Result<Option<QueueEntry>, KvError> {
+        query::queued_at(&self.cluster().view(), self.domain(), seq)
+    }
+
+    fn announce_work(&self) {
+        self.work.notify_waiters();
+        self.wake.notify_one();
+    }
+
+    fn unreadable(&self, error: &KvError) -> Unreadable {
+        tracing::error!(domain = %self.domain(), %error, "queued mail cannot be listed");
+        Unreadable
+    }
+
+    fn queued(
+        &self,
+        view: &View,
+        entry: QueueEntry,
+        now: Instant,
+    ) -> Result<QueuedMessage, KvError> {
+        // A message that is gone by now is noticed when it is taken.
+        let envelope = query::envelope(view, entry.message)?;
+        let turns = envelope.map(|envelope| MailboxTurn::of(&envelope, &entry.pending));
+        let clock = self.cluster().time();
+        // The next node could not try a message in doubt yet, so two such messages would move the lease to and fro.
+        if entry.round.failed.contains(&self.me()) && !entry.round.is_in_doubt() {
+            self.wait_for_others(&entry);
+        }
+        let is_my_turn = entry.round.waits_for(self.me());
+        let not_before = entry.retry_at.filter(|at| *at > clock && !is_my_turn);
+        Ok(QueuedMessage {
+            turns: turns.unwrap_or_default(),
+            not_before: not_before.map(|at| now + at.since(clock)),
+            entry,
+        })
+    }
+
+    /// A worker that panicked leaves nothing half-done here, because every change is one call.
+    fn queue_state(&self) -> MutexGuard<'_, QueueState> {
+        self.queue_state.lock()
+    }
+
+    fn tls_fallback(&self) -> MutexGuard<'_, TlsFallback> {
+        self.tls_fallback.lock()
+    }
+}
+
+impl Rows for DeliveryState {
+    fn read_row(&self, seq: Seq, now: Instant) -> Result<Option<QueuedMessage>, Unreadable> {
+        let row = self.row(seq).map_err(|error| self.unreadable(&error))?;
+        let view = self.cluster().view();
+        let queued = row.map(|row| self.queued(&view, row, now)).transpose();
+        queued.map_err(|error| self.unreadable(&error))
+    }
+
+    fn read_page(
+        &self,
+        after: Option<Seq>,
+        limit: usize,
+        is_new: &dyn Fn(&QueueEntry) -> bool,
+        now: Instant,
+    ) -> Result<Page, Unreadable> {
+        let view = self.cluster().view();
+        let rows = query::queued(&view, self.domain(), after, limit);
+        let rows = rows.map_err(|error| self.unreadable(&error))?;
+        let seqs = rows.iter().map(|row| row.seq).collect();
+        let new: Vec<QueueEntry> = rows.into_iter().filter(|row| is_new(row)).collect();
+        query::prefetch_queued(&view, self.domain(), new.iter().map(|row| row.message))
+            .map_err(|error| self.unreadable(&error))?;
+        let new = new.into_iter().map(|row| self.queued(&view, row, now));
+        let new = new.collect::<Result<_, _>>();
+        let new = new.map_err(|error| self.unreadable(&error))?;
+        Ok(Page { seqs, new })
+    }
+}
+
+/// Spreads retries. Without randomness messages are retried together, which does no harm.
+pub(crate) fn jitter() -> u32 {
+    u32::from_be_bytes(holdfast_system::random())
+}

@@ -1,0 +1,504 @@
+//! Which node delivers for a domain, and when to request the lease.
+//!
+//! Pure. Every node ranks the members for a domain in the same way, without messages. The first one requests the lease at
+//! once, and each next one a little later. So the log is not filled with requests that fail, and a dead member costs only
+//! a moment.
+//!
+//! The lease of another node is free when it was not renewed for its time, by this node's steady clock. Logged time can
+//! jump ahead, and the ledger would then grant a lease that its holder still uses. And no node can renew during an
+//! election, so each gets a moment for that afterwards.
+
+use std::collections::{BTreeMap, HashMap};
+use std::time::Duration;
+
+use holdfast_context::LEASE_TTL;
+use holdfast_ledger::query::Lease;
+use holdfast_mail::routing::retry;
+use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
+use tokio::time::Instant;
+
+/// How much earlier than for the others a lease lapses for its holder: for clocks that differ, and for bytes under way.
+pub(crate) const LEASE_MARGIN: Duration = Duration::from_secs(1);
+
+/// How often leases are renewed.
+pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(2);
+
+/// How much later each next rank requests the lease. A proposal takes less, even between continents.
+pub(crate) const RANK_DELAY: Duration = Duration::from_millis(1500);
+
+/// The time until the next request after a refused or lost one.
+pub(crate) const ASK_AGAIN: Duration = Duration::from_secs(1);
+
+/// How long after an election, or any other break of the log, no node takes another one's lease. A holder always has a
+/// renewal under way then.
+const RENEWAL_TIME: Duration = Duration::from_secs(2);
+
+/// How long a node comes last for a domain whose server has blocked it.
+const LAST_RANK_TIME: Duration = Duration::from_secs(3600);
+
+/// How long until a node tries a primary again that is away, if it has no permit to probe it.
+const POSTPONE_TIME: Duration = Duration::from_secs(120);
+
+/// How long until a node asks again for a place at a server where too many domains wait.
+const CROWDED_TIME: Duration = Duration::from_secs(10);
+
+/// The domains with mail that this node does not deliver for.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    domains: BTreeMap<Domain, Watched>,
+    /// How often in a row this node did not reach the server of an external domain.
+    rests: BTreeMap<Domain, u32>,
+    /// When this node has given each of these domains to another one.
+    handed_over: HashMap<Domain, Instant>,
+}
+
+/// A lease in this node's view, and since when it has not changed.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Sighting {
+    lease: Option<Lease>,
+    since: Instant,
+}
+
+impl Sighting {
+    pub(crate) fn new(lease: Option<Lease>, now: Instant) -> Self {
+        Self { lease, since: now }
+    }
+
+    /// Returns whether the lease has changed.
+    pub(crate) fn see(&mut self, lease: Option<Lease>, now: Instant) -> bool {
+        let has_changed = self.lease != lease;
+        if has_changed {
+            *self = Self::new(lease, now);
+        }
+        has_changed
+    }
+
+    /// From when this node may request the lease. `None`: not while the log is not steady.
+    pub(crate) fn free_from(&self, me: NodeId, steady_since: Option<Instant>) -> Option<Instant> {
+        match self.lease {
+            Some(_) if mutant("election-ends-leases") => Some(self.since + LEASE_TTL),
+            Some(lease) if lease.node != me => {
+                Some((self.since + LEASE_TTL).max(steady_since? + RENEWAL_TIME))
+            }
+            _ => Some(self.since),
+        }
+    }
+
+    /// The members that take turns at requesting the lease. If it is free, its last holder is silent.
+    pub(crate) fn rivals(lease: Option<Lease>, me: NodeId, members: &mut Vec<NodeId>) {
+        members.retain(|node| *node == me || lease.is_none_or(|it| it.node != *node));
+    }
+}
+
+#[derive(Debug)]
+struct Watched {
+    seen: Sighting,
+    /// The epoch of this node's last lease. A later one in its name is from another node.
+    own_epoch: u64,
+    /// Only its turn keeps this node from requesting the lease.
+    is_free: bool,
+    ask_from: Instant,
+    /// When to decide again.
+    look_at: Instant,
+    /// An attempt was asked for, and no node has taken the lease since.
+    is_requested: bool,
+    /// It waits only because none of its mail was due.
+    is_idle: bool,
+}
+
+impl Watched {
+    fn new(now: Instant, ask_from: Instant) -> Self {
+        Self {
+            seen: Sighting::new(None, now),
+            own_epoch: 0,
+            is_free: false,
+            ask_from,
+            look_at: ask_from,
+            is_requested: false,
+            is_idle: false,
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Decision {
+    Acquire,
+    /// Decide again at this time, or earlier after a change.
+    Wait(Instant),
+}
+
+/// What a decision depends on.
+pub(crate) struct PolicyInputs<'a> {
+    /// This node's rank for the domain. Rank 0 requests the lease first.
+    pub(crate) rank: usize,
+    /// The number of ranks.
+    pub(crate) ranks: usize,
+    /// The lease in this node's view.
+    pub(crate) lease: Option<Lease>,
+    pub(crate) me: NodeId,
+    /// The cluster's time.
+    pub(crate) clock: Timestamp,
+    /// Since when entries have committed without a break.
+    pub(crate) steady_since: Option<Instant>,
+    pub(crate) domain: &'a Domain,
+}
+
+impl Plan {
+    pub(crate) fn decide(&mut self, inputs: PolicyInputs<'_>, now: Instant) -> Decision {
+        let PolicyInputs { lease, me, .. } = inputs;
+        let watched = self.domains.entry(inputs.domain.clone());
+        let watched = watched.or_insert_with(|| Watched::new(now, now));
+        // Another node has handed it over, or this node had it before a restart.
+        let is_given = lease.is_some_and(|it| it.node == me && it.epoch > watched.own_epoch);
+        if watched.seen.see(lease, now) {
+            watched.is_requested &= lease.is_none();
+            if is_given {
+                watched.ask_from = now;
+            }
+        }
+        let handed_over = self.handed_over.get(inputs.domain);
+        let rank = match handed_over.filter(|at| now < **at + LAST_RANK_TIME) {
+            _ if is_given => 0,
+            Some(_) => inputs.rank + inputs.ranks,
+            None => inputs.rank,
+        };
+        let delay = RANK_DELAY.saturating_mul(u32::try_from(rank).unwrap_or(u32::MAX));
+        let free_from = watched.seen.free_from(me, inputs.steady_since);
+        let at = free_from.map_or(now + ASK_AGAIN, |at| at + delay);
+        let at = at.max(watched.ask_from);
+        watched.is_free = lease.is_none_or(|it| it.node == me || it.until <= inputs.clock);
+        watched.look_at = at;
+        if at <= now {
+            Decision::Acquire
+        } else {
+            Decision::Wait(at)
+        }
+    }
+
+    /// This node's lease with that epoch has ended. Its view may still show it.
+    pub(crate) fn ended(&mut self, domain: Domain, epoch: u64, now: Instant) {
+        let watched = self.domains.entry(domain);
+        watched.or_insert_with(|| Watched::new(now, now)).own_epoch = epoch;
+    }
+
+    /// The lease was not granted, or the answer was lost.
+    pub(crate) fn refused(&mut self, domain: &Domain, now: Instant) {
+        if let Some(watched) = self.domains.get_mut(domain) {
+            watched.ask_from = now + ASK_AGAIN;
+            watched.look_at = watched.ask_from;
+        }
+    }
+
+    /// The domain's server blocks this node, and another one has the lease now.
+    pub(crate) fn handed_over(&mut self, domain: Domain, now: Instant) {
+        if self.handed_over.len() == self.handed_over.capacity() {
+            self.handed_over.retain(|_, at| now < *at + LAST_RANK_TIME);
+        }
+        self.handed_over.insert(domain, now);
+    }
+
+    /// A round has ended so long ago, and this node goes on. That overrules a hand-over before it.
+    pub(crate) fn preferred(&mut self, domain: &Domain, ago: Duration, now: Instant) {
+        if self
+            .handed_over
+            .get(domain)
+            .is_some_and(|at| *at + ago <= now)
+        {
+            self.handed_over.remove(domain);
+        }
+    }
+
+    /// Nothing is due before `until`, and another domain needs the place.
+    pub(crate) fn idle(&mut self, domain: Domain, now: Instant, until: Instant) {
+        let watched = Watched {
+            is_idle: true,
+            ..Watched::new(now, until)
+        };
+        self.domains.insert(domain, watched);
+    }
+
+    /// Mail of this domain may be due earlier than was known. `None`: that of any domain.
+    pub(crate) fn wake(&mut self, domain: Option<&Domain>, now: Instant) {
+        let wake = |watched: &mut Watched| {
+            if std::mem::take(&mut watched.is_idle) {
+                (watched.ask_from, watched.look_at) = (now, now);
+            }
+        };
+        match domain {
+            Some(domain) => self.domains.get_mut(domain).into_iter().for_each(wake),
+            None => self.domains.values_mut().for_each(wake),
+        }
+    }
+
+    /// Whether this node's last attempt at the server of an external domain has failed.
+    pub(crate) fn has_rested(&self, domain: &Domain) -> bool {
+        self.rests.contains_key(domain)
+    }
+
+    /// The server of an external domain was not reached. This node tries it again much later, and later each time. The
+    /// other nodes also try it, because the fault may be in this node's network. Returns the time until the next attempt.
+    pub(crate) fn rest(&mut self, domain: Domain, now: Instant) -> Duration {
+        let times = self.rests.entry(domain.clone()).or_default();
+        *times = times.saturating_add(1);
+        let delay = retry::external_delay(*times);
+        self.leave_until(domain, now, now + delay);
+        delay
+    }
+
+    /// Too many domains wait for a connection to the domain's server.
+    pub(crate) fn make_room(&mut self, domain: Domain, now: Instant) {
+        self.leave_until(domain, now, now + CROWDED_TIME);
+    }
+
+    /// The primary is away, and there is no permit to probe it. Returns the time until the next attempt.
+    pub(crate) fn postpone(&mut self, domain: Domain, now: Instant) -> Duration {
+        self.leave_until(domain, now, now + POSTPONE_TIME);
+        POSTPONE_TIME
+    }
+
+    /// Whether this node does not request the lease now, whatever the ledger says.
+    pub(crate) fn leaves(&self, domain: &Domain, now: Instant) -> bool {
+        self.domains
+            .get(domain)
+            .is_some_and(|watched| now < watched.ask_from)
+    }
+
+    /// The primary is said to be back, so there is no reason to wait.
+    pub(crate) fn ask_now(&mut self, domain: &Domain, now: Instant) {
+        if let Some(watched) = self.domains.get_mut(domain) {
+            watched.ask_from = now;
+            watched.look_at = now;
+            watched.is_requested = true;
+        }
+    }
+
+    /// Whether the domain is to be tried, whatever the probes of other domains show.
+    pub(crate) fn is_requested(&self, domain: &Domain) -> bool {
+        self.domains.get(domain).is_some_and(|it| it.is_requested)
+    }
+
+    /// The server of an external domain was reached, or there is no more mail for it.
+    pub(crate) fn reached(&mut self, domain: &Domain) {
+        self.rests.remove(domain);
+    }
+
+    fn leave_until(&mut self, domain: Domain, now: Instant, until: Instant) {
+        self.domains.insert(domain, Watched::new(now, until));
+    }
+
+    /// There is nothing to decide: this node has the lease, or there is no mail.
+    pub(crate) fn forget(&mut self, domain: &Domain) {
+        self.domains.remove(domain);
+    }
+
+    /// Whether only this node's rank keeps it from requesting a lease.
+    pub(crate) fn waits_for_its_turn(&self, now: Instant) -> bool {
+        let is_free = |it: &Watched| it.ask_from <= now && it.is_free;
+        self.domains.values().any(is_free)
+    }
+
+    /// The domains whose next decision is due.
+    pub(crate) fn due(&self, now: Instant) -> Vec<Domain> {
+        self.domains
+            .iter()
+            .filter(|(_, watched)| watched.look_at <= now)
+            .map(|(domain, _)| domain.clone())
+            .collect()
+    }
+}
+
+/// Until when the holder may deliver. The time counts from before the request, because the entry may have been logged at
+/// any time since.
+pub(crate) fn deliver_until(asked: Instant) -> Instant {
+    asked + (LEASE_TTL - LEASE_MARGIN)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn domain(name: &str) -> Domain {
+        Domain::parse(name).unwrap()
+    }
+
+    fn lease(node: u64, epoch: u64, until: u64) -> Option<Lease> {
+        Some(Lease {
+            node: NodeId(node),
+            epoch,
+            until: Timestamp(until),
+        })
+    }
+
+    /// Decides at `clock` milliseconds, for node 1.
+    fn decide(
+        plan: &mut Plan,
+        start: Instant,
+        clock: u64,
+        rank: usize,
+        lease: Option<Lease>,
+    ) -> Decision {
+        decide_after(plan, start, clock, rank, lease, Some(0))
+    }
+
+    /// The same, if the log has been steady since `steady` milliseconds.
+    fn decide_after(
+        plan: &mut Plan,
+        start: Instant,
+        clock: u64,
+        rank: usize,
+        lease: Option<Lease>,
+        steady: Option<u64>,
+    ) -> Decision {
+        let domain = domain("x.y");
+        let inputs = PolicyInputs {
+            rank,
+            ranks: 3,
+            lease,
+            me: NodeId(1),
+            clock: Timestamp(clock),
+            steady_since: steady.map(|ms| start + Duration::from_millis(ms)),
+            domain: &domain,
+        };
+        plan.decide(inputs, start + Duration::from_millis(clock))
+    }
+
+    #[test]
+    fn the_first_rank_requests_the_lease_at_once_and_the_others_in_turn() {
+        let start = Instant::now();
+        for (place, after_ms) in [(0, 0), (1, 1500), (2, 3000)] {
+            let mut plan = Plan::default();
+            for clock in (0..after_ms).step_by(100) {
+                let at = start + Duration::from_millis(after_ms);
+                let decision = decide(&mut plan, start, clock, place, None);
+                assert_eq!(decision, Decision::Wait(at), "{clock}");
+            }
+            assert_eq!(
+                decide(&mut plan, start, after_ms, place, None),
+                Decision::Acquire
+            );
+        }
+    }
+
+    #[test]
+    fn a_lease_that_is_renewed_is_left_alone() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        for clock in (0..60_000).step_by(500) {
+            let renewed = lease(5, 7, clock / 2000 * 2000 + 6000);
+            assert!(matches!(
+                decide(&mut plan, start, clock, 0, renewed),
+                Decision::Wait(_)
+            ));
+        }
+    }
+
+    #[test]
+    fn a_lease_is_taken_over_when_it_was_not_renewed_for_its_time_whatever_the_clocks_say() {
+        for until in [0, 4000, 1_000_000] {
+            let (mut plan, start) = (Plan::default(), Instant::now());
+            let held = lease(5, 7, until);
+            let free = Decision::Wait(start + LEASE_TTL);
+            assert_eq!(decide(&mut plan, start, 0, 0, held), free);
+            assert_eq!(decide(&mut plan, start, 5900, 0, held), free);
+            assert_eq!(decide(&mut plan, start, 6000, 0, held), Decision::Acquire);
+        }
+    }
+
+    #[test]
+    fn however_often_delivery_is_requested_the_nodes_after_a_dead_one_get_their_turn() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let held = lease(5, 7, 4000);
+        for clock in (0..9000).step_by(500) {
+            let now = start + Duration::from_millis(clock);
+            plan.ask_now(&domain("x.y"), now);
+            let decision = decide(&mut plan, start, clock, 2, held);
+            assert!(matches!(decision, Decision::Wait(_)), "{clock}");
+        }
+        assert_eq!(decide(&mut plan, start, 9000, 2, held), Decision::Acquire);
+    }
+
+    #[test]
+    fn after_a_restart_a_node_requests_its_own_lease_at_once() {
+        let mut plan = Plan::default();
+        let ours = lease(1, 7, 1_000_000);
+        assert_eq!(
+            decide(&mut plan, Instant::now(), 0, 0, ours),
+            Decision::Acquire
+        );
+    }
+
+    #[test]
+    fn an_external_server_that_is_down_is_tried_less_and_less_often_until_it_answers() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let (name, minute) = (domain("x.y"), 60_000);
+        let mut clock = 0;
+        for wait in [5, 10, 20] {
+            plan.forget(&name);
+            plan.rest(name.clone(), start + Duration::from_millis(clock));
+            let until = clock + wait * minute;
+            assert!(matches!(
+                decide(&mut plan, start, until - 1, 0, None),
+                Decision::Wait(_)
+            ));
+            assert_eq!(decide(&mut plan, start, until, 0, None), Decision::Acquire);
+            clock = until;
+        }
+        plan.reached(&name);
+        plan.rest(name.clone(), start + Duration::from_millis(clock));
+        let until = clock + 5 * minute;
+        assert_eq!(decide(&mut plan, start, until, 0, None), Decision::Acquire);
+    }
+
+    #[test]
+    fn after_an_election_a_holder_has_time_to_renew() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let held = lease(5, 7, 6000);
+        for (clock, steady, acquires) in [
+            (0, Some(0), false),
+            (7000, None, false),
+            (9000, Some(9000), false),
+            (10_900, Some(9000), false),
+            (11_000, Some(9000), true),
+        ] {
+            let decision = decide_after(&mut plan, start, clock, 0, held, steady);
+            assert_eq!(decision == Decision::Acquire, acquires, "{clock}");
+        }
+    }
+
+    #[test]
+    fn a_node_that_has_handed_a_domain_over_comes_last_unless_it_is_given_the_lease() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        plan.handed_over(domain("x.y"), start);
+        plan.ended(domain("x.y"), 7, start);
+        let last = Decision::Wait(start + 3 * RANK_DELAY);
+        assert_eq!(decide(&mut plan, start, 0, 0, lease(1, 7, 6000)), last);
+        assert_eq!(decide(&mut plan, start, 0, 0, None), last);
+        let given = lease(1, 9, 7000);
+        assert_eq!(decide(&mut plan, start, 1000, 2, given), Decision::Acquire);
+    }
+
+    #[test]
+    fn a_domain_that_has_given_its_place_away_returns_for_new_mail() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        let (name, due) = (domain("x.y"), start + Duration::from_secs(600));
+        plan.idle(name.clone(), start, due);
+        assert_eq!(decide(&mut plan, start, 10, 0, None), Decision::Wait(due));
+        plan.wake(Some(&name), start);
+        assert_eq!(decide(&mut plan, start, 20, 0, None), Decision::Acquire);
+        // A server that is down is not tried for each new message.
+        plan.rest(name.clone(), start);
+        plan.wake(None, start);
+        assert!(plan.leaves(&name, start));
+    }
+
+    #[test]
+    fn a_refused_request_is_not_repeated_at_once() {
+        let (mut plan, start) = (Plan::default(), Instant::now());
+        assert_eq!(decide(&mut plan, start, 0, 0, None), Decision::Acquire);
+        plan.refused(&domain("x.y"), start);
+        assert!(matches!(
+            decide(&mut plan, start, 10, 0, None),
+            Decision::Wait(_)
+        ));
+        assert_eq!(decide(&mut plan, start, 1000, 0, None), Decision::Acquire);
+    }
+}

@@ -1,0 +1,227 @@
+//! How many connections a primary gets, and when to back off.
+//!
+//! Pure. A primary that has just come back gets one connection, and another with every message that it judges. At the
+//! first sign of trouble it gets half as many. From then on it gets one more after as many messages as it has
+//! connections, so that the rate settles just below what the primary can bear.
+
+use std::time::Duration;
+
+use holdfast_mail::routing::retry;
+
+/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before retries back off. A
+/// full mailbox or a greylisted sender is no such reason.
+pub(crate) const DEFERRALS_IN_A_ROW_MAX: u32 = 20;
+
+/// The longest back-off between two attempts at a primary that is up and defers everything.
+pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+pub(crate) struct Window {
+    configured: usize,
+    /// What the primary's provider publishes as its limit.
+    published: Option<usize>,
+    size: usize,
+    /// Messages accepted since the size last changed. It counts only if `cautious`.
+    taken: usize,
+    /// There was trouble since the primary was found up.
+    cautious: bool,
+    deferrals_in_a_row: u32,
+    /// One of these answers named a rate limit.
+    is_too_much: bool,
+}
+
+impl Window {
+    /// At most `configured` connections. Zero counts as one, because otherwise no mail would be delivered.
+    pub(crate) fn new(configured: usize) -> Self {
+        Self {
+            configured: configured.max(1),
+            published: None,
+            size: 1,
+            taken: 0,
+            cautious: false,
+            deferrals_in_a_row: 0,
+            is_too_much: false,
+        }
+    }
+
+    /// How many connections may be open.
+    pub(crate) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// How many connections may ever be open.
+    pub(crate) fn max(&self) -> usize {
+        self.cap(self.configured)
+    }
+
+    /// `connections`, or fewer if the provider accepts fewer.
+    pub(crate) fn cap(&self, connections: usize) -> usize {
+        self.published
+            .map_or(connections, |max| max.min(connections))
+    }
+
+    /// The provider of the primary accepts no more connections than this.
+    pub(crate) fn limit(&mut self, published: Option<usize>) {
+        self.published = published.map(|max| max.max(1));
+        self.size = self.cap(self.size);
+    }
+
+    /// The primary accepted a message, or refused it for good, so it works. Returns whether another connection may be
+    /// opened now.
+    pub(crate) fn answered(&mut self) -> bool {
+        self.deferrals_in_a_row = 0;
+        self.is_too_much = false;
+        self.grow()
+    }
+
+    /// The primary has dealt with a message. Returns whether another connection may be opened now.
+    pub(crate) fn grow(&mut self) -> bool {
+        if self.size >= self.max() {
+            return false;
+        }
+        self.taken += 1;
+        if self.cautious && self.taken < self.size {
+            return false;
+        }
+        self.taken = 0;
+        self.size += 1;
+        true
+    }
+
+    /// The primary accepts no mail now, for any recipient. Returns how long to back off.
+    pub(crate) fn deferred(&mut self, jitter: u32) -> Option<Duration> {
+        self.shrink();
+        self.deferrals_in_a_row = self.deferrals_in_a_row.saturating_add(1);
+        let backoffs = self
+            .deferrals_in_a_row
+            .checked_sub(DEFERRALS_IN_A_ROW_MAX)?;
+        Some(retry::delay(backoffs + 1, jitter).min(BACKOFF_MAX))
+    }
+
+    /// The primary names a rate limit. Then there is a back-off at once.
+    pub(crate) fn on_rate_limit(&mut self, jitter: u32) -> Option<Duration> {
+        self.is_too_much = true;
+        self.deferrals_in_a_row = self.deferrals_in_a_row.max(DEFERRALS_IN_A_ROW_MAX - 1);
+        self.deferred(jitter)
+    }
+
+    /// All mail is to be tried now, so earlier deferrals do not count. After a rate limit one attempt shows whether the
+    /// primary accepts mail again.
+    pub(crate) fn flush(&mut self) {
+        if !self.is_too_much {
+            self.deferrals_in_a_row = 0;
+        }
+    }
+
+    /// A connection could not be made, or broke.
+    pub(crate) fn failed(&mut self) {
+        self.shrink();
+    }
+
+    /// The primary is up after an outage, or is another one.
+    pub(crate) fn reset(&mut self) {
+        *self = Self {
+            published: self.published,
+            ..Self::new(self.configured)
+        };
+    }
+
+    fn shrink(&mut self) {
+        self.size = (self.size / 2).max(1);
+        self.taken = 0;
+        self.cautious = true;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn grown(window: &mut Window, messages: usize) -> usize {
+        for _ in 0..messages {
+            window.answered();
+        }
+        window.size()
+    }
+
+    #[test]
+    fn a_healthy_primary_gets_one_more_connection_with_every_message() {
+        let mut window = Window::new(8);
+        assert_eq!(window.size(), 1);
+        assert_eq!(grown(&mut window, 3), 4);
+        assert_eq!(grown(&mut window, 100), 8);
+        assert!(!window.answered());
+    }
+
+    #[test]
+    fn trouble_halves_and_growth_is_slow_from_then_on() {
+        let mut window = Window::new(8);
+        grown(&mut window, 100);
+        window.failed();
+        assert_eq!(window.size(), 4);
+        assert_eq!(grown(&mut window, 3), 4);
+        assert_eq!(grown(&mut window, 1), 5);
+        for _ in 0..9 {
+            window.failed();
+        }
+        assert_eq!(window.size(), 1);
+        window.reset();
+        assert_eq!(grown(&mut window, 7), 8);
+    }
+
+    #[test]
+    fn a_primary_that_defers_everything_gets_longer_and_longer_backoffs() {
+        let mut window = Window::new(8);
+        for _ in 1..DEFERRALS_IN_A_ROW_MAX {
+            assert_eq!(window.deferred(0), None);
+        }
+        let first = window.deferred(0).unwrap();
+        let second = window.deferred(0).unwrap();
+        assert!(Duration::from_secs(1) < first && first < second);
+        for _ in 0..100 {
+            assert!(window.deferred(u32::MAX).unwrap() <= BACKOFF_MAX);
+        }
+        window.answered();
+        assert_eq!(window.deferred(0), None);
+    }
+
+    #[test]
+    fn after_a_rate_limit_there_is_a_backoff_at_once_until_the_primary_accepts_mail() {
+        let mut window = Window::new(8);
+        let first = window.on_rate_limit(0).unwrap();
+        window.flush();
+        assert!(
+            window.on_rate_limit(0).unwrap() > first,
+            "one try, and no more"
+        );
+        window.answered();
+        assert_eq!(window.deferred(0), None);
+    }
+
+    #[test]
+    fn earlier_deferrals_do_not_count_once_all_mail_is_to_be_tried() {
+        let mut window = Window::new(8);
+        for _ in 0..DEFERRALS_IN_A_ROW_MAX {
+            window.deferred(0);
+        }
+        window.flush();
+        assert_eq!(window.deferred(0), None);
+    }
+
+    #[test]
+    fn a_provider_gets_no_more_connections_than_it_publishes() {
+        let mut window = Window::new(10);
+        grown(&mut window, 8);
+        window.limit(Some(5));
+        assert_eq!((window.size(), window.max(), window.cap(9)), (5, 5, 5));
+        window.reset();
+        assert_eq!(grown(&mut window, 100), 5);
+        window.limit(None);
+        assert_eq!(grown(&mut window, 100), 10);
+    }
+
+    #[test]
+    fn a_window_of_none_is_one() {
+        assert_eq!(Window::new(0).size(), 1);
+    }
+}

@@ -1,0 +1,430 @@
+//! What the workers of one domain do next, and how many there may be.
+//!
+//! Pure: rows, times and random numbers are arguments. The queue decides which message goes next, and the window how
+//! many connections the primary gets. Both learn from the primary's answers here.
+
+use std::time::Duration;
+
+use holdfast_ledger::Seq;
+use holdfast_ledger::query::QueueEntry;
+use holdfast_mail::answer::Subject;
+use holdfast_smtp::client::Fate;
+use tokio::time::Instant;
+
+use super::concurrency::Window;
+use super::mailboxes::{Key, Limits, MailboxTurn, SLOW};
+use super::order::Progress;
+use super::unrecorded::Unrecorded;
+use crate::attempt::Attempt;
+use crate::queue::{After, Job, Look, Page, Queue, QueuedMessage};
+
+/// How often the queue is asked in one call, and how many messages are read. If no message's turn has come by then, other
+/// tasks may run first.
+const LOOKS_MAX: usize = 64;
+const READS_MAX: usize = 1024;
+const LOOK_AGAIN: Duration = Duration::from_millis(10);
+
+/// The back-off after the state could not be read. The replica stops the node if this goes on.
+const STATE_WAIT: Duration = Duration::from_secs(1);
+
+/// If so many different messages break sessions in a row, the reason is the primary, and not a message.
+const BROKEN_MAX: usize = 3;
+
+/// If so many different senders in a row get an answer about a rate, the limit is for this cluster, and not for a sender.
+const THROTTLED_MAX: usize = 3;
+
+/// The rows of the queue in the ledger.
+pub(crate) trait Rows {
+    /// `None`: the row is gone.
+    fn read_row(&self, seq: Seq, now: Instant) -> Result<Option<QueuedMessage>, Unreadable>;
+
+    fn read_page(
+        &self,
+        after: Option<Seq>,
+        limit: usize,
+        is_new: &dyn Fn(&QueueEntry) -> bool,
+        now: Instant,
+    ) -> Result<Page, Unreadable>;
+}
+
+/// The state cannot be read. The log has the reason.
+#[derive(Debug)]
+pub(crate) struct Unreadable;
+
+#[derive(Debug)]
+pub(crate) struct QueueState {
+    queue: Queue,
+    window: Window,
+    unrecorded: Unrecorded,
+    /// Workers with a message.
+    active: usize,
+    /// Since when workers have waited for a session.
+    dialing: Vec<Instant>,
+    /// No message is begun before this: the primary names a rate limit, or refused a connection.
+    not_before: Option<Instant>,
+    /// Messages whose sessions broke since the primary last answered about one.
+    broken: Vec<Seq>,
+    /// The senders that got an answer about a rate since the primary last decided about a recipient.
+    throttled: Vec<Key>,
+}
+
+/// What there is to do for one more worker.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Opening {
+    Now,
+    /// Not before then, as far as is known.
+    Later(Option<Instant>),
+    /// The same, but there is work for idle workers.
+    ForIdle(Option<Instant>),
+}
+
+impl QueueState {
+    pub(crate) fn new(connections_max: usize) -> Self {
+        let mut queue = Queue::default();
+        queue.mailboxes.share(connections_max);
+        Self {
+            queue,
+            window: Window::new(connections_max),
+            unrecorded: Unrecorded::default(),
+            active: 0,
+            dialing: Vec::new(),
+            not_before: None,
+            broken: Vec::new(),
+            throttled: Vec::new(),
+        }
+    }
+
+    /// The next message, for a worker that has a session.
+    pub(crate) fn take(&mut self, rows: &impl Rows, now: Instant) -> Option<Job> {
+        if self.not_before.is_some_and(|at| at > now) {
+            return None;
+        }
+        self.look(rows, now).ok()?;
+        let job = self.queue.take(now)?;
+        self.unrecorded.begin(job.entry.seq);
+        self.active += 1;
+        Some(job)
+    }
+
+    /// Whether one more worker than `workers` has something to do.
+    pub(crate) fn opening(&mut self, rows: &impl Rows, workers: usize, now: Instant) -> Opening {
+        if let Some(at) = self.not_before.filter(|at| *at > now) {
+            return Opening::Later(Some(at));
+        }
+        if let Err(until) = self.look(rows, now) {
+            return Opening::Later(until);
+        }
+        let hung = self.dialing.iter().filter(|since| is_slow(**since, now));
+        let idle = workers.saturating_sub(self.active + hung.count());
+        let is_work_left = self.queue.ready() > idle;
+        let (room, room_at) = self.room(now);
+        if workers < room && is_work_left {
+            return Opening::Now;
+        }
+        let at = room_at.filter(|_| is_work_left);
+        match idle {
+            0 => Opening::Later(at),
+            _ => Opening::ForIdle(at),
+        }
+    }
+
+    /// There are more workers than the primary should get connections.
+    pub(crate) fn is_crowded(&self, workers: usize, now: Instant) -> bool {
+        workers > self.room(now).0
+    }
+
+    /// A worker begins to open a session.
+    pub(crate) fn begin_dialing(&mut self, now: Instant) {
+        self.dialing.push(now);
+    }
+
+    /// The worker that began then has its session, or failed.
+    pub(crate) fn end_dialing(&mut self, since: Instant) {
+        if let Some(at) = self.dialing.iter().position(|at| *at == since) {
+            self.dialing.swap_remove(at);
+        }
+    }
+
+    /// What the primary accepts.
+    pub(crate) fn limit(&mut self, limits: Limits) {
+        self.queue.mailboxes.limit(limits);
+        self.window.limit(limits.connections);
+    }
+
+    /// The attempt at a message makes no progress.
+    pub(crate) fn on_hang(&mut self, seq: Seq) {
+        self.queue.on_hang(seq);
+    }
+
+    /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
+    pub(crate) fn finished(&mut self, seq: Seq, progress: &Progress, now: Instant) {
+        self.queue.ended(seq, progress, now);
+        self.unrecorded.end(seq, now);
+        self.active = self.active.saturating_sub(1);
+    }
+
+    /// The primary answered about a message. An answer about a mailbox or a message says nothing about the primary. One
+    /// that seems to be about the primary may be a wrong guess, so it holds up no message that was never tried, unless
+    /// the primary has seen the same of that one. Returns whether another worker may start.
+    pub(crate) fn answered(
+        &mut self,
+        turns: &[MailboxTurn],
+        attempt: &Attempt,
+        jitter: u32,
+        now: Instant,
+    ) -> bool {
+        self.broken.clear();
+        let results = &attempt.results;
+        for result in results {
+            let Some(turn) = turns.iter().find(|t| t.recipient == result.recipient) else {
+                continue;
+            };
+            let mailboxes = &mut self.queue.mailboxes;
+            match result.about {
+                _ if result.fate == Fate::Delivered => mailboxes.took(*turn),
+                _ if result.fate != Fate::Deferred => {}
+                Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*turn, now),
+                Some(Subject::Mailbox) => mailboxes.deferred(*turn, now),
+                // The next message has another content.
+                _ if attempt.is_begun => {}
+                Some(Subject::Message) => mailboxes.deferred(*turn, now),
+                Some(Subject::Server | Subject::Us(_)) => mailboxes.put_off_sender(*turn, now),
+                Some(Subject::Rate) => mailboxes.throttle_sender(*turn, now),
+                _ => {}
+            }
+        }
+        let has = |about: fn(Subject) -> bool| results.iter().any(|r| r.about.is_some_and(about));
+        if results.iter().any(|result| result.fate != Fate::Deferred) {
+            self.queue.put_off_retries(None);
+            self.throttled.clear();
+            return self.window.answered();
+        } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
+            self.on_rate_limit(jitter, now);
+        } else if has(Subject::concerns_all_mail)
+            && let Some(backoff) = self.window.deferred(jitter)
+        {
+            self.queue.put_off_retries(Some(now + backoff));
+        } else if has(|about| about.may_end_mail() || matches!(about, Subject::Us(_)))
+            && !has(Subject::concerns_all_mail)
+        {
+            // The primary works, and the mail behind this message must not depend on one connection.
+            return self.window.grow();
+        }
+        false
+    }
+
+    /// Counts an answer about a rate. Returns whether it is known to hold for all senders.
+    fn throttles_all(&mut self, turns: &[MailboxTurn]) -> bool {
+        let sender = turns.first().map(|turn| turn.origin);
+        let new = sender.filter(|it| !self.throttled.contains(it));
+        if self.throttled.len() < THROTTLED_MAX {
+            self.throttled.extend(new);
+        }
+        self.throttled.len() == THROTTLED_MAX
+    }
+
+    /// The connection broke in the middle of the message, which is for these mailboxes.
+    pub(crate) fn on_disconnect(&mut self, seq: Seq, turns: &[MailboxTurn], now: Instant) {
+        if self.broken.len() < BROKEN_MAX && !self.broken.contains(&seq) {
+            self.broken.push(seq);
+        }
+        for turn in turns {
+            self.queue.mailboxes.put_off(*turn, now);
+        }
+    }
+
+    /// Whether the primary may be up although a connection broke. The next one shows it.
+    pub(crate) fn may_be_up(&self) -> bool {
+        self.broken.len() < BROKEN_MAX
+    }
+
+    /// A connection could not be made, or broke, while other workers go on.
+    pub(crate) fn failed(&mut self, backoff: Option<Duration>, now: Instant) {
+        self.window.failed();
+        if let Some(backoff) = backoff {
+            // The primary may have asked for a longer one.
+            self.not_before = self.not_before.max(Some(now + backoff));
+        }
+    }
+
+    /// The primary accepted no mail because of a rate limit.
+    pub(crate) fn on_rate_limit(&mut self, jitter: u32, now: Instant) {
+        let backoff = self.window.on_rate_limit(jitter);
+        self.not_before = backoff.map(|backoff| now + backoff).or(self.not_before);
+    }
+
+    /// The outcome of an attempt is committed.
+    pub(crate) fn recorded(&mut self, seq: Seq) {
+        self.unrecorded.remove(seq);
+    }
+
+    /// An attempt is over, and the view shows what was recorded of it.
+    pub(crate) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
+        self.unrecorded.remove(seq);
+        self.queue.settle(seq, after, now);
+    }
+
+    /// There may be new mail.
+    pub(crate) fn on_new_mail(&mut self) {
+        self.queue.on_new_mail();
+    }
+
+    /// Mail is back at its old place in the queue.
+    pub(crate) fn on_requeue(&mut self) {
+        self.queue.on_requeue();
+    }
+
+    /// Everything is to be tried now.
+    pub(crate) fn flush(&mut self, now: Instant) {
+        self.queue.flush(now);
+        self.window.flush();
+        self.not_before = None;
+    }
+
+    /// The domain's record has changed, so the primary may be another one.
+    pub(crate) fn on_domain_change(&mut self) {
+        self.window.reset();
+    }
+
+    /// The primary answered a probe.
+    pub(crate) fn on_primary_back(&mut self, now: Instant) {
+        self.broken.clear();
+        self.queue.on_primary_back(now);
+        self.window.reset();
+        self.not_before = None;
+    }
+
+    pub(crate) fn is_all_sent(&self) -> bool {
+        self.queue.is_all_sent()
+    }
+
+    pub(crate) fn is_idle(&self) -> bool {
+        self.queue.is_idle()
+    }
+
+    pub(crate) fn retry_now(&mut self, messages: &[Seq], now: Instant) {
+        for seq in messages {
+            self.queue.retry_now(*seq, now);
+        }
+    }
+
+    pub(crate) fn is_drained(&self) -> bool {
+        self.queue.is_drained()
+    }
+
+    /// `Ok`: a message can be taken.
+    fn look(&mut self, rows: &impl Rows, now: Instant) -> Result<(), Option<Instant>> {
+        if !self.unrecorded.has_room(self.window.max(), now) {
+            return Err(None);
+        }
+        let queue = &mut self.queue;
+        let mut reads = 0;
+        for _ in 0..LOOKS_MAX {
+            let read = match queue.look(now) {
+                Look::Ready => return Ok(()),
+                Look::Nothing { until } => return Err(until),
+                Look::Row(seq) => rows
+                    .read_row(seq, now)
+                    .map(|row| queue.add_row(seq, row, now)),
+                Look::Page { .. } if reads >= READS_MAX => break,
+                Look::Page { after, rows: limit } => rows
+                    .read_page(after, limit, &|entry| queue.is_new(entry), now)
+                    .inspect(|page| reads += page.new.len())
+                    .map(|page| queue.add_page(page, now)),
+            };
+            if let Err(Unreadable) = read {
+                return Err(Some(now + STATE_WAIT));
+            }
+        }
+        Err(Some(now + LOOK_AGAIN))
+    }
+
+    /// How many workers there may be, and when there may be another. For each message that has been under way for long,
+    /// and each session that takes long to open, there may be one more, so that other mail does not wait.
+    fn room(&self, now: Instant) -> (usize, Option<Instant>) {
+        let (slow, next) = self.queue.slow(now);
+        let hung = self.dialing.iter().filter(|since| is_slow(**since, now));
+        // Slow mailboxes may occupy all connections, and mailboxes that turn out to be slow as many again.
+        let slow = (slow + hung.count()).min(self.window.max() * 2);
+        let waiting = self.dialing.iter().filter(|since| !is_slow(**since, now));
+        let next_hung = waiting.min().map(|since| *since + SLOW);
+        let next = [next, next_hung].into_iter().flatten().min();
+        (self.window.cap(self.window.size() + slow), next)
+    }
+}
+
+fn is_slow(since: Instant, now: Instant) -> bool {
+    now.saturating_duration_since(since) >= SLOW
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct NoRows;
+
+    impl Rows for NoRows {
+        fn read_row(&self, _: Seq, _: Instant) -> Result<Option<QueuedMessage>, Unreadable> {
+            Ok(None)
+        }
+
+        fn read_page(
+            &self,
+            _: Option<Seq>,
+            _: usize,
+            _: &dyn Fn(&QueueEntry) -> bool,
+            _: Instant,
+        ) -> Result<Page, Unreadable> {
+            Ok(Page {
+                seqs: Vec::new(),
+                new: Vec::new(),
+            })
+        }
+    }
+
+    #[test]
+    fn a_provider_never_gets_more_connections_than_it_publishes_however_slow_it_is() {
+        let mut queue_state = QueueState::new(10);
+        queue_state.limit(Limits::of("aspmx.l.google.com", "mx.google.com ESMTP"));
+        let now = Instant::now();
+        for _ in 0..8 {
+            queue_state.begin_dialing(now);
+        }
+        let later = now + SLOW;
+        assert!(queue_state.is_crowded(6, later) && !queue_state.is_crowded(5, later));
+    }
+
+    #[test]
+    fn a_message_that_breaks_every_session_makes_no_outage_and_several_do() {
+        let (mut queue_state, now) = (QueueState::new(8), Instant::now());
+        for _ in 0..10 {
+            queue_state.on_disconnect(Seq(1), &[], now);
+            assert!(queue_state.may_be_up());
+        }
+        queue_state.answered(&[], &Attempt::default(), 0, now);
+        for seq in 1..=3 {
+            assert!(queue_state.may_be_up());
+            queue_state.on_disconnect(Seq(seq), &[], now);
+        }
+        assert!(!queue_state.may_be_up());
+    }
+
+    #[test]
+    fn a_primary_that_ends_sessions_because_of_the_rate_gets_longer_backoffs_each_time() {
+        let mut queue_state = QueueState::new(8);
+        let mut now = Instant::now();
+        let mut last = Duration::ZERO;
+        for _ in 0..3 {
+            queue_state.on_rate_limit(0, now);
+            // One of the other connections fails, which asks for a short back-off.
+            queue_state.failed(Some(Duration::from_millis(1)), now);
+            let Opening::Later(Some(until)) = queue_state.opening(&NoRows, 0, now) else {
+                panic!("there is no backoff");
+            };
+            assert!(until - now > last, "{last:?}");
+            last = until - now;
+            now = until;
+        }
+        assert_eq!(queue_state.opening(&NoRows, 0, now), Opening::Later(None));
+    }
+}

@@ -1,0 +1,495 @@
+//! When a message's turn comes for each of its recipients, so that one mailbox never delays the mail of another.
+//!
+//! Pure. Two things delay the mail of a mailbox, and only that mail: a session about it that gets no answer for long,
+//! and a rate. The rate is what the provider publishes ([`Limits`]), or what the primary has said: after an answer about
+//! a rate limit the mailbox gets nothing for a minute, then for longer and longer, and its mail slowly afterwards.
+//!
+//! Rates are kept as in GCRA: each mailbox has the time at which it would have used up all that it was sent. This time
+//! may be ahead of the clock by a burst.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+
+use holdfast_ledger::Seq;
+use holdfast_mail::Envelope;
+use tokio::time::Instant;
+
+use super::order::Line;
+
+/// A session without an answer for so long says something about its message.
+pub(crate) const SLOW: Duration = Duration::from_secs(3);
+
+/// Mail that waits for slow sessions of its mailbox looks so often whether they have ended.
+const SLOW_WAIT_MAX: Duration = Duration::from_secs(20);
+
+/// The first and the longest back-off of a mailbox after an answer about its rate.
+const BACKOFF_MIN: Duration = Duration::from_secs(60);
+const BACKOFF_MAX: Duration = Duration::from_secs(3600);
+
+/// The same after a session about the mailbox broke, and for one sender after an answer that may be about the server.
+const PUT_OFF_MIN: Duration = Duration::from_secs(2);
+const PUT_OFF_MAX: Duration = Duration::from_secs(60);
+
+/// After so many messages in a row that a mailbox does not accept, its retries back off. A message that was never tried
+/// does not wait for that, because the answers may be about the other messages.
+const DEFERRED_IN_A_ROW_MAX: u32 = 20;
+const DEFERRED_BACKOFF: Duration = Duration::from_secs(10);
+
+/// The same back-off if the answers seem to be about the server, which then has one of its own.
+const SERVER_BACKOFF: Duration = Duration::from_secs(1);
+
+/// All mail of that mailbox waits so long, which lets other mailboxes' mail get past.
+const STEP_ASIDE: Duration = Duration::from_millis(200);
+
+/// The rate of a mailbox after an answer about its rate: 50 a minute.
+const CAREFUL: Pace = Pace {
+    interval: Duration::from_millis(1200),
+    burst: 5,
+};
+
+/// Mailboxes whose rate is remembered. Those without a wait are forgotten first.
+const KNOWN_MAX: usize = 16_384;
+
+/// Recipients that may wait with a place in the rate of their mailbox.
+const PLACES_MAX: usize = 1 << 18;
+
+/// A rate of messages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Pace {
+    /// Between two messages.
+    pub(crate) interval: Duration,
+    /// Messages that may come at once.
+    pub(crate) burst: u32,
+}
+
+/// What a primary accepts, as its provider publishes it or an operator configured it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Limits {
+    /// Connections from one address at a time.
+    pub(crate) connections: Option<usize>,
+    /// For one mailbox.
+    pub(crate) mailbox: Option<Pace>,
+    /// From one sender for one mailbox.
+    pub(crate) sender: Option<Pace>,
+}
+
+/// A provider with published limits. One of its names stands for many servers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Provider {
+    Google,
+    Microsoft,
+}
+
+impl Provider {
+    pub(crate) fn of(host: &str, greeting: &str) -> Option<Self> {
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let greeting = greeting.to_ascii_lowercase();
+        let is_in = |name: &&str| host.ends_with(name) || greeting.contains(name);
+        [
+            (Self::Google, [".google.com", ".googlemail.com"]),
+            (
+                Self::Microsoft,
+                [".protection.outlook.com", ".mx.microsoft"],
+            ),
+        ]
+        .into_iter()
+        .find_map(|(provider, names)| names.iter().any(is_in).then_some(provider))
+    }
+}
+
+impl Limits {
+    /// So many messages for each mailbox in a minute. A tenth of them may come at once.
+    pub(crate) fn a_minute(number: u32) -> Self {
+        Self {
+            connections: None,
+            mailbox: Some(Pace {
+                interval: Duration::from_secs(60) / number,
+                burst: number / 10,
+            }),
+            sender: None,
+        }
+    }
+
+    /// For one mailbox. `is_careful`: the primary has named a rate limit for it.
+    fn pace(self, is_careful: bool) -> Option<Pace> {
+        match self.mailbox {
+            Some(pace) if !is_careful || pace.interval > CAREFUL.interval => Some(pace),
+            _ => is_careful.then_some(CAREFUL),
+        }
+    }
+
+    /// By the host's name and greeting. Gmail and Google Workspace accept 60 messages a minute for a mailbox, 3,600 an
+    /// hour and 86,400 a day, and lock a mailbox that gets more for a day. Exchange Online accepts 3,600 an hour for a
+    /// mailbox, 1,200 of them from one sender. Both accept five connections from one address.
+    pub(crate) fn of(host: &str, greeting: &str) -> Self {
+        let provider = Provider::of(host, greeting);
+        if provider == Some(Provider::Google) {
+            Self {
+                connections: Some(5),
+                mailbox: Some(Pace {
+                    interval: Duration::from_millis(1200),
+                    burst: 7,
+                }),
+                sender: None,
+            }
+        } else if provider == Some(Provider::Microsoft) {
+            Self {
+                connections: Some(5),
+                mailbox: Some(Pace {
+                    interval: Duration::from_millis(1200),
+                    burst: 200,
+                }),
+                sender: Some(Pace {
+                    interval: Duration::from_millis(3600),
+                    burst: 50,
+                }),
+            }
+        } else {
+            Self::default()
+        }
+    }
+}
+
+/// The keys of one recipient of a message, by which its turn is decided.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct MailboxTurn {
+    /// Index in the envelope.
+    pub(crate) recipient: u32,
+    mailbox: Key,
+    /// The sender for this mailbox, and for all.
+    sender: Key,
+    pub(crate) origin: Key,
+}
+
+pub(crate) type Key = u64;
+
+#[derive(Debug, Default)]
+pub(crate) struct Mailboxes {
+    limits: Limits,
+    rates: BTreeMap<Key, Rate>,
+    /// Recipients of messages that have a place in a rate, and its time.
+    places: BTreeMap<(Seq, u32), Instant>,
+    /// Mailboxes with a session under way, and since when.
+    under_way: HashMap<Key, Vec<Instant>>,
+    /// Mailboxes whose last session was slow, because of a filter for example.
+    slow: HashSet<Key>,
+    /// Sessions that all slow mailboxes may have together. Zero counts as one.
+    slow_max: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Rate {
+    /// When all messages that were sent, and all that have a place, are used up.
+    used_up: Instant,
+    /// When all messages that were sent are used up.
+    sent: Instant,
+    /// The mailbox gets no mail before this.
+    not_before: Instant,
+    no_retries_until: Instant,
+    /// The length of the last back-off. It doubles each time.
+    backoff: Duration,
+    /// The primary has named a rate limit, so mail goes more slowly than the provider's limit allows.
+    is_careful: bool,
+    /// Messages deferred since the last accepted one.
+    deferred: u32,
+}
+
+impl Rate {
+    /// Counts a deferral. Many in a row make a back-off.
+    fn defer(&mut self, now: Instant, backoff: Duration) {
+        self.deferred += 1;
+        if self.deferred.is_multiple_of(DEFERRED_IN_A_ROW_MAX) {
+            self.not_before = self.not_before.max(now + STEP_ASIDE);
+            self.no_retries_until = now + backoff;
+        }
+    }
+
+    /// Several answers to messages that were under way at the same time count as one.
+    fn back_off(&mut self, now: Instant, min: Duration, max: Duration) {
+        if self.not_before <= now {
+            self.backoff = (self.backoff * 2).clamp(min, max);
+            self.not_before = now + self.backoff;
+            self.used_up = self.used_up.max(self.not_before);
+        }
+    }
+}
+
+/// The recipients that can get a message now.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(crate) struct Admitted {
+    pub(crate) now: Vec<MailboxTurn>,
+    /// When the next of the other recipients can get it.
+    pub(crate) later: Option<Instant>,
+}
+
+impl MailboxTurn {
+    /// For the recipients in `pending`, which are indices in the envelope.
+    pub(crate) fn of(envelope: &Envelope, pending: &[u32]) -> Vec<Self> {
+        let from = envelope.reverse_path.as_str().to_lowercase();
+        let turn = |index: &u32| {
+            let to = envelope.recipients.get(*index as usize)?;
+            let to = to.address.as_str().to_lowercase();
+            Some(Self {
+                recipient: *index,
+                mailbox: key(&to),
+                sender: key(&(&from, &to)),
+                origin: key(&(&from, "")),
+            })
+        };
+        pending.iter().filter_map(turn).collect()
+    }
+
+    pub(crate) fn line(self) -> Line {
+        Line(self.sender)
+    }
+
+    /// From the sender with this number, for the mailbox with that one.
+    #[cfg(test)]
+    pub(crate) fn test(sender: u32, mailbox: u32) -> Self {
+        Self {
+            recipient: mailbox,
+            mailbox: mailbox.into(),
+            sender: Key::from(mailbox) + ((Key::from(sender) + 1) << 32),
+            origin: Key::MAX - Key::from(sender),
+        }
+    }
+}
+
+/// Two names with the same key share a rate, which does little harm.
+fn key(of: &impl Hash) -> Key {
+    let mut hasher = DefaultHasher::new();
+    of.hash(&mut hasher);
+    hasher.finish()
+}
+
+impl Mailboxes {
+    pub(crate) fn share(&mut self, slow_max: usize) {
+        self.slow_max = slow_max;
+    }
+
+    pub(crate) fn limit(&mut self, limits: Limits) {
+        self.limits = limits;
+    }
+
+    /// Decides which recipients can get a message now. The others get a place in the rates of their mailboxes. If there
+    /// is no memory for the message's wait (`may_wait` is false), they get none.
+    pub(crate) fn admit(
+        &mut self,
+        seq: Seq,
+        turns: &[MailboxTurn],
+        may_wait: bool,
+        now: Instant,
+    ) -> Admitted {
+        let mut admitted = Admitted::default();
+        for turn in turns {
+            let at = self.slow_until(turn.mailbox, now);
+            let at = at.unwrap_or_else(|| self.place(seq, *turn, may_wait, now));
+            if at <= now {
+                admitted.now.push(*turn);
+            } else {
+                admitted.later = Some(admitted.later.map_or(at, |known| known.min(at)));
+            }
+        }
+        admitted
+    }
+
+    /// The end of the back-off of the mailbox's retries, if it has one.
+    pub(crate) fn no_retries_until(&self, turn: MailboxTurn, now: Instant) -> Option<Instant> {
+        Some(self.rates.get(&turn.mailbox)?.no_retries_until).filter(|at| *at > now)
+    }
+
+    /// The primary was asked about the recipient. Another attempt needs a new place.
+    pub(crate) fn used_place(&mut self, seq: Seq, turn: MailboxTurn) {
+        self.places.remove(&(seq, turn.recipient));
+    }
+
+    /// The message gives up its places.
+    pub(crate) fn forget(&mut self, seq: Seq) {
+        while let Some((&place, _)) = self.places.range((seq, 0)..=(seq, u32::MAX)).next() {
+            self.places.remove(&place);
+        }
+    }
+
+    /// A session about these mailboxes begins.
+    pub(crate) fn begin(&mut self, turns: &[MailboxTurn], now: Instant) {
+        for turn in turns {
+            for (key, pace) in self.paces(*turn) {
+                let rate = self.rate(key, now);
+                rate.sent = rate.sent.max(now) + pace.interval;
+            }
+            self.under_way.entry(turn.mailbox).or_default().push(now);
+        }
+    }
+
+    /// The session that began then is over.
+    pub(crate) fn end(&mut self, turns: &[MailboxTurn], began: Instant, now: Instant) {
+        let was_slow = now.saturating_duration_since(began) >= SLOW;
+        for turn in turns {
+            if !was_slow {
+                self.slow.remove(&turn.mailbox);
+            } else if self.slow.len() < KNOWN_MAX {
+                self.slow.insert(turn.mailbox);
+            }
+            let Some(sessions) = self.under_way.get_mut(&turn.mailbox) else {
+                continue;
+            };
+            if let Some(at) = sessions.iter().position(|at| *at == began) {
+                sessions.swap_remove(at);
+            }
+            if sessions.is_empty() {
+                self.under_way.remove(&turn.mailbox);
+            }
+        }
+    }
+
+    /// The primary named a rate limit for the mailbox.
+    pub(crate) fn on_rate_limit(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.mailbox, now);
+        rate.back_off(now, BACKOFF_MIN, BACKOFF_MAX);
+        rate.is_careful = true;
+    }
+
+    /// The connection broke in a session about the mailbox.
+    pub(crate) fn put_off(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.mailbox, now);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+    }
+
+    /// The primary deferred a message before its content, for a reason of its own. It has seen only the sender and the
+    /// mailbox, so other senders go on.
+    pub(crate) fn put_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.sender, now);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        self.rate(turn.mailbox, now).defer(now, SERVER_BACKOFF);
+    }
+
+    /// The primary named a rate limit before the content. It may be the sender's own.
+    pub(crate) fn throttle_sender(&mut self, turn: MailboxTurn, now: Instant) {
+        let rate = self.rate(turn.origin, now);
+        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+    }
+
+    /// A message for the mailbox was deferred. The reason may be the message.
+    pub(crate) fn deferred(&mut self, turn: MailboxTurn, now: Instant) {
+        self.rate(turn.mailbox, now).defer(now, DEFERRED_BACKOFF);
+    }
+
+    /// A message for the mailbox was accepted.
+    pub(crate) fn took(&mut self, turn: MailboxTurn) {
+        for key in [turn.mailbox, turn.sender, turn.origin] {
+            if let Some(rate) = self.rates.get_mut(&key) {
+                rate.backoff = Duration::ZERO;
+                rate.deferred = 0;
+            }
+        }
+    }
+
+    /// All mail is to be tried now, so no message has a place any more. A mailbox in a back-off gets one message at once.
+    /// Its rate stays, because the primary would refuse more.
+    pub(crate) fn flush(&mut self, now: Instant) {
+        self.places.clear();
+        let limits = self.limits;
+        for rate in self.rates.values_mut() {
+            rate.used_up = rate.sent;
+            rate.no_retries_until = now;
+            if rate.not_before > now {
+                rate.not_before = now;
+                // If that message is refused, the next back-off is as long as this one.
+                rate.backoff /= 2;
+                if let Some(pace) = limits.pace(rate.is_careful) {
+                    rate.used_up = now + pace.interval * pace.burst;
+                }
+            }
+        }
+    }
+
+    /// While a session about the mailbox is slow, a second one begins after twice the time, a third after four times and
+    /// so on, because only the session may hang. All slow mailboxes together get a part of the connections.
+    fn slow_until(&self, mailbox: Key, now: Instant) -> Option<Instant> {
+        if !self.is_slow(mailbox, now) {
+            return None;
+        }
+        let slow = self
+            .under_way
+            .iter()
+            .filter(|(key, _)| self.is_slow(**key, now));
+        if slow.map(|(_, sessions)| sessions.len()).sum::<usize>() >= self.slow_max.max(1) {
+            return Some(now + SLOW);
+        }
+        let sessions = self.under_way.get(&mailbox)?;
+        let doublings = sessions.len().min(16) as u32;
+        let next = *sessions.iter().min()? + SLOW * (1 << doublings);
+        (next > now).then(|| next.min(now + SLOW_WAIT_MAX))
+    }
+
+    /// Whether a session about the mailbox is slow, or it has accepted nothing since a back-off began.
+    fn is_slow(&self, mailbox: Key, now: Instant) -> bool {
+        let is_slow = |since: &Instant| now.saturating_duration_since(*since) >= SLOW;
+        let under_way = self.under_way.get(&mailbox);
+        let backing_off = self.rates.get(&mailbox);
+        self.slow.contains(&mailbox)
+            || backing_off.is_some_and(|rate| !rate.backoff.is_zero())
+            || under_way.is_some_and(|them| them.iter().any(is_slow))
+    }
+
+    fn place(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
+        let known = [turn.mailbox, turn.sender, turn.origin].map(|key| self.rates.get(&key));
+        let backing_off = known.iter().flatten().map(|rate| rate.not_before).max();
+        let backing_off = backing_off.filter(|at| *at > now);
+        let place = (seq, turn.recipient);
+        if let Some(at) = self.places.get(&place).filter(|_| backing_off.is_none()) {
+            return *at;
+        }
+        let paces = self.paces(turn);
+        let at = |rate: &Rate, pace: &Pace| {
+            let ahead = pace.interval * pace.burst;
+            rate.used_up
+                .checked_sub(ahead)
+                .unwrap_or(now)
+                .max(rate.not_before)
+        };
+        let free = paces
+            .iter()
+            .map(|(key, pace)| self.rates.get(key).map_or(now, |rate| at(rate, pace)));
+        let free = free.chain(backing_off).max().unwrap_or(now).max(now);
+        if free <= now || may_wait && self.places.len() < PLACES_MAX {
+            for (key, pace) in paces {
+                self.places.insert(place, free);
+                let rate = self.rate(key, now);
+                rate.used_up = rate.used_up.max(now) + pace.interval;
+            }
+        }
+        free
+    }
+
+    /// The rate of the mailbox, and that of the sender for it.
+    fn paces(&self, turn: MailboxTurn) -> Vec<(Key, Pace)> {
+        let known = self.rates.get(&turn.mailbox);
+        let of_mailbox = self.limits.pace(known.is_some_and(|rate| rate.is_careful));
+        let paces = [
+            (turn.mailbox, of_mailbox),
+            (turn.sender, self.limits.sender),
+        ];
+        let paces = paces
+            .into_iter()
+            .filter_map(|(key, pace)| Some((key, pace?)));
+        paces.collect()
+    }
+
+    fn rate(&mut self, key: Key, now: Instant) -> &mut Rate {
+        if self.rates.len() >= KNOWN_MAX && !self.rates.contains_key(&key) {
+            self.rates
+                .retain(|_, rate| rate.used_up > now || rate.not_before > now);
+        }
+        self.rates.entry(key).or_insert(Rate {
+            used_up: now,
+            sent: now,
+            not_before: now,
+            no_retries_until: now,
+            backoff: Duration::ZERO,
+            is_careful: false,
+            deferred: 0,
+        })
+    }
+}

@@ -1,0 +1,127 @@
+//! Nodes tell each other how often a deferred sender has tried.
+//!
+//! This does not go through the log, because it decides nothing about queued mail. If a message is lost, the number is
+//! sent again with the sender's next try.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{self as wire, KnocksReply, KnocksRequest};
+use holdfast_context::Cluster;
+use holdfast_mail::Domain;
+
+use super::Sender;
+
+/// The senders in one message, about 100 octets each. Others follow in a later one.
+pub(crate) const SHARED_MAX: usize = 2_000;
+
+/// The tries of one sender for one domain.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct DeferredTry {
+    pub(crate) sender: Sender,
+    pub(crate) domain: Domain,
+    /// How often the sender has tried, at all nodes.
+    pub(crate) tries: u32,
+    /// The time since the first try. Not a time of day, because the clocks of nodes differ.
+    pub(crate) span: Duration,
+}
+
+/// Tells another node which senders were deferred.
+pub(crate) struct ShareDeferred;
+
+impl PeerRequest for ShareDeferred {
+    type Message = KnocksRequest;
+    type Reply = KnocksReply;
+    const METHOD: &'static str = "Knocks";
+    /// A slower node is told the next time.
+    const TIME_MAX: Duration = Duration::from_secs(5);
+
+    fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope> {
+        &mut message.envelope
+    }
+}
+
+/// Calls `hear` with what other nodes tell, from now on.
+pub(crate) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync + 'static) {
+    let hear = Arc::new(hear);
+    cluster.answer::<ShareDeferred, _>(move |_, _, shared| {
+        let hear = hear.clone();
+        async move {
+            let shared = shared.knocks.into_iter().take(SHARED_MAX);
+            shared.filter_map(from_wire).for_each(|shared| hear(shared));
+            Ok(KnocksReply {})
+        }
+    });
+}
+
+/// Tells every other member that can be reached.
+pub(crate) async fn share(cluster: &Cluster, news: &[DeferredTry]) {
+    let shared = KnocksRequest {
+        envelope: None,
+        knocks: news.iter().take(SHARED_MAX).map(to_wire).collect(),
+    };
+    let members = cluster.members().into_iter();
+    let others = members.filter(|member| member.id != cluster.me().id);
+    let requests = others.map(|member| {
+        let shared = shared.clone();
+        async move {
+            if let Err(error) = cluster.ask::<ShareDeferred>(member.id, shared).await {
+                tracing::debug!(node = member.name, %error, "a node was not told which senders came back");
+            }
+        }
+    });
+    futures::future::join_all(requests).await;
+}
+
+fn to_wire(shared: &DeferredTry) -> wire::Knock {
+    wire::Knock {
+        network: match shared.sender {
+            Sender::Network(IpAddr::V4(ip)) => ip.octets().to_vec(),
+            Sender::Network(IpAddr::V6(ip)) => ip.octets().to_vec(),
+            Sender::Envelope(hash) => hash.to_vec(),
+        }
+        .into(),
+        domain: shared.domain.to_string(),
+        tries: shared.tries,
+        span_ms: u64::try_from(shared.span.as_millis()).unwrap_or(u64::MAX),
+    }
+}
+
+fn from_wire(shared: wire::Knock) -> Option<DeferredTry> {
+    let octets = &shared.network[..];
+    let sender = match octets.len() {
+        4 => Sender::Network(<[u8; 4]>::try_from(octets).ok()?.into()),
+        16 => Sender::Network(<[u8; 16]>::try_from(octets).ok()?.into()),
+        _ => Sender::Envelope(octets.try_into().ok()?),
+    };
+    Some(DeferredTry {
+        sender,
+        domain: Domain::from_stored(&shared.domain).ok()?,
+        tries: shared.tries,
+        span: Duration::from_millis(shared.span_ms),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_told_is_what_is_heard() {
+        let networks = ["192.0.2.0", "2001:db8::"].map(|it| Sender::Network(it.parse().unwrap()));
+        for sender in networks.into_iter().chain([Sender::Envelope([7; 8])]) {
+            let shared = DeferredTry {
+                sender,
+                domain: Domain::parse("a.example").unwrap(),
+                tries: 2,
+                span: Duration::from_secs(300),
+            };
+            assert_eq!(from_wire(to_wire(&shared)), Some(shared.clone()));
+            let mut wrong = to_wire(&shared);
+            wrong.network = vec![1, 2, 3].into();
+            assert_eq!(from_wire(wrong), None);
+        }
+    }
+}

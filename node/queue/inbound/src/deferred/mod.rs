@@ -1,0 +1,359 @@
+//! Senders that are asked to deliver to a primary that is up (`--while-up defer`), and come back.
+//!
+//! A sender may be cut off from a primary that this cluster reaches. So the mail of a sender that keeps trying is
+//! accepted. Tries are counted in memory, without a log entry. Senders try node after node, so nodes tell each other
+//! the number of tries once a second, and the greatest number counts: a try that several nodes saw is one try, and a
+//! node that was restarted gets the number again with the next try.
+//!
+//! A sender is known again by its network. A large provider comes back from another network each time, and is known by
+//! the sender and the recipient of its message.
+
+pub(crate) mod gossip;
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
+use holdfast_system::ticker::Rounds;
+use parking_lot::Mutex;
+use tokio::time::MissedTickBehavior;
+
+use gossip::{DeferredTry, SHARED_MAX};
+
+/// After so many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
+/// quarter of an hour. A program that sends spam seldom does.
+const TRIES: u32 = 3;
+const SPAN: Duration = Duration::from_secs(5 * 60);
+
+/// Tries within this time count as one, because a sender tries all nodes, and all its messages, at once.
+const APART: Duration = Duration::from_secs(30);
+
+/// How long a sender is remembered after its last try. It may soon have more mail for the same domain.
+const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
+
+/// The number of senders in one table, about 150 bytes each. If there are more, the oldest senders with a single try are
+/// dropped, so that a client with addresses in many networks does not displace honest senders. If every sender has come
+/// back, a new one is not remembered, and is deferred as long as the primary is up.
+const SENDERS_MAX: usize = 20_000;
+
+/// How often other nodes are told.
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+
+/// How a sender is known again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Sender {
+    Network(IpAddr),
+    /// A hash of the addresses.
+    Envelope([u8; 8]),
+}
+
+/// One client can invent any number of envelopes, so they have a table of their own.
+#[derive(Debug, Default)]
+pub(super) struct DeferredSenders {
+    networks: Table,
+    envelopes: Table,
+}
+
+#[derive(Debug, Default)]
+struct Table {
+    senders: HashMap<(Sender, Domain), Tries>,
+    /// The senders that other nodes are told of next, at most [`SENDERS_MAX`]. Of any others, the nodes hear after the
+    /// next try.
+    news: Vec<(Sender, Domain)>,
+}
+
+#[derive(Debug)]
+struct Tries {
+    first: Timestamp,
+    last: Timestamp,
+    count: u32,
+}
+
+impl DeferredSenders {
+    /// Counts a try. Returns whether the sender has tried long enough for its mail to be accepted.
+    pub(super) fn believes(
+        &mut self,
+        client: IpAddr,
+        (from, to): (&ReversePath, &Address),
+        domain: &Domain,
+        now: Timestamp,
+    ) -> bool {
+        let by_network = self.networks.believes(Sender::at(client), domain, now);
+        self.envelopes.believes(Sender::of(from, to), domain, now) || by_network
+    }
+}
+
+impl Table {
+    fn believes(&mut self, sender: Sender, domain: &Domain, now: Timestamp) -> bool {
+        let key = (sender, domain.clone());
+        if !self.has_place(&key, now) {
+            return false;
+        }
+        let none = Tries {
+            first: now,
+            last: now,
+            count: 0,
+        };
+        let tries = self.senders.entry(key.clone()).or_insert(none);
+        if now.since(tries.last) >= REMEMBERED {
+            (tries.first, tries.count) = (now, 0);
+        }
+        let is_new = tries.count == 0 || now.since(tries.last) >= APART;
+        if is_new {
+            tries.last = now;
+            tries.count = tries.count.saturating_add(1);
+        }
+        let is_believed = tries.count >= TRIES && now.since(tries.first) >= SPAN;
+        if is_new && self.news.len() < SHARED_MAX {
+            self.news.push(key);
+        }
+        is_believed
+    }
+
+    /// Takes what another node knows.
+    fn hear(&mut self, shared: DeferredTry, now: Timestamp) {
+        // The node told it within a second or two, so the try counts as one of now.
+        let first = Timestamp(now.0.saturating_sub(millis(shared.span)));
+        let key = (shared.sender, shared.domain);
+        if !self.has_place(&key, now) {
+            return;
+        }
+        let known = self.senders.entry(key).or_insert(Tries {
+            first,
+            last: now,
+            count: 0,
+        });
+        if now.since(known.last) >= REMEMBERED {
+            (known.first, known.count) = (first, 0);
+        }
+        known.first = known.first.min(first);
+        known.last = now;
+        known.count = known.count.max(shared.tries);
+    }
+
+    /// Whether the sender is known, or there is room for it.
+    fn has_place(&mut self, key: &(Sender, Domain), now: Timestamp) -> bool {
+        if !self.senders.contains_key(key) && self.senders.len() >= SENDERS_MAX {
+            self.senders
+                .retain(|_, tries| now.since(tries.last) < REMEMBERED);
+            if self.senders.len() >= SENDERS_MAX {
+                self.drop_single_tries();
+            }
+            return self.senders.len() < SENDERS_MAX;
+        }
+        true
+    }
+
+    /// Drops the older half of the senders with a single try. So not every try in a flood has to search all senders.
+    fn drop_single_tries(&mut self) {
+        let once = self.senders.values().filter(|tries| tries.count == 1);
+        let mut since: Vec<Timestamp> = once.map(|tries| tries.last).collect();
+        if since.is_empty() {
+            return;
+        }
+        let middle = since.len() / 2;
+        let (_, &mut middle, _) = since.select_nth_unstable(middle);
+        self.senders
+            .retain(|_, tries| tries.count > 1 || tries.last > middle);
+    }
+
+    /// What other nodes are told next.
+    fn take_news(&mut self, now: Timestamp) -> Vec<DeferredTry> {
+        let news = std::mem::take(&mut self.news);
+        let shared = |key: (Sender, Domain)| {
+            let known = self.senders.get(&key)?;
+            let (sender, domain) = key;
+            Some(DeferredTry {
+                sender,
+                domain,
+                tries: known.count,
+                span: now.since(known.first),
+            })
+        };
+        news.into_iter().filter_map(shared).collect()
+    }
+}
+
+fn millis(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Tells other nodes, and hears from them, until the task is aborted.
+pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster) {
+    let heard = senders.clone();
+    gossip::listen(&cluster, move |shared| {
+        let mut heard = heard.lock();
+        match shared.sender {
+            Sender::Network(_) => heard.networks.hear(shared, now()),
+            Sender::Envelope(_) => heard.envelopes.hear(shared, now()),
+        }
+    });
+    let mut ticks = tokio::time::interval(REPORT_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rounds = Rounds::of("deferred senders");
+    loop {
+        rounds.after(ticks.tick()).await;
+        let news = {
+            let mut senders = senders.lock();
+            [
+                senders.networks.take_news(now()),
+                senders.envelopes.take_news(now()),
+            ]
+        };
+        for news in news.iter().filter(|news| !news.is_empty()) {
+            gossip::share(&cluster, news).await;
+        }
+    }
+}
+
+impl Sender {
+    /// Many senders come back from another address of the same network.
+    fn at(client: IpAddr) -> Self {
+        Self::Network(match client.to_canonical() {
+            IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip) & 0xffff_ff00).into(),
+            IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) & !u128::from(u64::MAX)).into(),
+        })
+    }
+
+    fn of(from: &ReversePath, to: &Address) -> Self {
+        let addresses = format!("{}\n{to}", from.as_str()).to_lowercase();
+        let mut hash = [0; 8];
+        blake3::Hasher::new()
+            .update(addresses.as_bytes())
+            .finalize_xof()
+            .fill(&mut hash);
+        Self::Envelope(hash)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn senders_from_many_networks_do_not_keep_an_honest_one_from_being_believed() {
+        let mut senders = Table::default();
+        let domain = Domain::parse("a.example").unwrap();
+        let at = |seconds: u64| Timestamp(1_800_000_000_000 + seconds * 1000);
+        let flood = |senders: &mut Table, seconds: u64| {
+            for network in 0..2 * SENDERS_MAX as u32 {
+                let client = Ipv4Addr::from((10 << 24) + (network << 8)).into();
+                senders.believes(Sender::at(client), &domain, at(seconds));
+            }
+        };
+        let honest = "192.0.2.1".parse().unwrap();
+        flood(&mut senders, 0);
+        assert!(!senders.believes(Sender::at(honest), &domain, at(60)));
+        assert!(!senders.believes(Sender::at(honest), &domain, at(120)));
+        flood(&mut senders, 200);
+        assert!(senders.believes(Sender::at(honest), &domain, at(400)));
+        assert!(senders.senders.len() <= SENDERS_MAX);
+    }
+
+    #[test]
+    fn a_sender_that_comes_back_is_believed_wherever_in_its_network_it_is() {
+        let mut senders = Table::default();
+        let domain = Domain::parse("a.example").unwrap();
+        let other = Domain::parse("b.example").unwrap();
+        let mut is_believed = |client: &str, domain: &Domain, seconds: u64| {
+            let now = Timestamp(1_800_000_000_000 + seconds * 1000);
+            senders.believes(Sender::at(client.parse().unwrap()), domain, now)
+        };
+        for burst in 0..10 {
+            assert!(!is_believed("192.0.2.1", &domain, burst));
+        }
+        assert!(!is_believed("192.0.2.1", &domain, 300), "twice");
+        assert!(is_believed("192.0.2.200", &domain, 900), "three times");
+        assert!(is_believed("192.0.2.1", &domain, 901), "and so it stays");
+        assert!(!is_believed("192.0.2.1", &other, 902), "for this domain");
+        assert!(
+            !is_believed("198.51.100.1", &domain, 903),
+            "and this network"
+        );
+        assert!(
+            !is_believed("192.0.2.1", &domain, 2 * 24 * 3600),
+            "for a day"
+        );
+        // Three tries in a row are no proof.
+        for seconds in [0, 40, 80, 120] {
+            assert!(!is_believed("2001:db8::1", &domain, seconds));
+        }
+        assert!(is_believed("2001:db8::ffff:1", &domain, 300));
+    }
+
+    #[test]
+    fn a_sender_that_tries_node_after_node_is_believed_and_one_try_at_all_of_them_is_one() {
+        let domain = Domain::parse("a.example").unwrap();
+        let client = "192.0.2.1".parse().unwrap();
+        let at = |seconds: u64| Timestamp(1_800_000_000_000 + seconds * 1000);
+        let mut nodes = [Table::default(), Table::default(), Table::default()];
+        let share = |nodes: &mut [Table; 3], seconds| {
+            for from in 0..3 {
+                for shared in nodes[from].take_news(at(seconds)) {
+                    for to in (0..3).filter(|to| *to != from) {
+                        nodes[to].hear(shared.clone(), at(seconds));
+                    }
+                }
+            }
+        };
+        // Each attempt is made at all nodes, before they can tell each other.
+        for (attempt, seconds) in [0, 150].into_iter().enumerate() {
+            for node in &mut nodes {
+                assert!(
+                    !node.believes(Sender::at(client), &domain, at(seconds)),
+                    "{attempt}"
+                );
+            }
+            share(&mut nodes, seconds + 1);
+        }
+        assert!(
+            nodes
+                .iter()
+                .all(|node| { node.senders.values().all(|tries| tries.count == 2) })
+        );
+        // One that has forgotten everything hears it with the next try at another.
+        nodes[0] = Table::default();
+        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
+        share(&mut nodes, 302);
+        assert!(nodes[0].believes(Sender::at(client), &domain, at(303)));
+        // One try at each node in turn is enough as well.
+        let mut nodes = [Table::default(), Table::default(), Table::default()];
+        for (turn, seconds) in [0, 150].into_iter().enumerate() {
+            assert!(!nodes[turn].believes(Sender::at(client), &domain, at(seconds)));
+            share(&mut nodes, seconds + 1);
+        }
+        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
+    }
+
+    #[test]
+    fn a_sender_that_comes_back_from_other_networks_is_known_by_its_envelope() {
+        let mut senders = DeferredSenders::default();
+        let domain = Domain::parse("a.example").unwrap();
+        let address = |text| Address::parse(text, false).unwrap();
+        let from = ReversePath::Mailbox(address("ann@large.example"));
+        let mut is_believed = |network: u8, to| {
+            let now = Timestamp(1_800_000_000_000 + u64::from(network) * 200_000);
+            let client = Ipv4Addr::new(198, 18, network, 1).into();
+            senders.believes(client, (&from, &address(to)), &domain, now)
+        };
+        assert!(!is_believed(1, "joe@a.example") && !is_believed(2, "joe@a.example"));
+        assert!(!is_believed(3, "eve@a.example"));
+        assert!(is_believed(4, "joe@a.example"));
+    }
+
+    #[test]
+    fn what_is_remembered_is_bounded() {
+        let mut senders = Table::default();
+        let domain = Domain::parse("a.example").unwrap();
+        for number in 0..2 * SENDERS_MAX as u32 {
+            let client = IpAddr::from(Ipv4Addr::from(number << 8));
+            senders.believes(Sender::at(client), &domain, Timestamp(u64::from(number)));
+        }
+        assert!(senders.senders.len() <= SENDERS_MAX);
+        assert_eq!(senders.news.len(), SHARED_MAX);
+    }
+}

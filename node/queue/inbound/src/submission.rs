@@ -1,0 +1,251 @@
+//! The one door for mail that customers write, by submission (`transaction/`) or in an inbox (`written.rs`).
+//!
+//! [`Pass::new`] checks the sender, [`no_room`] each recipient, and [`Pass::header`] the header. The ledger checks sender,
+//! quotas and the hourly limit once more, in the order of the log (`ledger/src/customers/submission/apply.rs`).
+
+use holdfast_context::Cluster;
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::mail::domain::names;
+use holdfast_ledger::{KvError, KvRead, Refusal, level, query};
+use holdfast_mail::auth::dmarc::registered;
+use holdfast_mail::content::header_fields;
+use holdfast_mail::{Domain, ReversePath};
+use holdfast_message::{Header, without_blind_copies};
+use holdfast_smtp::reply::Reply;
+
+/// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
+/// message with a longer one is refused, because such fields could hide behind the limit.
+pub(crate) const HEADER_BYTES_MAX: usize = 256 << 10;
+
+/// Why a message does not get through, in words for its writer.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Refused {
+    #[error("you may only send from addresses of your own domains")]
+    NotOwnDomain,
+    #[error("the From field names {0}, under which only this service writes")]
+    NameOfNode(Domain),
+    #[error("your domain is suspended; ask your provider")]
+    Suspended,
+    #[error("the message is too large")]
+    TooLarge,
+    #[error("your account may not send that much in an hour")]
+    LargerThanLimit,
+    #[error("the header of the message is longer than {} KiB", HEADER_BYTES_MAX >> 10)]
+    HeaderTooLong,
+    #[error(
+        "as much of your domain's sent mail waits as its quota allows; please try again when some is delivered"
+    )]
+    TooMuchWaits,
+    #[error("not enough disk space for more of your domain's mail; please try again later")]
+    LargeUser,
+    #[error(
+        "our servers are being upgraded and cannot take this address yet; please try again later"
+    )]
+    Upgrading,
+    #[error("the domains cannot be read; please try again")]
+    Unreadable,
+}
+
+impl From<KvError> for Refused {
+    fn from(error: KvError) -> Self {
+        tracing::error!("{error}");
+        Self::Unreadable
+    }
+}
+
+impl Refused {
+    /// The reason for the metrics, and the answer in SMTP.
+    pub(crate) fn to_reply(&self) -> (&'static str, Reply) {
+        let (reason, code, subject, detail) = match self {
+            Self::NotOwnDomain => ("not_theirs", 553, 7, 1),
+            Self::NameOfNode(_) => ("not_theirs", 550, 7, 1),
+            Self::Suspended => ("suspended", 451, 7, 1),
+            Self::TooLarge | Self::LargerThanLimit | Self::HeaderTooLong => {
+                ("too_large", 552, 3, 4)
+            }
+            Self::TooMuchWaits => ("quota", 452, 2, 2),
+            Self::LargeUser => ("disk_low", 452, 3, 1),
+            Self::Upgrading | Self::Unreadable => ("state", 451, 3, 0),
+        };
+        (reason, Reply::new(code, subject, detail, self.to_string()))
+    }
+}
+
+/// An account may send a message with this sender.
+pub(crate) struct Pass {
+    account: Account,
+    is_null: bool,
+    /// The domain that answers for the message. `None`: the cluster's level has no such owners.
+    pub(crate) domain: Option<Domain>,
+}
+
+/// Whose addresses the From field has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Author {
+    Own,
+    /// The message may be forwarded, or forged. A customer of ours gets it with a stranger's verdict.
+    Other,
+}
+
+impl Pass {
+    /// Notifications and vacation notices have the null sender (RFC 5321 section 4.5.5), which every account with a
+    /// domain may use.
+    pub(crate) fn new(
+        cluster: &Cluster,
+        account: &Account,
+        from: &ReversePath,
+        size: Option<u64>,
+    ) -> Result<Self, Refused> {
+        let (view, level) = (cluster.view(), cluster.level());
+        let is_it = |own: &&Domain| match from {
+            ReversePath::Null => true,
+            ReversePath::Mailbox(address) => Some(&own.own_name()) == address.domain(),
+        };
+        let own = Vec::from_iter(account.domains.iter().filter(is_it));
+        let is_null = *from == ReversePath::Null;
+        if is_null && level < level::NULL_SENDERS {
+            return Err(Refused::Upgrading);
+        }
+        if own.is_empty() && !(is_null && level < level::PROVIDERS) {
+            return Err(Refused::NotOwnDomain);
+        }
+        let mut is_suspended = !own.is_empty();
+        for domain in own {
+            is_suspended = is_suspended && query::policy(&view, domain)?.suspended.is_some();
+        }
+        if is_suspended {
+            return Err(Refused::Suspended);
+        }
+        if size.is_some_and(|size| size > account.send_limits.bytes) {
+            return Err(Refused::LargerThanLimit);
+        }
+        let domain = query::sending_domain(&view, account, from)?;
+        if let Some(domain) = &domain {
+            if query::sending_refusal(&view, domain)?.is_some() {
+                return Err(Refused::TooMuchWaits);
+            }
+            if cluster.is_large_user(domain) {
+                return Err(Refused::LargeUser);
+            }
+        }
+        Ok(Self {
+            account: account.clone(),
+            is_null,
+            domain,
+        })
+    }
+
+    /// `content` begins with the whole header section. Returns it as it is stored and signed: without blind copies
+    /// (RFC 5322 section 3.6.3), and without a line that another server would break.
+    pub(crate) fn header(
+        &self,
+        view: &dyn KvRead,
+        node_names: &[Domain],
+        content: &[u8],
+    ) -> Result<(Vec<u8>, Author), Refused> {
+        let mut author = Author::Own;
+        for mailbox in Header::read(content).from {
+            let Some((_, name)) = mailbox.address.rsplit_once('@') else {
+                continue;
+            };
+            let is_own = match Domain::parse(&plain_name(name)) {
+                Ok(name) => self.is_own(view, node_names, &name)?,
+                Err(_) => false,
+            };
+            if !is_own {
+                author = Author::Other;
+            }
+        }
+        Ok((
+            header_fields::folded(&without_blind_copies(content)),
+            author,
+        ))
+    }
+
+    /// Fails for a name under which the account must not write at all.
+    fn is_own(
+        &self,
+        view: &dyn KvRead,
+        node_names: &[Domain],
+        name: &Domain,
+    ) -> Result<bool, Refused> {
+        let stored = names::stored(view, name)?;
+        let record = query::accepting_domain(view, &stored)?.map(|it| it.name);
+        let own = record.filter(|it| self.account.domains.contains(it));
+        // With the null sender, SPF checks the node's name, and DMARC takes that for all of its registered domain.
+        let is_aligned = |node: &Domain| registered(node.as_str()) == registered(name.as_str());
+        let is_of_node =
+            |node: &Domain| node == name || self.is_null && own.is_none() && is_aligned(node);
+        if !self.account.domains.contains(&stored) && node_names.iter().any(is_of_node) {
+            return Err(Refused::NameOfNode(name.clone()));
+        }
+        match own {
+            Some(own) if query::policy(view, &own)?.suspended.is_some() => Err(Refused::Suspended),
+            own => Ok(own.is_some()),
+        }
+    }
+}
+
+/// A name without the comments, blanks and final dot that old forms allow in it (RFC 5322 section 4.4).
+fn plain_name(written: &str) -> String {
+    let mut depth = 0usize;
+    let is_kept = |letter: &char| {
+        match letter {
+            '(' => depth += 1,
+            ')' => depth = depth.saturating_sub(1),
+            _ => return depth == 0 && !letter.is_whitespace(),
+        }
+        false
+    };
+    String::from_iter(written.chars().filter(is_kept))
+        .trim_end_matches('.')
+        .to_owned()
+}
+
+/// Why a domain of the cluster takes no message now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NoRoom {
+    Quota {
+        for_good: bool,
+    },
+    /// The disks are tight, and the domain stores more than its share.
+    LargeUser,
+}
+
+/// For each recipient in a domain of the cluster, also of a stranger's message. `owner` has the record for `domain`.
+/// The ledger accepts a message if one of its domains has room, and relies on this.
+pub(crate) async fn no_room(
+    cluster: &Cluster,
+    pass: Option<&Pass>,
+    (owner, domain): (&Domain, &Domain),
+    size: u64,
+) -> Option<NoRoom> {
+    // That counts as sent mail.
+    if pass.is_some_and(|it| it.domain.as_ref() == Some(domain)) {
+        return None;
+    }
+    if cluster.is_large_user(owner) {
+        return Some(NoRoom::LargeUser);
+    }
+    let refusal = || query::quota_refusal(&cluster.view(), domain, size).ok()?;
+    refusal()?;
+    // A node that is behind may count mail that is gone. If it cannot catch up now, the ledger decides.
+    if !cluster.read_barrier().await {
+        return None;
+    }
+    Some(NoRoom::Quota {
+        for_good: refusal()? == Refusal::FullForGood,
+    })
+}
+
+/// The names under which the nodes greet and write. `own`: this node's.
+pub(crate) fn node_names(draft: &holdfast_cluster::acceptor::Draft, own: &str) -> Vec<Domain> {
+    let names = draft
+        .members()
+        .iter()
+        .map(|member| member.smtp_name.as_str());
+    names
+        .chain([own])
+        .filter_map(|name| Domain::parse(name).ok())
+        .collect()
+}

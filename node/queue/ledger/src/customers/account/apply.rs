@@ -1,0 +1,329 @@
+//! OfAccount: customers' accounts with passwords, sign-ins and tokens.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::sign_in::{Tried, sign_in, unlock};
+use super::{
+    ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
+};
+use crate::apply::{Logged, refuse};
+use crate::customers::order;
+use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, level, query, row, tables};
+
+/// Octets of a password's hash, of a second factor's secret and of a client's address.
+pub(crate) const TEXT_OCTETS_MAX: usize = 512;
+
+pub(crate) fn change(
+    kv: &mut dyn Kv,
+    when: Logged,
+    name: &str,
+    change: &AccountChange,
+) -> Result<Reply, KvError> {
+    if !is_account_name(name) {
+        return refuse(Refusal::Malformed);
+    }
+    let key = tables::account(name);
+    let row: Option<proto::AccountRow> = row::get(kv, &key)?;
+    if let AccountChange::Add { password, domains } = change {
+        if row.is_some() {
+            return refuse(Refusal::AccountExists);
+        }
+        if password.len() > TEXT_OCTETS_MAX {
+            return refuse(Refusal::Malformed);
+        }
+        let Some((domains, ordered)) = names(kv, domains)? else {
+            return refuse(Refusal::UnknownDomain);
+        };
+        order::apply::give_to(kv, &ordered, name)?;
+        let row = proto::AccountRow {
+            password: password.clone(),
+            domains,
+            ordered,
+            created_at_ms: when.at.0,
+            epoch: when.index,
+            ..proto::AccountRow::default()
+        };
+        row::put(kv, &key, &row);
+        return Ok(Reply::Done);
+    }
+    let Some(mut row) = row else {
+        return refuse(Refusal::UnknownAccount);
+    };
+    // An older version would not store these times.
+    let now_ms = if query::level(kv)? >= level::SELF_SERVICE {
+        when.at.0
+    } else {
+        0
+    };
+    match change {
+        AccountChange::Add { .. } => {}
+        AccountChange::Domains(_) | AccountChange::AddToken(_) | AccountChange::SecondFactor(_)
+            if row.role != 0 =>
+        {
+            return refuse(Refusal::OperatorAccount);
+        }
+        AccountChange::Remove => {
+            kv.delete(&tables::sent(name));
+            for token in &row.tokens {
+                forget_token(kv, &token.id);
+            }
+            kv.delete(&key);
+            return Ok(Reply::Done);
+        }
+        AccountChange::Password(hash) => {
+            if hash.len() > TEXT_OCTETS_MAX {
+                return refuse(Refusal::Malformed);
+            }
+            row.password.clone_from(hash);
+            row.password_set_ms = now_ms;
+            row.epoch = when.index;
+        }
+        AccountChange::SecondFactor(secret) => {
+            let secret = secret.as_deref().unwrap_or_default();
+            if secret.len() > TEXT_OCTETS_MAX {
+                return refuse(Refusal::Malformed);
+            }
+            row.second_factor = secret.to_vec().into();
+            row.second_factor_set_ms = now_ms;
+            row.epoch = when.index;
+        }
+        AccountChange::Domains(domains) => {
+            let Some(names) = names(kv, domains)? else {
+                return refuse(Refusal::UnknownDomain);
+            };
+            // With other domains, a colleague becomes an account of the provider.
+            if names.0 != row.domains || !names.1.is_empty() {
+                (row.invited_by, row.sponsor) = (String::new(), String::new());
+            }
+            let before = [row.domains.clone(), row.ordered.clone()].concat();
+            let lost = before
+                .iter()
+                .filter(|it| !names.0.contains(it) && !names.1.contains(it));
+            for domain in lost.filter_map(|it| Domain::from_stored(it).ok()) {
+                remember(
+                    kv,
+                    &mut row,
+                    &query::reference(kv, &domain)?.unwrap_or_default(),
+                )?;
+            }
+            (row.domains, row.ordered) = names;
+            order::apply::give_to(kv, &row.ordered, name)?;
+        }
+        AccountChange::SignOut => row.epoch = when.index,
+        AccountChange::Unlock => unlock(&mut row),
+        AccountChange::MayRead(may) => row.may_not_read = !may,
+        AccountChange::SignIn { good, step, from } => {
+            let tried = Tried {
+                good: *good,
+                step: *step,
+                from,
+            };
+            if let Some(refusal) = sign_in(&mut row, when, &tried) {
+                return refuse(refusal);
+            }
+            if *good && *step != 0 {
+                row.code_at_ms = now_ms;
+            }
+        }
+        AccountChange::SendLimits { recipients, bytes } => {
+            row.send_limits = Some(proto::SendLimits {
+                recipients: *recipients,
+                bytes: *bytes,
+            });
+        }
+        AccountChange::AddToken(token) => return add_token(kv, name, row, token),
+        AccountChange::RemoveToken(id) => {
+            let tokens = row.tokens.len();
+            row.tokens.retain(|token| token.id[..] != id[..]);
+            // An account cannot remove the token of another one.
+            if row.tokens.len() < tokens {
+                kv.delete(&tables::token_id(id));
+            }
+        }
+    }
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}
+
+pub(crate) fn add_operator(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (name, role): (&str, Role),
+    password: &str,
+    second_factor: &[u8],
+) -> Result<Reply, KvError> {
+    if !is_account_name(name)
+        || password.len() > TEXT_OCTETS_MAX
+        || !(1..=TEXT_OCTETS_MAX).contains(&second_factor.len())
+    {
+        return refuse(Refusal::Malformed);
+    }
+    let key = tables::account(name);
+    if row::exists(kv, &key)? {
+        return refuse(Refusal::AccountExists);
+    }
+    let row = proto::AccountRow {
+        password: password.to_owned(),
+        second_factor: second_factor.to_vec().into(),
+        role: role.to_proto().into(),
+        created_at_ms: when.at.0,
+        epoch: when.index,
+        ..proto::AccountRow::default()
+    };
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}
+
+/// A link counts once. It also ends the links that were made before it.
+pub(crate) fn use_link(
+    kv: &mut dyn Kv,
+    when: Logged,
+    name: &str,
+    made_at: Timestamp,
+) -> Result<Reply, KvError> {
+    let key = tables::account(name);
+    let Some(mut row) = row::get::<proto::AccountRow>(kv, &key)? else {
+        return refuse(Refusal::UnknownAccount);
+    };
+    if row.role != 0 {
+        return refuse(Refusal::OperatorAccount);
+    }
+    if made_at.0 <= row.last_link_ms {
+        return refuse(Refusal::CodeUsed);
+    }
+    (row.last_link_ms, row.signed_in_at_ms) = (made_at.0, when.at.0);
+    "a sign-in link".clone_into(&mut row.signed_in_from);
+    row::put(kv, &key, &row);
+    Ok(Reply::Done)
+}
+
+fn add_token(
+    kv: &mut dyn Kv,
+    name: &str,
+    mut row: proto::AccountRow,
+    token: &AccessToken,
+) -> Result<Reply, KvError> {
+    let key = tables::token_id(&token.id);
+    // Ids have 128 random bits, so an equal one is not a coincidence.
+    if token.label.len() > TOKEN_LABEL_OCTETS_MAX || row::exists(kv, &key)? {
+        return refuse(Refusal::Malformed);
+    }
+    if row.tokens.len() >= ACCOUNT_TOKENS_MAX {
+        return refuse(Refusal::TooManyTokens);
+    }
+    row.tokens.push(token.to_proto());
+    let account = name.to_owned();
+    row::put(kv, &key, &proto::TokenOfRow { account });
+    row::put(kv, &tables::account(name), &row);
+    Ok(Reply::Done)
+}
+
+/// The names of the accounts that have the domain.
+pub(crate) fn with_domain(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<String>, KvError> {
+    let all = query::accounts(kv, None, usize::MAX)?.into_iter();
+    let theirs = all.filter(|account| account.domains.contains(domain));
+    Ok(theirs.map(|account| account.name).collect())
+}
+
+/// Gives a retired domain back to its accounts. A younger account of the same name may be another customer's.
+pub(crate) fn give_back(kv: &mut dyn Kv, retired: &query::Retired) -> Result<(), KvError> {
+    for name in &retired.accounts {
+        let key = tables::account(name);
+        let account: Option<proto::AccountRow> = row::get(kv, &key)?;
+        if let Some(mut account) = account.filter(|it| it.created_at_ms < retired.since.0) {
+            account.domains.push(retired.name.to_string());
+            account.domains.sort_unstable();
+            row::put(kv, &key, &account);
+        }
+    }
+    Ok(())
+}
+
+/// Removes a domain from all accounts. If it is added again, it may belong to another customer.
+pub(crate) fn forget_domain(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    reference: &str,
+) -> Result<(), KvError> {
+    for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
+        let mut row: proto::AccountRow = row::decode(&key, &value)?;
+        if row.domains.iter().any(|name| name == domain.as_str()) {
+            row.domains.retain(|name| name != domain.as_str());
+            remember(kv, &mut row, reference)?;
+            row::put(kv, &key, &row);
+        }
+    }
+    Ok(())
+}
+
+/// So a billing system that cancels one of several orders is not taken for another customer's.
+fn remember(kv: &dyn KvRead, row: &mut proto::AccountRow, reference: &str) -> Result<(), KvError> {
+    const REMEMBERED_MAX: usize = 100;
+    if !reference.is_empty() && query::level(kv)? >= level::CUSTOMER_LIFE {
+        let all = &mut row.former_references;
+        all.retain(|it| it != reference);
+        all.push(reference.to_owned());
+        all.drain(..all.len().saturating_sub(REMEMBERED_MAX));
+    }
+    Ok(())
+}
+
+/// Takes an order out of its accounts. If it is proven, they get the domain.
+pub(crate) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Result<(), KvError> {
+    for account in &order.accounts {
+        let key = tables::account(account);
+        let mut row: proto::AccountRow = row::get(kv, &key)?.unwrap_or_default();
+        if let Some(at) = row
+            .ordered
+            .iter()
+            .position(|name| name == order.name.as_str())
+        {
+            let name = row.ordered.remove(at);
+            row.domains.extend(is_proven.then_some(name));
+            remember(kv, &mut row, if is_proven { "" } else { &order.reference })?;
+            row.domains.sort_unstable();
+            row::put(kv, &key, &row);
+        }
+    }
+    Ok(())
+}
+
+/// Renames a domain in all accounts.
+pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
+        let mut row: proto::AccountRow = row::decode(&key, &value)?;
+        if let Some(name) = row.domains.iter_mut().find(|name| *name == from.as_str()) {
+            *name = into.to_string();
+            row.domains.sort_unstable();
+            row.domains.dedup();
+            row::put(kv, &key, &row);
+        }
+    }
+    Ok(())
+}
+
+fn forget_token(kv: &mut dyn Kv, id: &[u8]) {
+    if let Ok(id) = id.try_into() {
+        kv.delete(&tables::token_id(id));
+    }
+}
+
+type Names = Vec<String>;
+
+/// The domains with a record, and those with an order. `None`: one has neither.
+fn names(kv: &dyn KvRead, domains: &[Domain]) -> Result<Option<(Names, Names)>, KvError> {
+    let (mut proven, mut ordered) = (BTreeSet::new(), BTreeSet::new());
+    for domain in domains {
+        if row::exists(kv, &tables::domain(domain))? {
+            proven.insert(domain.to_string());
+        } else if row::exists(kv, &tables::order(domain))? {
+            ordered.insert(domain.to_string());
+        } else {
+            return Ok(None);
+        }
+    }
+    Ok(Some((Vec::from_iter(proven), Vec::from_iter(ordered))))
+}

@@ -1,0 +1,158 @@
+//! Counts what a domain uses of its bounds (see [`crate::customers::allowance`] and [`super::mailing`]).
+//!
+//! A count never goes below zero, and that is no error: its row may be younger than the mail that leaves.
+
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_proto::ledger::{AllowanceRow, MessageRow};
+
+use super::mailing::{Mailbox, Mailing, Purpose};
+use super::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
+use crate::{Kv, KvError, Refusal, level, query, row, tables};
+
+/// `None`: nothing is counted, because the name has no record, or the cluster's level is too low.
+pub(crate) fn change<T>(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    change: impl FnOnce(&mut AllowanceRow) -> T,
+) -> Result<Option<T>, KvError> {
+    if query::level(kv)? < level::ALLOWANCES || !row::exists(kv, &tables::domain(domain))? {
+        return Ok(None);
+    }
+    let Allowance(old) = Allowance::of(kv, domain)?;
+    let mut new = old;
+    let result = change(&mut new);
+    if new == old {
+        return Ok(Some(result));
+    }
+    if new == AllowanceRow::default() {
+        kv.delete(&tables::allowance(domain));
+    } else {
+        row::put(kv, &tables::allowance(domain), &new);
+    }
+    Ok(Some(result))
+}
+
+/// A message has become open, or is open no longer.
+pub(crate) fn count_open(
+    kv: &mut dyn Kv,
+    message: &MessageRow,
+    is_open: bool,
+) -> Result<(), KvError> {
+    let len = message.envelope.as_ref().map_or(0, |it| it.body_len);
+    let count = |bytes: &mut u64| {
+        *bytes = if is_open {
+            bytes.saturating_add(len)
+        } else {
+            bytes.saturating_sub(len)
+        };
+    };
+    if let Some(domain) = named(&message.sent_by) {
+        change(kv, &domain, |row| count(&mut row.sent_bytes))?;
+    }
+    if let Some(domain) = named(&message.bounced_by) {
+        change(kv, &domain, |row| {
+            count(&mut row.bounce_bytes);
+            if row.bounce_bytes == 0 {
+                // The next bounce does not wait for the turns of withdrawn ones.
+                row.last_bounce_ms = 0;
+            }
+        })?;
+    }
+    Ok(())
+}
+
+/// Counts an act that makes notices. Returns whether it is within the bound. Only then anything has changed.
+pub(crate) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    if Allowance::of(kv, domain)?.has_acted_too_often(now) {
+        return Ok(false);
+    }
+    let today = now.0 / DAY_MS;
+    change(kv, domain, |row| {
+        let before = if row.act_day == today { row.acts } else { 0 };
+        (row.act_day, row.acts) = (today, before + 1);
+    })?;
+    Ok(true)
+}
+
+/// Counts mails that are about to be sent, unless one of them may not be. Then it says why, and nothing has changed.
+pub(crate) fn mail(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+    purpose: Purpose,
+    addresses: &[String],
+) -> Result<Option<Refusal>, KvError> {
+    let mut mailing = Mailing::new(kv, domain, purpose, now)?;
+    if query::level(kv)? >= level::MAILING_LIMITS {
+        for address in addresses {
+            let Ok(address) = Address::from_stored(address) else {
+                return Ok(Some(Refusal::Malformed));
+            };
+            if let Err(refusal) = mailing.add(kv, Mailbox::of(&address))? {
+                return Ok(Some(refusal));
+            }
+        }
+    } else if purpose == Purpose::Confirmation {
+        return Ok(None);
+    } else if let Err(refusal) = mailing.add_to_domain(addresses.len() as u32) {
+        return Ok(Some(refusal));
+    }
+    if mailing.is_new_day {
+        forget_mailboxes(kv, domain)?;
+    }
+    for (mailbox, counts) in &mailing.of_mailboxes {
+        row::put(kv, &tables::mailed(domain, mailbox.0), counts);
+    }
+    change(kv, domain, |row| *row = mailing.of_domain)?;
+    Ok(None)
+}
+
+/// Removes all counts of a domain.
+pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    kv.delete(&tables::allowance(domain));
+    forget_mailboxes(kv, domain)
+}
+
+/// The bounds of one day limit these rows.
+fn forget_mailboxes(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(&tables::of_domain(tables::MAILED, domain), &[], usize::MAX)? {
+        kv.delete(&key);
+    }
+    Ok(())
+}
+
+/// Counts a notification to an unproven sender. Returns whether it is within the bound.
+pub(crate) fn bounce(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+    let hour = now.0 / HOUR_MS;
+    let is_within = change(kv, domain, |row| {
+        let before = if row.bounce_hour == hour {
+            row.bounces
+        } else {
+            0
+        };
+        (row.bounce_hour, row.bounces) = (hour, BOUNCES_PER_HOUR.min(before + 1));
+        before < BOUNCES_PER_HOUR
+    })?;
+    Ok(is_within.unwrap_or(true))
+}
+
+/// When the next notification beyond the bound may go out.
+pub(crate) fn turn_of_bounce(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<Timestamp, KvError> {
+    let turn = change(kv, domain, |row| {
+        let last = row.last_bounce_ms.max(now.0);
+        row.last_bounce_ms = last.saturating_add(HOUR_MS / u64::from(BOUNCES_PER_HOUR));
+        Timestamp(row.last_bounce_ms)
+    })?;
+    Ok(turn.unwrap_or(now))
+}
+
+/// The domain in a field of a row. `None`: the field is empty.
+pub(crate) fn named(name: &str) -> Option<Domain> {
+    Some(name)
+        .filter(|it| !it.is_empty())
+        .and_then(|it| Domain::from_stored(it).ok())
+}

@@ -1,0 +1,156 @@
+//! Mail that the nodes write to an address which a customer has chosen: links to inboxes, and requests to confirm
+//! notices. The address may be a stranger's, and the mail has the provider's name.
+//!
+//! Each domain has its own counts, so that no customer uses up what an address may get from another. Each [`Purpose`]
+//! has its own too, so that strangers at the inbox sign-in do not use up what the administrator may send.
+
+use std::collections::BTreeMap;
+
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_proto::ledger::{AllowanceRow, MailedRow};
+
+use super::{Allowance, DAY_MS};
+use crate::{KvError, KvRead, Refusal, query, row, tables};
+
+/// Links that are mailed for a domain's accounts in a day. As many again are mailed on request.
+pub const LINKS_PER_DAY: u32 = 5_000;
+
+/// Mails of one purpose that a domain has sent to one mailbox in a day.
+pub const MAILS_PER_ADDRESS: u32 = 5;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Purpose {
+    /// An account has links mailed.
+    Link,
+    /// A person has asked for a link at the inbox sign-in.
+    RequestedLink,
+    /// A mailbox is asked whether it wants notices.
+    Confirmation,
+}
+
+/// The same for all spellings of an address. The counts have only this, because they outlive the address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Mailbox(pub(crate) u64);
+
+impl Mailbox {
+    /// Letter case, quotes, dots and a tag after a plus make no other mailbox at the large providers.
+    #[must_use]
+    pub fn of(address: &Address) -> Self {
+        let local = address.local().replace(['"', '\\', '.'], "");
+        let name = match local.split_once('+') {
+            Some((name, _)) if !name.is_empty() => name,
+            _ => &local,
+        };
+        let domain = address.domain().map_or("", Domain::as_str);
+        let text = format!("{name}@{domain}").to_lowercase();
+        // FNV-1a. A customer who finds two addresses with one digest only lowers its own bound.
+        Self(text.bytes().fold(0xcbf2_9ce4_8422_2325, |digest, byte| {
+            (digest ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3)
+        }))
+    }
+}
+
+/// Mails that are about to be sent for a domain. A node chooses with it what to propose, and the ledger counts with it.
+pub struct Mailing {
+    pub(crate) domain: Domain,
+    purpose: Purpose,
+    is_suspended: bool,
+    /// The stored counts are of an earlier day.
+    pub(crate) is_new_day: bool,
+    /// The counts with the mails that were added.
+    pub(crate) of_domain: AllowanceRow,
+    pub(crate) of_mailboxes: BTreeMap<Mailbox, MailedRow>,
+}
+
+impl Mailing {
+    pub fn new(
+        kv: &dyn KvRead,
+        domain: &Domain,
+        purpose: Purpose,
+        now: Timestamp,
+    ) -> Result<Self, KvError> {
+        let (Allowance(mut row), today) = (Allowance::of(kv, domain)?, now.0 / DAY_MS);
+        let is_new_day = row.link_day != today;
+        if is_new_day {
+            (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
+        }
+        Ok(Self {
+            domain: domain.clone(),
+            purpose,
+            // A cancelled domain is suspended too.
+            is_suspended: query::policy(kv, domain)?.suspended.is_some(),
+            is_new_day,
+            of_domain: row,
+            of_mailboxes: BTreeMap::new(),
+        })
+    }
+
+    /// Adds one mail, or says why it may not be sent.
+    pub fn add(&mut self, kv: &dyn KvRead, to: Mailbox) -> Result<Result<(), Refusal>, KvError> {
+        if self.is_suspended {
+            return Ok(Err(Refusal::Suspended));
+        }
+        let mut row = match self.of_mailboxes.get(&to) {
+            Some(row) => *row,
+            None if self.is_new_day => MailedRow::default(),
+            None => row::get(kv, &tables::mailed(&self.domain, to.0))?.unwrap_or_default(),
+        };
+        let mails = match self.purpose {
+            Purpose::Link => &mut row.links,
+            Purpose::RequestedLink => &mut row.requested_links,
+            Purpose::Confirmation => &mut row.confirmations,
+        };
+        if *mails >= MAILS_PER_ADDRESS {
+            return Ok(Err(Refusal::TooMuchForAddress));
+        }
+        *mails += 1;
+        let counted = self.add_to_domain(1);
+        if counted.is_ok() {
+            self.of_mailboxes.insert(to, row);
+        }
+        Ok(counted)
+    }
+
+    /// Counts mails against the bound of the whole domain only.
+    pub(crate) fn add_to_domain(&mut self, mails: u32) -> Result<(), Refusal> {
+        let links = match self.purpose {
+            Purpose::Link => &mut self.of_domain.links_mailed,
+            Purpose::RequestedLink => &mut self.of_domain.links_requested,
+            // These count with the tests of notices (`customers/notice/target.rs`).
+            Purpose::Confirmation => return Ok(()),
+        };
+        if *links + mails > LINKS_PER_DAY {
+            return Err(Refusal::TooManyLinks);
+        }
+        *links += mails;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn mailbox(address: &str) -> Mailbox {
+        Mailbox::of(&Address::parse(address, true).unwrap())
+    }
+
+    #[test]
+    fn the_spellings_of_an_address_are_one_mailbox() {
+        for spelling in [
+            "JÖE@Grün.example",
+            "jöe+1+2@grün.example",
+            "j.ö.e@xn--grn-ioa.example",
+            "\"jö\\e+x\"@grün.example",
+        ] {
+            assert_eq!(mailbox(spelling), mailbox("jöe@grün.example"), "{spelling}");
+        }
+        for (one, other) in [
+            ("anna@a.example", "anna-lena@a.example"),
+            ("anna@a.example", "anna@b.example"),
+            ("+4711@sms.example", "+4712@sms.example"),
+        ] {
+            assert_ne!(mailbox(one), mailbox(other), "{one}");
+        }
+    }
+}

@@ -1,0 +1,114 @@
+//! The bounds of a domain beside its quota, for all that its own people make the cluster store or send.
+//!
+//! They count by domain, because a customer can make accounts. None of them rejects mail that comes for the domain.
+//! `apply.rs` keeps the counts. What was stored before level 7 is in none of them.
+
+pub(crate) mod apply;
+pub mod mailing;
+
+use std::time::Duration;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger::AllowanceRow;
+
+use crate::{KvError, KvRead, Policy, query, row, tables};
+
+/// Notifications to unproven senders that a domain causes in an hour. As many again go out of those that wait.
+pub const BOUNCES_PER_HOUR: u32 = 100;
+
+/// Invitations, announced pauses and requests for another server in a day. Each makes notices.
+pub const ACTS_PER_DAY: u32 = 30;
+
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
+
+/// A bound that a domain has reached.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Bound {
+    /// An account has used nine tenths of what it may send in this hour.
+    SentInHour,
+    /// Sent mail that is still open, with the copies in inboxes, is as large as the quota.
+    SentMail,
+    /// Finished mail that cannot give way is as large as the quota.
+    FinishedMail,
+    /// Notifications to unproven senders wait for so long.
+    Bounces(Duration),
+    Notices,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Allowance(pub(crate) AllowanceRow);
+
+impl Allowance {
+    pub fn of(kv: &dyn KvRead, domain: &Domain) -> Result<Self, KvError> {
+        Ok(Self(
+            row::get(kv, &tables::allowance(domain))?.unwrap_or_default(),
+        ))
+    }
+
+    /// One message may go beyond the bound, so that a small quota does not refuse a large message for ever.
+    pub(crate) fn has_too_much_sent(&self, policy: &Policy) -> bool {
+        policy
+            .quota_bytes
+            .is_some_and(|quota| self.0.sent_bytes >= quota)
+    }
+
+    pub(crate) fn has_too_much_kept(&self, policy: &Policy) -> bool {
+        policy
+            .quota_bytes
+            .is_some_and(|quota| self.0.kept_bytes >= quota)
+    }
+
+    pub(crate) fn has_acted_too_often(&self, now: Timestamp) -> bool {
+        self.0.act_day == now.0 / DAY_MS && self.0.acts >= ACTS_PER_DAY
+    }
+
+    #[must_use]
+    pub fn reached(&self, policy: &Policy, now: Timestamp) -> Vec<Bound> {
+        let wait = Timestamp(self.0.last_bounce_ms).since(now);
+        let all = [
+            (now.0 < self.0.sending_low_until_ms, Bound::SentInHour),
+            (self.has_too_much_sent(policy), Bound::SentMail),
+            (self.has_too_much_kept(policy), Bound::FinishedMail),
+            (!wait.is_zero(), Bound::Bounces(wait)),
+            (self.has_acted_too_often(now), Bound::Notices),
+        ];
+        let reached = all.into_iter().filter(|(is_reached, _)| *is_reached);
+        reached.map(|(_, bound)| bound).collect()
+    }
+
+    /// The audit may lack entries of the domain up to this time.
+    #[must_use]
+    pub fn audit_lost_until(&self) -> Option<Timestamp> {
+        query::time(self.0.audit_lost_ms)
+    }
+}
+
+/// The bytes of all mail that the domain answers for, and that does not give way to new mail.
+pub fn stored(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    let Allowance(row) = Allowance::of(kv, domain)?;
+    let queued = query::quota_used(kv, domain)?.bytes;
+    let all = [queued, row.sent_bytes, row.kept_bytes, row.bounce_bytes];
+    Ok(all.into_iter().fold(0, u64::saturating_add))
+}
+
+/// The most that one domain has [`stored`]. Reads all domains that have mail.
+pub fn most_stored(kv: &dyn KvRead) -> Result<u64, KvError> {
+    const PAGE: usize = 256;
+    let mut most = 0;
+    for table in [tables::COUNTS, tables::SUBDOMAIN_COUNTS, tables::ALLOWANCES] {
+        let mut from = Vec::new();
+        loop {
+            let mut page = kv.scan(table, &from, PAGE)?;
+            for (key, _) in &page {
+                let domain = tables::domain_of(key)?;
+                if row::exists(kv, &tables::domain(&domain))? {
+                    most = most.max(stored(kv, &domain)?);
+                }
+            }
+            let Some((last, _)) = page.pop() else { break };
+            from = tables::after(last);
+        }
+    }
+    Ok(most)
+}

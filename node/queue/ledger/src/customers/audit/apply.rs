@@ -1,0 +1,235 @@
+//! The audit: who did what, when and from where. `Audited` adds the actions of operators and customers.
+//!
+//! Sign-ins have their own part, and each customer has a limited share of each part, with all its colleagues. So if a customer's program
+//! signs in every minute or makes many changes, it does not push out the entries of others.
+
+use holdfast_mail::Domain;
+use holdfast_proto::ledger as proto;
+
+use crate::apply::{Logged, apply, refuse};
+use crate::customers::account::AccountChange;
+use crate::customers::allowance;
+use crate::{
+    Command, Effect, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, row, tables,
+};
+
+/// Entries in each part. This is enough for years of manual changes, in a few MiB.
+const KEPT: u64 = 10_000;
+
+/// Who confirms a mailbox by its link, and who acts where no person did. No account can have such a name.
+pub const MAILBOX_OWNER: &str = "the owner of the mailbox";
+const CLUSTER: &str = "the cluster";
+
+/// Entries of one customer, and of all fetched lists, in each part. Operators are few, and their entries must stay longest.
+const KEPT_OF_ACCOUNT: usize = 500;
+
+/// Octets of each text: who, from and says.
+const TEXT_OCTETS_MAX: usize = 1_000;
+
+/// The user who gave a command.
+pub(crate) struct Person<'a> {
+    pub(crate) who: &'a str,
+    pub(crate) from: &'a str,
+    /// What the command does, in words.
+    pub(crate) says: &'a str,
+}
+
+pub(crate) fn by(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    person: &Person<'_>,
+    command: &Command,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let texts = [person.who, person.from, person.says];
+    let fits = texts.iter().all(|text| text.len() <= TEXT_OCTETS_MAX);
+    // The gate looks for bodies only in commands that bring mail, not inside an Audited. So no such command is for people.
+    let Some(about) = command.about().filter(|_| fits) else {
+        return refuse(Refusal::Malformed);
+    };
+    // The command may remove the account.
+    let customer = customer(kv, person.who)?;
+    let reply = apply(kv, when, command, effects)?;
+    if matches!(reply, Reply::Refused(_)) {
+        return Ok(reply);
+    }
+    let key = tables::audit(seq);
+    // Dispose has already added an entry for each message.
+    if let Some(noted) = row::get::<proto::AuditRow>(kv, &key)? {
+        let from = person.from.to_owned();
+        row::put(kv, &key, &proto::AuditRow { from, ..noted });
+        return Ok(reply);
+    }
+    let entry = proto::AuditRow {
+        at_ms: when.at.0,
+        by: person.who.to_owned(),
+        from: person.from.to_owned(),
+        what: person.says.to_owned(),
+        domain: about.map_or(String::new(), Domain::to_string),
+        share: customer.unwrap_or_default(),
+        ..proto::AuditRow::default()
+    };
+    note(kv, part_of(command), seq, entry)?;
+    Ok(reply)
+}
+
+/// A part of the audit.
+#[derive(Clone, Copy)]
+pub(crate) struct Part {
+    table: &'static [u8],
+    count: &'static [u8],
+}
+
+pub(crate) const DECISIONS: Part = Part {
+    table: tables::AUDIT,
+    count: tables::AUDIT_COUNT,
+};
+
+const SIGN_INS: Part = Part {
+    table: tables::SIGN_INS,
+    count: tables::SIGN_IN_COUNT,
+};
+
+fn part_of(command: &Command) -> Part {
+    match command {
+        Command::OfAccount {
+            change: AccountChange::SignIn { .. },
+            ..
+        }
+        | Command::MakeSignInLink { .. }
+        | Command::UseSignInLink { .. } => SIGN_INS,
+        _ => DECISIONS,
+    }
+}
+
+/// An entry about what no person did.
+pub(crate) fn note_of_cluster(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    what: String,
+) -> Result<(), KvError> {
+    let entry = proto::AuditRow {
+        at_ms: when.at.0,
+        by: CLUSTER.to_owned(),
+        what,
+        domain: domain.to_string(),
+        ..proto::AuditRow::default()
+    };
+    note(kv, DECISIONS, seq, entry)
+}
+
+pub(crate) fn note(
+    kv: &mut dyn Kv,
+    part: Part,
+    seq: Seq,
+    mut entry: proto::AuditRow,
+) -> Result<(), KvError> {
+    let has_share = !entry.share.is_empty() || find_share(kv, &mut entry)?;
+    if entry.share == entry.by {
+        entry.share.clear();
+    }
+    row::put(kv, &tables::audited(part.table, seq), &entry);
+    let counted: Option<proto::AuditCountRow> = row::get(kv, part.count)?;
+    let mut rows = match counted {
+        Some(counted) => counted.rows + 1,
+        // The first entry after the counters were introduced.
+        None => kv.scan(part.table, &[], usize::MAX)?.len() as u64,
+    };
+    if has_share {
+        let of = tables::audit_of(part.table, share_of(&entry));
+        row::put(kv, &of_account(&of, seq), &proto::AuditOfRow {});
+        let theirs = kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;
+        if theirs.len() > KEPT_OF_ACCOUNT {
+            let (oldest, _) = &theirs[0];
+            give_up(kv, part, tables::seq_of(oldest)?)?;
+            kv.delete(oldest);
+            rows -= 1;
+        }
+    }
+    // A store steps over every deleted row, so the search for the oldest entry begins after them.
+    let mut first = counted.map_or(0, |counted| counted.first).min(seq.0);
+    while rows > KEPT {
+        let from = tables::audited(part.table, Seq(first));
+        for (oldest, _) in kv.scan(part.table, &from, 1)? {
+            if query::level(kv)? >= level::AUDIT_BEGINS {
+                first = tables::seq_of(&oldest)?.0;
+            }
+            give_up(kv, part, tables::seq_of(&oldest)?)?;
+        }
+        rows -= 1;
+    }
+    row::put(kv, part.count, &proto::AuditCountRow { rows, first });
+    Ok(())
+}
+
+/// `None` below level 7, where each account has a share of its own.
+fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
+    if query::level(kv)? < level::ALLOWANCES {
+        return Ok(None);
+    }
+    query::customer(kv, account)
+}
+
+/// Returns whether the entry counts for a share. Those of operators do not.
+fn find_share(kv: &dyn KvRead, entry: &mut proto::AuditRow) -> Result<bool, KvError> {
+    let is_caused = [CLUSTER, MAILBOX_OWNER].contains(&entry.by.as_str());
+    entry.share = if is_caused && query::level(kv)? >= level::ALLOWANCES {
+        format!("domain {}", entry.domain)
+    } else {
+        customer(kv, &entry.by)?.unwrap_or_default()
+    };
+    Ok(!entry.share.is_empty()
+        || entry.by == FETCHER
+        || row::exists(kv, &tables::account(&entry.by))?)
+}
+
+/// The name under which the entry is indexed, if it is.
+pub(crate) fn share_of(entry: &proto::AuditRow) -> &str {
+    if entry.share.is_empty() {
+        &entry.by
+    } else {
+        &entry.share
+    }
+}
+
+/// Deletes an entry. Its domain's page of the log then says that entries are missing.
+fn give_up(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
+    let key = tables::audited(part.table, seq);
+    let gone: proto::AuditRow = row::get(kv, &key)?.unwrap_or_default();
+    kv.delete(&of_account(
+        &tables::audit_of(part.table, share_of(&gone)),
+        seq,
+    ));
+    kv.delete(&key);
+    let domains = match allowance::apply::named(&gone.domain) {
+        Some(domain) => vec![domain],
+        None => query::account(kv, &gone.by)?.map_or(Vec::new(), |it| it.domains),
+    };
+    for domain in &domains {
+        allowance::apply::change(kv, domain, |row| {
+            row.audit_lost_ms = row.audit_lost_ms.max(gone.at_ms)
+        })?;
+    }
+    Ok(())
+}
+
+/// Moves the entries of a domain to its other name.
+pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    for table in [tables::AUDIT, tables::SIGN_INS] {
+        for (key, value) in kv.scan(table, &[], usize::MAX)? {
+            let row: proto::AuditRow = row::decode(&key, &value)?;
+            if row.domain == from.as_str() {
+                let domain = into.to_string();
+                row::put(kv, &key, &proto::AuditRow { domain, ..row });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn of_account(of: &[u8], seq: Seq) -> Vec<u8> {
+    [of, &seq.0.to_be_bytes()].concat()
+}

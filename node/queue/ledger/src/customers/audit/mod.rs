@@ -1,0 +1,4 @@
+//! The audit.
+
+pub(crate) mod apply;
+pub(crate) mod queries;

@@ -1,0 +1,21 @@
+//! SetBrand: the provider's name, colour, contact and logo.
+
+use crate::apply::refuse;
+use crate::{BRAND_OCTETS_MAX, Brand, Kv, KvError, LOGO_OCTETS_MAX, Refusal, Reply, row, tables};
+
+pub(crate) fn set(kv: &mut dyn Kv, brand: &Brand, logo: &[u8]) -> Result<Reply, KvError> {
+    let texts = [
+        &brand.name,
+        &brand.colour,
+        &brand.contact,
+        &brand.logo_type,
+        &brand.logo_hash,
+    ];
+    let fits = |text: &String| text.len() <= BRAND_OCTETS_MAX && !text.contains(char::is_control);
+    if !texts.into_iter().all(fits) || logo.len() > LOGO_OCTETS_MAX {
+        return refuse(Refusal::Malformed);
+    }
+    row::put(kv, tables::BRAND, brand);
+    kv.put(tables::LOGO, logo);
+    Ok(Reply::Done)
+}

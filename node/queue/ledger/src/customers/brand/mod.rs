@@ -1,0 +1,11 @@
+//! The provider, as customers see it.
+
+pub(crate) mod apply;
+
+pub use holdfast_proto::ledger::Brand;
+
+/// Octets of each text of a brand.
+pub const BRAND_OCTETS_MAX: usize = 200;
+
+/// Octets of the logo. Every mail to a customer carries it.
+pub const LOGO_OCTETS_MAX: usize = 100_000;

@@ -1,0 +1,248 @@
+//! The mail of a customer who is erased.
+//!
+//! A recipient is the customer's if it is in the domain's queues or in those of its hosts, or if the customer has sent
+//! the message to an external domain. All other recipients stay, and keep the content and the sender's address. That
+//! includes mail that other customers send to the domain after it was removed.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Domain, Envelope};
+use holdfast_proto::ledger as proto;
+
+use super::Step;
+use crate::customers::usage::apply::Movement;
+use crate::mail::domain::host;
+use crate::mail::exit::{self, How};
+use crate::mail::notification::pending_dsn;
+use crate::mail::queue::books::Books;
+use crate::mail::queue::message_rows::{MessageRows, domains, keys};
+use crate::mail::{finished, message};
+use crate::row::{self, unreadable};
+use crate::{Finished, Kv, KvError, KvRead, Seq, State, query, tables, wire};
+
+/// Takes the place of an erased recipient in an envelope, so that the other recipients keep their indices.
+const ERASED_ADDRESS: &str = "erased@erased.invalid";
+
+/// A message that names the customer.
+struct Message {
+    seq: Seq,
+    envelope: Envelope,
+    /// The customer is its sender.
+    is_sent: bool,
+}
+
+/// Ends the customer's open recipients of a message. No sender is notified.
+pub(super) fn end(
+    kv: &mut dyn Kv,
+    step: &mut Step<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<bool, KvError> {
+    let Some(mail) = read(kv, step, key, value)? else {
+        return Ok(false);
+    };
+    end_recipients(kv, step, &mail)?;
+    message::release(kv, step.when, mail.envelope.id, step.effects)?;
+    Ok(true)
+}
+
+/// Takes the customer's addresses out of a message that other recipients keep.
+pub(super) fn forget_addresses(
+    kv: &mut dyn Kv,
+    step: &mut Step<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<bool, KvError> {
+    let Some(mail) = read(kv, step, key, value)? else {
+        return Ok(false);
+    };
+    // A person may have redelivered the message since the first pass.
+    let gone = end_recipients(kv, step, &mail)?;
+    for (owner, old) in query::finished_message(kv, mail.envelope.id)? {
+        if has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
+            finished::apply::remove(kv, &owner, &old)?;
+        }
+    }
+    message::release(kv, step.when, mail.envelope.id, step.effects)?;
+    if let Some(mut kept) = row::get::<proto::MessageRow>(kv, key)? {
+        let recipients = kept.envelope.iter_mut().flat_map(|it| &mut it.recipients);
+        for (_, to) in (0..).zip(recipients).filter(|(at, _)| gone.contains(at)) {
+            *to = proto::Recipient {
+                address: ERASED_ADDRESS.to_owned(),
+                ..proto::Recipient::default()
+            };
+        }
+        for summary in kept.envelope.iter_mut().flat_map(|it| &mut it.summary) {
+            summary.to.clear();
+        }
+        row::put(kv, key, &kept);
+    }
+    Ok(true)
+}
+
+/// Drops a queued notification that is for the customer, or only about the customer's recipients.
+pub(super) fn drop_notification(
+    kv: &mut dyn Kv,
+    step: &mut Step<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<bool, KvError> {
+    let report: proto::ReportRow = row::decode(key, value)?;
+    let id = |bytes: &[u8]| wire::message_id(bytes).map_err(|error| unreadable(key, error));
+    let mut is_theirs = !report.about.is_empty();
+    for about in &report.about {
+        let mut theirs = Vec::new();
+        for (owner, mail) in query::finished_message(kv, id(&about.message)?)? {
+            if has_finished(kv, step, &owner, &mail)? {
+                theirs.extend(mail.recipients.iter().map(|to| to.recipient));
+            }
+        }
+        is_theirs &= about.recipients.iter().all(|to| theirs.contains(to));
+    }
+    let notification = id(&report.message)?;
+    for domain in query::envelope(kv, notification)?.iter().flat_map(domains) {
+        is_theirs |= step.has_addresses_in(kv, domain)?;
+    }
+    if !is_theirs {
+        return Ok(false);
+    }
+    kv.delete(key);
+    for about in &report.about {
+        // These effects would write the addresses into the history again.
+        let about = (id(&about.message)?, &about.recipients[..]);
+        exit::settle_dsn(kv, step.when, about, false, &mut Vec::new())?;
+    }
+    message::release(kv, step.when, notification, step.effects)?;
+    Ok(true)
+}
+
+pub(super) fn forget_finished(
+    kv: &mut dyn Kv,
+    step: &mut Step<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<bool, KvError> {
+    let owner = tables::domain_of(&key[..key.len().saturating_sub(size_of::<Seq>())])?;
+    let mail = Finished::from_row(tables::seq_of(key)?, row::decode(key, value)?);
+    let mail = mail.map_err(|error| unreadable(key, error))?;
+    if !has_finished(kv, step, &owner, &mail)? {
+        return Ok(false);
+    }
+    finished::apply::remove(kv, &owner, &mail)?;
+    message::release(kv, step.when, mail.message, step.effects)?;
+    Ok(true)
+}
+
+/// `None` if the message does not name the customer, or is a queued notification.
+fn read(
+    kv: &dyn KvRead,
+    step: &Step<'_>,
+    key: &[u8],
+    value: &[u8],
+) -> Result<Option<Message>, KvError> {
+    let stored: proto::MessageRow = row::decode(key, value)?;
+    let (seq, envelope) = (Seq(stored.seq), query::envelope_of(key, stored)?);
+    let is_sent = match envelope.reverse_path.as_str() {
+        "" => (envelope.account.as_ref()).is_some_and(|name| step.has_account(name)),
+        sender => is_sender(step, sender),
+    };
+    let mut is_named = is_sent;
+    for domain in domains(&envelope) {
+        is_named = is_named || step.has_addresses_in(kv, domain)?;
+    }
+    if !is_named || row::exists(kv, &tables::report(seq))? {
+        return Ok(None);
+    }
+    Ok(Some(Message {
+        seq,
+        envelope,
+        is_sent,
+    }))
+}
+
+/// Ends the customer's open recipients, and withdraws the pending notifications about all of the customer's recipients.
+/// Returns their indices. The caller releases the message.
+fn end_recipients(
+    kv: &mut dyn Kv,
+    step: &mut Step<'_>,
+    mail: &Message,
+) -> Result<Vec<u32>, KvError> {
+    let envelope = &mail.envelope;
+    let mut spared = BTreeSet::new();
+    for domain in domains(envelope) {
+        let owner = host::parent_domain(kv, domain)?.unwrap_or_else(|| domain.clone());
+        if !has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
+            for key in keys(domain, mail.seq) {
+                let open: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
+                spared.extend(open.recipients);
+            }
+        } else if let Some(mut rows) = MessageRows::find(kv, domain, envelope.id)? {
+            for state in State::OPEN {
+                rows.end_all(state, &How::Erased);
+            }
+            let mut books = Books::open(kv, step.when, step.seq, domain)?;
+            rows.put(kv, &mut books, Movement::Discarded, step.effects)?;
+            books.close(kv)?;
+        }
+    }
+    for (owner, listed) in query::finished_message(kv, envelope.id)? {
+        if !has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
+            spared.extend(listed.recipients.iter().map(|to| to.recipient));
+        }
+    }
+    let mut gone = Vec::new();
+    for (index, to) in (0..).zip(&envelope.recipients) {
+        if let Some(domain) = to.address.domain().filter(|_| !spared.contains(&index))
+            && (step.has_addresses_in(kv, domain)?
+                || mail.is_sent && query::is_external(kv, domain)?)
+        {
+            gone.push(index);
+        }
+    }
+    for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
+        pending_dsn::withdraw(kv, envelope, kind, &gone)?;
+    }
+    Ok(gone)
+}
+
+/// Whether the recipients of the message at `seq` that count for `owner` are the customer's. `is_sent`: the customer is
+/// the sender.
+fn has_mail_of(
+    kv: &dyn KvRead,
+    step: &Step<'_>,
+    owner: &Domain,
+    seq: Seq,
+    is_sent: bool,
+) -> Result<bool, KvError> {
+    if owner == step.domain && query::retired(kv, owner)?.is_some_and(|it| it.owns(seq)) {
+        return Ok(true);
+    }
+    let is_theirs = step.erasing.has_record && owner == step.domain;
+    Ok(match is_theirs || is_sent {
+        true if query::is_external(kv, owner)? => is_sent,
+        _ => is_theirs,
+    })
+}
+
+fn has_finished(
+    kv: &dyn KvRead,
+    step: &Step<'_>,
+    owner: &Domain,
+    mail: &Finished,
+) -> Result<bool, KvError> {
+    has_mail_of(
+        kv,
+        step,
+        owner,
+        mail.seq,
+        is_sender(step, &mail.reverse_path),
+    )
+}
+
+/// An account may send only with an address in the domain itself, and not in a host below it.
+fn is_sender(step: &Step<'_>, address: &str) -> bool {
+    let domain = address.rsplit_once('@');
+    let domain = domain.and_then(|(_, name)| Domain::from_stored(name).ok());
+    step.erasing.was_protected && domain.as_ref() == Some(step.domain)
+}

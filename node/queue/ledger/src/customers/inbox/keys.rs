@@ -1,0 +1,243 @@
+//! The keys of inboxes: how they begin, are used, are prolonged and end.
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::apply::{are_names, change, refusal_of_maker};
+use super::{AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END};
+use crate::apply::{Logged, refuse};
+use crate::customers::allowance;
+use crate::customers::allowance::mailing::Purpose;
+use crate::{Kv, KvError, Refusal, Reply, level, query, row, tables};
+
+/// A key for each of `names`.
+#[derive(Clone, Copy)]
+pub(crate) struct NewKeys<'a> {
+    pub(crate) domain: &'a Domain,
+    pub(crate) account: &'a str,
+    pub(crate) names: &'a [String],
+    pub(crate) hashes: &'a [[u8; 32]],
+    pub(crate) expires_at: Timestamp,
+}
+
+pub(crate) fn add_keys(kv: &mut dyn Kv, when: Logged, new: NewKeys<'_>) -> Result<Reply, KvError> {
+    match refusal(kv, new)? {
+        Some(refusal) => refuse(refusal),
+        None => add(kv, when, new, false),
+    }
+}
+
+/// Without an account, somebody has asked for one key at the entrance.
+pub(crate) fn add_mailed_keys(
+    kv: &mut dyn Kv,
+    when: Logged,
+    new: NewKeys<'_>,
+) -> Result<Reply, KvError> {
+    let (domain, is_requested) = (new.domain, new.account.is_empty());
+    if !are_names(new.names) || new.names.is_empty() || is_requested && new.names.len() > 1 {
+        return refuse(Refusal::Malformed);
+    }
+    let (mut account, mut addresses) = (new.account.to_owned(), Vec::new());
+    for name in new.names {
+        let Some(inbox) = query::inbox(kv, domain, name)? else {
+            return refuse(Refusal::NoLinkByMail);
+        };
+        let sender = if is_requested {
+            query::link_sender_on_request(kv, domain, &inbox, when.at)?
+        } else {
+            query::link_sender(kv, domain, &inbox)?
+        };
+        addresses.extend(inbox.private.map(|private| private.address));
+        match sender {
+            Some(sender) if is_requested => account = sender.name,
+            Some(_) => {}
+            None => return refuse(Refusal::NoLinkByMail),
+        }
+    }
+    let new = NewKeys {
+        account: &account,
+        ..new
+    };
+    if let Some(refusal) = refusal(kv, new)? {
+        return refuse(refusal);
+    }
+    let purpose = if is_requested {
+        Purpose::RequestedLink
+    } else {
+        Purpose::Link
+    };
+    if let Some(refusal) = allowance::apply::mail(kv, domain, when.at, purpose, &addresses)? {
+        return refuse(refusal);
+    }
+    add(kv, when, new, is_requested)
+}
+
+fn refusal(kv: &dyn Kv, new: NewKeys<'_>) -> Result<Option<Refusal>, KvError> {
+    if new.names.len() != new.hashes.len() || !are_names(new.names) {
+        return Ok(Some(Refusal::Malformed));
+    }
+    refusal_of_maker(kv, new.domain, new.account, new.names)
+}
+
+fn add(
+    kv: &mut dyn Kv,
+    when: Logged,
+    new: NewKeys<'_>,
+    is_requested: bool,
+) -> Result<Reply, KvError> {
+    // Reading may have been turned on in the middle of the outage.
+    follow_primary(kv, when.at, new.domain)?;
+    let (away, is_usual) = (query::away(kv, new.domain)?, new.expires_at == USUAL_END);
+    let expires_at = match (is_requested, is_usual) {
+        (true, _) => when.at.plus(REQUEST_TIME),
+        (false, true) => when.at.plus(KEY_TIME_USUAL),
+        (false, false) => new.expires_at.min(when.at.plus(KEY_TIME_MAX)),
+    };
+    for (name, hash) in new.names.iter().zip(new.hashes) {
+        change(kv, new.domain, name, |row| {
+            row.is_revoked = false;
+            row.keys.retain(|key| is_in_time(key, away, when.at));
+            let made = || {
+                row.keys
+                    .iter()
+                    .enumerate()
+                    .filter(|(_, key)| !key.is_requested)
+            };
+            let first_to_go = made()
+                .find(|(_, key)| key.used_at_ms == 0)
+                .or(made().next());
+            if let Some((place, _)) =
+                first_to_go.filter(|_| !is_requested && made().count() >= KEYS_MAX)
+            {
+                row.keys.remove(place);
+            }
+            row.keys.push(proto::InboxKey {
+                hash: hash.to_vec().into(),
+                account: new.account.to_owned(),
+                made_at_ms: when.at.0,
+                expires_at_ms: expires_at.0,
+                is_prolonged: is_usual && !is_requested,
+                is_requested,
+                ..proto::InboxKey::default()
+            });
+        })?;
+    }
+    Ok(Reply::Done)
+}
+
+fn is_in_time(key: &proto::InboxKey, away: Option<proto::Away>, now: Timestamp) -> bool {
+    Key::from_row(key).is_ok_and(|key| now < key.ends_at(away))
+}
+
+/// A key is for the first browser that uses it. That one may repeat the command, because its answer may be lost.
+pub(crate) fn use_key(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (domain, name): (&Domain, &str),
+    hash: &[u8; 32],
+    browser: &[u8; 16],
+) -> Result<Reply, KvError> {
+    let inbox = query::inbox(kv, domain, name)?;
+    let Some(key) = inbox.as_ref().and_then(|it| it.key(hash)) else {
+        return refuse(Refusal::InboxKeyEnded);
+    };
+    if query::key_maker(kv, domain, key, when.at)?.is_none() {
+        return refuse(Refusal::InboxKeyEnded);
+    }
+    let mut is_its = false;
+    change(kv, domain, name, |row| {
+        for key in row.keys.iter_mut().filter(|key| key.hash[..] == hash[..]) {
+            if key.used_at_ms == 0 {
+                (key.used_at_ms, key.browser) = (when.at.0, browser.to_vec().into());
+                if key.is_requested {
+                    key.expires_at_ms = key.expires_at_ms.max(when.at.plus(KEY_TIME_USUAL).0);
+                    key.is_prolonged = true;
+                }
+            }
+            is_its |= key.browser[..] == browser[..];
+        }
+    })?;
+    if is_its {
+        Ok(Reply::Done)
+    } else {
+        refuse(Refusal::InboxKeyEnded)
+    }
+}
+
+/// No key ends before `until`. One that has ended stays so.
+pub(crate) fn prolong_keys(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    until: Timestamp,
+) -> Result<Reply, KvError> {
+    let (away, until) = (
+        query::away(kv, domain)?,
+        until.min(when.at.plus(KEY_TIME_MAX)),
+    );
+    for inbox in query::inboxes(kv, domain)? {
+        change(kv, domain, &inbox.name, |row| {
+            let is_unused_request = |key: &proto::InboxKey| key.is_requested && key.used_at_ms == 0;
+            for key in row
+                .keys
+                .iter_mut()
+                .filter(|key| is_in_time(key, away, when.at) && !is_unused_request(key))
+            {
+                key.expires_at_ms = key.expires_at_ms.max(until.0);
+            }
+        })?;
+    }
+    Ok(Reply::Done)
+}
+
+/// Without hashes, all keys of the inbox go, and no new one is mailed.
+pub(crate) fn revoke_keys(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    name: &str,
+    hashes: &[[u8; 32]],
+) -> Result<Reply, KvError> {
+    let is_remembered = hashes.is_empty()
+        && query::level(kv)? >= level::PEOPLE
+        && row::exists(kv, &tables::inbox(domain, name))?;
+    let is_meant =
+        |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
+    change(kv, domain, name, |row| {
+        row.keys.retain(|key| !is_meant(key));
+        row.is_revoked |= is_remembered;
+    })?;
+    Ok(Reply::Done)
+}
+
+/// An outage or a pause may have begun or ended. One row says so for all keys of the domain.
+pub(crate) fn follow_primary(
+    kv: &mut dyn Kv,
+    now: Timestamp,
+    domain: &Domain,
+) -> Result<(), KvError> {
+    let key = tables::policy(domain);
+    let policy: Option<proto::PolicyRow> = row::get(kv, &key)?;
+    let Some(policy) = policy.filter(|it| it.reading) else {
+        return Ok(());
+    };
+    let has_lingered =
+        |it: &proto::Away| query::time(it.until_ms).is_some_and(|at| at.plus(AWAY_LINGERS) <= now);
+    let away = match policy.away {
+        _ if query::level(kv)? < level::PEOPLE => None,
+        last if query::is_away(kv, domain)? => Some(proto::Away {
+            since_ms: last
+                .filter(|it| !has_lingered(it))
+                .map_or(now.0, |it| it.since_ms),
+            until_ms: 0,
+        }),
+        Some(last) if last.until_ms == 0 => Some(proto::Away {
+            until_ms: now.0,
+            ..last
+        }),
+        last => last,
+    };
+    if away != policy.away {
+        row::put(kv, &key, &proto::PolicyRow { away, ..policy });
+    }
+    Ok(())
+}

@@ -1,0 +1,218 @@
+//! Inboxes: a person reads the mail of one mailbox and its aliases, and answers it.
+//!
+//! An account makes a key for the mailbox, and hands out its code. The first browser that uses the code is signed in
+//! until the key expires or is revoked. The state has only the hash of a code.
+
+pub(crate) mod apply;
+pub(crate) mod keys;
+pub(crate) mod queries;
+
+use std::collections::BTreeSet;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::wire::exactly;
+use crate::{Seq, Undecodable};
+
+/// Inboxes of one domain. One command reads or removes them all.
+pub const INBOXES_MAX: usize = 10_000;
+
+/// Inboxes that one command changes.
+pub const NEW_KEYS_MAX: usize = 200;
+
+/// Keys of one inbox. For one more, the oldest unused key goes, or else the oldest.
+pub const KEYS_MAX: usize = 10;
+
+pub const ALIASES_MAX: usize = 100;
+
+/// Aliases of all inboxes of a domain.
+pub const ALL_ALIASES_MAX: u64 = 50_000;
+
+/// Octets of a new name (RFC 5321 section 4.5.3.1.1).
+pub const NAME_OCTETS_MAX: usize = 64;
+
+/// The longest life of a key.
+pub const KEY_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
+
+/// As the end of a new key: it lasts for [`KEY_TIME_USUAL`], and is prolonged while the primary is away.
+pub const USUAL_END: Timestamp = Timestamp(0);
+pub const KEY_TIME_USUAL: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// A primary that has come back may fail again. And SMTP is often back before people can sign in.
+pub const AWAY_LINGERS: Duration = Duration::from_secs(24 * 3600);
+
+/// Anybody can ask for a key to be mailed to an inbox's private address. So few of those wait unused, and not for long.
+/// They never take the place of another key.
+pub const UNUSED_REQUESTS_MAX: usize = 3;
+pub const REQUEST_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// How long delivered mail stays readable.
+pub const READABLE_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
+
+/// The newest marks of each kind that an inbox keeps.
+pub const MARKS_MAX: usize = 1_000;
+
+/// The alias for all names that are neither listed nor an inbox's.
+pub const CATCH_ALL: &str = "*";
+
+/// Whether a domain's people may read its mail.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Reading {
+    #[default]
+    Off,
+    On,
+    /// By the domain's plan.
+    Forbidden,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Inbox {
+    /// A local part, in lower case.
+    pub name: String,
+    /// See [`is_alias`].
+    pub aliases: Vec<String>,
+    /// The aliases under which its person may write.
+    pub writes_as: Vec<String>,
+    pub private: Option<PrivateAddress>,
+    /// No key is mailed until an account makes one.
+    pub is_revoked: bool,
+    /// The oldest first. Some may have ended.
+    pub keys: Vec<Key>,
+    /// The aliases of all inboxes of the domain. Read when first needed.
+    pub(crate) given_away: OnceLock<BTreeSet<String>>,
+}
+
+/// Where a person gets links while the company's mail is down, and the account that has said so.
+pub use proto::PrivateAddress;
+
+/// Which messages an inbox has read and answered, by their positions.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Marks(pub(crate) proto::MarksRow);
+
+impl Marks {
+    /// What is older than all marks that are kept counts as read.
+    #[must_use]
+    pub fn is_read(&self, at: Seq) -> bool {
+        let found = self.0.read.binary_search(&at.0);
+        found.is_ok() || found == Err(0) && self.0.read.len() >= MARKS_MAX
+    }
+
+    #[must_use]
+    pub fn is_answered(&self, at: Seq) -> bool {
+        self.0.answered.binary_search(&at.0).is_ok()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Key {
+    pub hash: [u8; 32],
+    /// Who made it. The person writes within the limits of this account.
+    pub account: String,
+    pub made_at: Timestamp,
+    /// The earliest end. `query::key_end` has the one in force.
+    pub expires_at: Timestamp,
+    pub is_prolonged: bool,
+    pub is_requested: bool,
+    pub used_at: Option<Timestamp>,
+}
+
+impl Inbox {
+    /// One without keys.
+    #[must_use]
+    pub fn new(name: &str, aliases: Vec<String>) -> Self {
+        Self {
+            name: name.to_owned(),
+            aliases,
+            writes_as: Vec::new(),
+            private: None,
+            is_revoked: false,
+            keys: Vec::new(),
+            given_away: OnceLock::new(),
+        }
+    }
+
+    pub(crate) fn from_row(name: &str, row: proto::InboxRow) -> Result<Self, Undecodable> {
+        let keys = row
+            .keys
+            .iter()
+            .map(Key::from_row)
+            .collect::<Result<_, _>>()?;
+        Ok(Self {
+            keys,
+            writes_as: row.writes_as,
+            private: row.private,
+            is_revoked: row.is_revoked,
+            ..Self::new(name, row.aliases)
+        })
+    }
+
+    #[must_use]
+    pub fn key(&self, hash: &[u8; 32]) -> Option<&Key> {
+        self.keys.iter().find(|key| key.hash == *hash)
+    }
+
+    /// The mailbox, and its aliases in the same domain.
+    pub fn names(&self) -> impl Iterator<Item = &str> {
+        let all = std::iter::once(&self.name).chain(&self.aliases);
+        all.map(String::as_str).filter(|it| !it.contains('@'))
+    }
+
+    /// For each other domain in which it has aliases, an inbox with those.
+    #[must_use]
+    pub fn elsewhere(&self) -> Vec<(Domain, Self)> {
+        let mut all: Vec<(Domain, Self)> = Vec::new();
+        for (name, domain) in self.aliases.iter().filter_map(|it| it.split_once('@')) {
+            match all.iter_mut().find(|(known, _)| known.as_str() == domain) {
+                Some((_, inbox)) => inbox.aliases.push(name.to_owned()),
+                None => all.extend(
+                    Domain::from_stored(domain).map(|it| (it, Self::new(name, Vec::new()))),
+                ),
+            }
+        }
+        all
+    }
+}
+
+impl Key {
+    pub(crate) fn from_row(row: &proto::InboxKey) -> Result<Self, Undecodable> {
+        Ok(Self {
+            hash: exactly("key hash", &row.hash)?,
+            account: row.account.clone(),
+            made_at: Timestamp(row.made_at_ms),
+            expires_at: Timestamp(row.expires_at_ms),
+            is_prolonged: row.is_prolonged,
+            is_requested: row.is_requested,
+            used_at: (row.used_at_ms > 0).then_some(Timestamp(row.used_at_ms)),
+        })
+    }
+
+    pub(crate) fn ends_at(&self, away: Option<proto::Away>) -> Timestamp {
+        // A key that had ended when the primary went away stays ended.
+        let Some(away) = away.filter(|it| self.is_prolonged && it.since_ms < self.expires_at.0)
+        else {
+            return self.expires_at;
+        };
+        let latest = self.made_at.plus(KEY_TIME_MAX);
+        let back = crate::query::time(away.until_ms).map_or(latest, |at| at.plus(AWAY_LINGERS));
+        self.expires_at.max(back.min(latest))
+    }
+}
+
+/// A name or [`CATCH_ALL`]. Either may be followed by `@` and another domain of the customer, as that is stored.
+#[must_use]
+pub fn is_alias(alias: &str) -> bool {
+    let (name, domain) = alias.split_once('@').unwrap_or((alias, "a.example"));
+    (name == CATCH_ALL || is_name(name)) && Domain::from_stored(domain).is_ok()
+}
+
+/// Whether an inbox can have this name. It is written into headers without quotes.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    let address = Address::parse(&format!("{name}@a.example"), true);
+    address.is_ok_and(|it| it.local() == name)
+        && !name.contains(['"', '*'])
+        && name == name.to_lowercase()
+}

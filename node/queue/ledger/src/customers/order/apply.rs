@@ -1,0 +1,207 @@
+//! PlaceOrder, ChangeOrder and ProveOrder (see [`crate::customers::order`]). An order counts as a domain of its plan, so that the
+//! plan stays.
+
+use holdfast_mail::Domain;
+use holdfast_proto::ledger as proto;
+
+use crate::apply::{Logged, refuse};
+use crate::customers::{account, plan, source, suspension};
+use crate::mail::domain;
+use crate::{
+    EXTRA_STEPS_MAX, Effect, Kv, KvError, KvRead, Order, REFERENCE_OCTETS_MAX, Refusal, Reply,
+    Route, Seq, Terms, query, row, tables,
+};
+
+/// A repeated order changes nothing, also after the proof.
+pub(crate) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
+    if !fits(&order.reference)
+        || !fits(&order.code)
+        || !order.source.as_ref().is_none_or(source::is_sound)
+    {
+        return refuse(Refusal::Malformed);
+    }
+    if query::is_erasing(kv, &order.name)? {
+        return refuse(Refusal::Erasing);
+    }
+    match query::reference(kv, &order.name)? {
+        Some(reference) if reference == order.reference => return Ok(Reply::Done),
+        Some(_) => return refuse(Refusal::DomainExists),
+        None => {}
+    }
+    if let Some(refusal) = refusal(kv, &order.terms)? {
+        return refuse(refusal);
+    }
+    plan::apply::join(kv, &order.terms.plan)?;
+    put(kv, order);
+    Ok(Reply::Done)
+}
+
+fn fits(text: &str) -> bool {
+    (1..=REFERENCE_OCTETS_MAX).contains(&text.len())
+}
+
+pub(crate) fn set_reference(
+    kv: &mut dyn Kv,
+    name: &Domain,
+    old: &str,
+    new: &str,
+) -> Result<Reply, KvError> {
+    let key = tables::domain(name);
+    match row::get::<proto::DomainRow>(kv, &key)? {
+        _ if !fits(new) => refuse(Refusal::Malformed),
+        None if query::order(kv, name)?.is_some() => refuse(Refusal::NotProven),
+        None => refuse(Refusal::UnknownDomain),
+        Some(record) if record.reference != old && record.reference != new => {
+            refuse(Refusal::DomainExists)
+        }
+        Some(record) => {
+            row::put(
+                kv,
+                &key,
+                &proto::DomainRow {
+                    reference: new.to_owned(),
+                    ..record
+                },
+            );
+            Ok(Reply::Done)
+        }
+    }
+}
+
+/// Does nothing if the order was proven meanwhile, or is another one.
+pub(crate) fn end(kv: &mut dyn Kv, name: &Domain, code: &str) -> Result<Reply, KvError> {
+    match query::order(kv, name)? {
+        Some(order) if order.code == code => cancel(kv, name),
+        _ => Ok(Reply::Done),
+    }
+}
+
+pub(crate) fn change(
+    kv: &mut dyn Kv,
+    name: &Domain,
+    code: &str,
+    terms: &Terms,
+) -> Result<Reply, KvError> {
+    // The order may have been proven a moment ago.
+    let Some(mut order) = query::order(kv, name)?.filter(|order| order.code == code) else {
+        return refuse(Refusal::TryAgain);
+    };
+    if let Some(refusal) = refusal(kv, terms)? {
+        return refuse(refusal);
+    }
+    plan::apply::leave(kv, &order.terms.plan)?;
+    plan::apply::join(kv, &terms.plan)?;
+    order.terms = terms.clone();
+    put(kv, &order);
+    Ok(Reply::Done)
+}
+
+fn refusal(kv: &dyn KvRead, terms: &Terms) -> Result<Option<Refusal>, KvError> {
+    let plan = query::plan(kv, &terms.plan)?;
+    Ok(if terms.extra_steps > EXTRA_STEPS_MAX {
+        Some(Refusal::Malformed)
+    } else if plan.is_none() && !terms.plan.is_empty() {
+        Some(Refusal::UnknownPlan)
+    } else if terms.extra_steps > 0 && plan.is_none_or(|plan| plan.step_bytes == 0) {
+        Some(Refusal::NoSteps)
+    } else {
+        None
+    })
+}
+
+/// The code names the order, so that the proof of a former order does not count for this one.
+pub(crate) fn prove(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    (name, code): (&Domain, &str),
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let order = match query::order(kv, name)? {
+        Some(_) if query::is_erasing(kv, name)? => return refuse(Refusal::Erasing),
+        Some(order) if order.code == code => order,
+        Some(_) => return refuse(Refusal::NotProven),
+        None if query::domain(kv, name)?.is_some() => return Ok(Reply::Done),
+        None => return refuse(Refusal::UnknownDomain),
+    };
+    let terms = &order.terms;
+    // The plan may have lost its steps. The proof counts all the same.
+    let extra_steps = refusal(kv, terms)?.map_or(terms.extra_steps, |_| 0);
+    forget(kv, &order)?;
+    // None of these can be refused.
+    domain::apply::set(kv, when, name, &terms.primary, true, false, effects)?;
+    let key = tables::domain(name);
+    let record: proto::DomainRow = row::get(kv, &key)?.unwrap_or_default();
+    let reference = order.reference.clone();
+    row::put(
+        kv,
+        &key,
+        &proto::DomainRow {
+            reference,
+            ..record
+        },
+    );
+    let route = Route {
+        by_mx: terms.by_mx,
+        ..Route::default()
+    };
+    domain::apply::set_route(kv, name, &route, effects)?;
+    domain::apply::set_policy(kv, when, seq, name, terms.policy, effects)?;
+    let subscription = plan::apply::Subscription {
+        plan: Some(&terms.plan),
+        extra_steps: Some(extra_steps),
+        follow: false,
+    };
+    plan::apply::subscribe(kv, when, name, &subscription, effects)?;
+    source::apply::set(kv, when, seq, name, order.source.as_ref())?;
+    suspension::set(kv, when, name, order.suspended.is_some(), effects)?;
+    account::apply::end_order(kv, &order, true)?;
+    Ok(Reply::Done)
+}
+
+/// Changes the domain's order. Refused if there is none.
+pub(crate) fn amend(
+    kv: &mut dyn Kv,
+    name: &Domain,
+    change: impl FnOnce(&mut Order),
+) -> Result<Reply, KvError> {
+    let Some(mut order) = query::order(kv, name)? else {
+        return refuse(Refusal::UnknownDomain);
+    };
+    change(&mut order);
+    put(kv, &order);
+    Ok(Reply::Done)
+}
+
+/// An account has these orders now. The orders remember that, so that a proof need not read all accounts.
+pub(crate) fn give_to(kv: &mut dyn Kv, ordered: &[String], account: &str) -> Result<(), KvError> {
+    for name in ordered
+        .iter()
+        .filter_map(|name| Domain::from_stored(name).ok())
+    {
+        amend(kv, &name, |order| {
+            order.accounts.retain(|known| known != account);
+            order.accounts.push(account.to_owned());
+        })?;
+    }
+    Ok(())
+}
+
+/// Removes the domain's order. Refused if there is none.
+pub(crate) fn cancel(kv: &mut dyn Kv, name: &Domain) -> Result<Reply, KvError> {
+    let Some(order) = query::order(kv, name)? else {
+        return refuse(Refusal::UnknownDomain);
+    };
+    forget(kv, &order)?;
+    account::apply::end_order(kv, &order, false)?;
+    Ok(Reply::Done)
+}
+
+fn put(kv: &mut dyn Kv, order: &Order) {
+    row::put(kv, &tables::order(&order.name), &order.to_row());
+}
+
+fn forget(kv: &mut dyn Kv, order: &Order) -> Result<(), KvError> {
+    kv.delete(&tables::order(&order.name));
+    plan::apply::leave(kv, &order.terms.plan)
+}

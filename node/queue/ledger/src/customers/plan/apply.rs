@@ -1,0 +1,181 @@
+//! SetPlan, RemovePlan and Subscribe: the plans, and which domain has which plan.
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::{EXTRA_STEPS_MAX, PLANS_MAX, Plan, PlanChange};
+use crate::apply::{Logged, refuse};
+use crate::customers::usage::{Month, USAGE_MONTHS};
+use crate::customers::{plan, usage};
+use crate::mail::grace;
+use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
+
+/// The requested change for a domain.
+pub(crate) struct Subscription<'a> {
+    /// Empty: removes the plan. `None`: no change.
+    pub(crate) plan: Option<&'a str>,
+    /// `None`: no change, but 0 for a new plan.
+    pub(crate) extra_steps: Option<u32>,
+    /// Removes the domain's own settings that the plan also has.
+    pub(crate) follow: bool,
+}
+
+pub(crate) fn set(
+    kv: &mut dyn Kv,
+    when: Logged,
+    name: &str,
+    change: &PlanChange,
+    must_be_new: bool,
+    must_exist: bool,
+) -> Result<Reply, KvError> {
+    if !plan::is_name(name) {
+        return refuse(Refusal::Malformed);
+    }
+    let known = plan::plan_row(kv, name)?;
+    let is_new_row = known.is_none();
+    let mut row = known.unwrap_or_default();
+    let in_force = match row.terms.last() {
+        Some(last) if row.removed_month == 0 => Some(last.plan.clone().unwrap_or_default()),
+        _ => None,
+    };
+    match in_force {
+        Some(_) if must_be_new => return refuse(Refusal::PlanExists),
+        None if must_exist => return refuse(Refusal::UnknownPlan),
+        _ => {}
+    }
+    let Some(new) = plan::upon(in_force.clone().unwrap_or_default(), change) else {
+        return refuse(Refusal::Malformed);
+    };
+    if in_force.as_ref() == Some(&new) {
+        return Ok(Reply::Done);
+    }
+    if is_new_row && kv.scan(tables::PLANS, &[], PLANS_MAX)?.len() == PLANS_MAX {
+        return refuse(Refusal::TooManyPlans);
+    }
+    if let Some(old) = &in_force {
+        let lifetimes = (plan::lifetime(old), plan::lifetime(&new));
+        grace::apply::of_plan(kv, when, &mut row, lifetimes)?;
+    }
+    let month = Month::of(when.at);
+    // The last terms of a month decide its bill.
+    row.terms.retain(|terms| terms.from_month < month.0);
+    row.terms.push(proto::PlanTerms {
+        from_month: month.0,
+        plan: Some(new),
+    });
+    // Only the months that can still be billed are needed.
+    let first = month.back(USAGE_MONTHS - 1).0;
+    let older = row.terms.iter().filter(|terms| terms.from_month <= first);
+    let unneeded = older.count().saturating_sub(1);
+    row.terms.drain(..unneeded);
+    row.removed_month = 0;
+    row::put(kv, &tables::plan(name), &row);
+    usage::apply::begin(kv, when.at)?;
+    Ok(Reply::Done)
+}
+
+pub(crate) fn remove(kv: &mut dyn Kv, when: Logged, name: &str) -> Result<Reply, KvError> {
+    let known = plan::plan_row(kv, name)?.filter(|row| row.removed_month == 0);
+    let Some(mut row) = known else {
+        return refuse(Refusal::UnknownPlan);
+    };
+    if row.domains > 0 {
+        return refuse(Refusal::PlanInUse);
+    }
+    // Domains that had the plan until recently must still be billed for it.
+    row.removed_month = Month::of(when.at).0;
+    row::put(kv, &tables::plan(name), &row);
+    Ok(Reply::Done)
+}
+
+/// Deletes removed plans that no bill needs any more.
+pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
+    for (key, value) in kv.scan(tables::PLANS, &[], PLANS_MAX)? {
+        let row: proto::PlanRow = row::decode(&key, &value)?;
+        if row.removed_month != 0 && Month(row.removed_month).is_over_long_ago(Month::of(now)) {
+            kv.delete(&key);
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn subscribe(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    asked: &Subscription<'_>,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
+    let key = tables::policy(domain);
+    let old: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+    let name = asked.plan.unwrap_or(&old.plan);
+    let is_another = name != old.plan;
+    let kept = if is_another { 0 } else { old.extra_steps };
+    let extra_steps = asked.extra_steps.unwrap_or(kept);
+    if extra_steps > EXTRA_STEPS_MAX {
+        return refuse(Refusal::Malformed);
+    }
+    let asks_for_steps = asked.extra_steps.is_some_and(|steps| steps > 0);
+    if name.is_empty() {
+        if asks_for_steps {
+            return refuse(Refusal::NoSteps);
+        }
+    } else {
+        let row = plan::plan_row(kv, name)?;
+        match row.and_then(|row| Plan::from_row(name, &row)) {
+            None => return refuse(Refusal::UnknownPlan),
+            Some(plan) if plan.step_bytes == 0 && asks_for_steps => {
+                return refuse(Refusal::NoSteps);
+            }
+            Some(_) => {}
+        }
+    }
+    let followed = query::plan(kv, name)?;
+    let new = proto::PolicyRow {
+        policy: if asked.follow {
+            old.policy.map(|own| plan::follow(own, followed.as_ref()))
+        } else {
+            old.policy
+        },
+        plan: name.to_owned(),
+        extra_steps,
+        ..old
+    };
+    if new == old {
+        return Ok(Reply::Done);
+    }
+    if old.cancelled_ms == 0 {
+        usage::apply::charge(kv, when, domain, name, extra_steps)?;
+    }
+    if is_another {
+        leave(kv, &old.plan)?;
+        join(kv, name)?;
+    }
+    grace::apply::put_policy(kv, when, domain, &new)?;
+    effects.push(Effect::PolicyChanged {
+        domain: domain.clone(),
+    });
+    Ok(Reply::Done)
+}
+
+/// Removes the domain from the plan. The empty name means no plan.
+pub(crate) fn leave(kv: &mut dyn Kv, name: &str) -> Result<(), KvError> {
+    count(kv, name, |domains| domains.checked_sub(1))
+}
+
+pub(crate) fn join(kv: &mut dyn Kv, name: &str) -> Result<(), KvError> {
+    count(kv, name, |domains| domains.checked_add(1))
+}
+
+fn count(kv: &mut dyn Kv, name: &str, change: impl Fn(u64) -> Option<u64>) -> Result<(), KvError> {
+    let key = tables::plan(name);
+    if let Some(mut row) = row::get::<proto::PlanRow>(kv, &key)? {
+        row.domains = change(row.domains)
+            .ok_or_else(|| row::unreadable(&key, "more domains leave it than were on it"))?;
+        row::put(kv, &key, &row);
+    }
+    Ok(())
+}

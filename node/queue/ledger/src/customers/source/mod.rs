@@ -1,0 +1,104 @@
+//! Where a domain's list of recipients comes from, and whether the list is up to date.
+
+pub(crate) mod apply;
+
+use std::time::Duration;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::query::time;
+pub use proto::Source;
+
+/// Who changes lists on a schedule, in the audit. No account has such a name.
+pub const FETCHER: &str = "recipient source";
+
+/// Octets of a source's URL, user and secret, each.
+pub const SOURCE_OCTETS_MAX: usize = 2_000;
+
+/// Of its authority, and of its client certificate with the key.
+pub const PEM_OCTETS_MAX: usize = 16_000;
+
+pub const NEXT_SERVERS_MAX: usize = 3;
+
+/// The shortest time between two fetches. The next constant is the longest.
+pub const FETCH_EVERY_MIN: Duration = Duration::from_secs(60);
+pub const FETCH_EVERY_MAX: Duration = Duration::from_secs(24 * 3600);
+
+/// A failed fetch is repeated after this time at the latest. The wait doubles with each further one.
+const RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(4 * 3600);
+
+/// A fetch that is so late counts as failed.
+const LATE_AFTER: Duration = Duration::from_secs(30 * 60);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SourceRecord {
+    pub domain: Domain,
+    pub source: Source,
+    /// Changes with the source.
+    pub version: u64,
+    pub set_at: Timestamp,
+    /// The last success.
+    pub fetched_at: Option<Timestamp>,
+    pub tried_at: Option<Timestamp>,
+    /// Scheduled fetches that have begun since the last success.
+    pub attempts: u32,
+    /// Since when fetches fail, and why the last one did.
+    pub failure: Option<(Timestamp, String)>,
+}
+
+impl SourceRecord {
+    pub(crate) fn from_row(domain: Domain, row: proto::SourceRow) -> Self {
+        Self {
+            domain,
+            source: row.source.unwrap_or_default(),
+            version: row.version,
+            set_at: Timestamp(row.set_at_ms),
+            fetched_at: time(row.fetched_at_ms),
+            tried_at: time(row.tried_at_ms),
+            attempts: row.attempts,
+            failure: (!row.error.is_empty())
+                .then_some((Timestamp(row.failing_since_ms), row.error)),
+        }
+    }
+
+    #[must_use]
+    pub fn due_at(&self) -> Timestamp {
+        let every = Duration::from_millis(self.source.every_ms);
+        match (self.tried_at, &self.failure) {
+            (None, _) => self.set_at,
+            (Some(at), None) if self.attempts == 0 => at.plus(every),
+            (Some(at), _) => {
+                let times = 2u32.saturating_pow(self.attempts.saturating_sub(1));
+                at.plus((every.min(RETRY_AFTER) * times).min(RETRY_AFTER_MAX))
+            }
+        }
+    }
+
+    /// Since when the list cannot be trusted, and why.
+    #[must_use]
+    pub fn fault(&self, now: Timestamp) -> Option<(Timestamp, String)> {
+        let is_late = now.since(self.due_at()) > LATE_AFTER;
+        let late = || is_late.then(|| (self.due_at(), "no node has fetched it in time".to_owned()));
+        self.failure.clone().or_else(late)
+    }
+
+    /// Whether a name that the list lacks is no recipient.
+    #[must_use]
+    pub fn is_current(&self, now: Timestamp) -> bool {
+        self.fetched_at.is_some() && self.fault(now).is_none()
+    }
+}
+
+pub(crate) fn is_sound(source: &Source) -> bool {
+    let texts = [&source.url, &source.user, &source.secret];
+    texts
+        .into_iter()
+        .chain(&source.next_servers)
+        .all(|text| text.len() <= SOURCE_OCTETS_MAX)
+        && source.next_servers.len() <= NEXT_SERVERS_MAX
+        && source.authority.len().max(source.client_certificate.len()) <= PEM_OCTETS_MAX
+        && matches!(source.key.len(), 0 | 32)
+        && (FETCH_EVERY_MIN..=FETCH_EVERY_MAX).contains(&Duration::from_millis(source.every_ms))
+}

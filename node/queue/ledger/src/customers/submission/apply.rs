@@ -1,0 +1,156 @@
+//! Submit: a customer sends mail to any domain.
+//!
+//! The mail is queued like other mail, under its destination domain. An external domain has no record: it exists
+//! only while mail is queued for it, and its MX records decide the route. Other senders' mail to it is not
+//! accepted.
+
+use std::time::Duration;
+
+use holdfast_mail::{Domain, Envelope, ReversePath};
+use holdfast_proto::ledger as proto;
+
+use crate::apply::Logged;
+use crate::customers::account::{Account, SendLimits};
+use crate::customers::allowance::HOUR_MS;
+use crate::customers::usage::apply::Movement;
+use crate::customers::{allowance, usage};
+use crate::mail::domain::host;
+use crate::{Kv, KvError, KvRead, Refusal, level, query, row, tables};
+
+/// The period for an account's limits.
+pub const SENT_PERIOD: Duration = Duration::from_millis(HOUR_MS);
+
+/// What was sent in one period, and where that is counted.
+pub(crate) struct Total {
+    key: Vec<u8>,
+    row: proto::SentRow,
+    limits: SendLimits,
+    /// The domain that answers for the message. `None`: below level 7.
+    pub(crate) domain: Option<Domain>,
+}
+
+/// The account's total in this period with the message, or why the account may not send it.
+pub(crate) fn may_send(
+    kv: &dyn KvRead,
+    when: Logged,
+    account: &str,
+    envelope: &Envelope,
+) -> Result<Result<Total, Refusal>, KvError> {
+    let Some(known) = query::account(kv, account)? else {
+        return Ok(Err(Refusal::UnknownAccount));
+    };
+    // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is
+    // allowed, but not before a domain has proven itself.
+    let theirs = match &envelope.reverse_path {
+        ReversePath::Null if known.domains.is_empty() && query::level(kv)? >= level::PROVIDERS => {
+            false
+        }
+        ReversePath::Null => query::level(kv)? >= level::NULL_SENDERS,
+        ReversePath::Mailbox(address) => address
+            .domain()
+            .is_some_and(|domain| known.domains.contains(domain)),
+    };
+    if !theirs {
+        return Ok(Err(Refusal::NotYourDomain));
+    }
+    let domain = query::sending_domain(kv, &known, &envelope.reverse_path)?;
+    let (key, mut limits, has_own_limit) = limits_of(kv, &known)?;
+    let mut outside = envelope.recipients.len() as u64;
+    // A link to an inbox was judged and counted with its key (`customers/allowance/mailing.rs`).
+    if envelope.is_from_a_node() && domain.is_some() {
+        let row = row::get(kv, &key)?.unwrap_or_default();
+        let limits = SendLimits {
+            recipients: u64::MAX,
+            bytes: u64::MAX,
+        };
+        return Ok(Ok(Total {
+            key,
+            row,
+            limits,
+            domain,
+        }));
+    }
+    if let Some(domain) = &domain {
+        if let Some(refusal) = query::sending_refusal(kv, domain)? {
+            return Ok(Err(refusal));
+        }
+        if !has_own_limit {
+            limits.recipients = query::policy(kv, domain)?
+                .send_recipients
+                .unwrap_or(u64::MAX);
+        }
+        for to in envelope
+            .recipients
+            .iter()
+            .filter_map(|to| to.address.domain())
+        {
+            let accepting = host::accepting_domain(kv, to)?;
+            outside -= u64::from(accepting.is_some_and(|it| known.domains.contains(&it)));
+        }
+    }
+    let period = when.at.0 / HOUR_MS;
+    let sent: Option<proto::SentRow> = row::get(kv, &key)?;
+    let sent = sent
+        .filter(|sent| sent.period == period)
+        .unwrap_or_default();
+    let row = proto::SentRow {
+        period,
+        recipients: sent.recipients + outside,
+        bytes: sent.bytes.saturating_add(envelope.body.len),
+    };
+    // The limit may have been lowered within the hour. That does not stop mail to colleagues.
+    let has_too_many = outside > 0 && row.recipients > limits.recipients;
+    Ok(if has_too_many || row.bytes > limits.bytes {
+        Err(Refusal::TooMuchSent)
+    } else {
+        Ok(Total {
+            key,
+            row,
+            limits,
+            domain,
+        })
+    })
+}
+
+/// Where the account's mail is counted, the limits, and whether an operator has set the one for recipients. Colleagues
+/// share those of their sponsor, unless an operator has given them their own. If the sponsor has left the domain, they
+/// share the default.
+fn limits_of(kv: &dyn KvRead, account: &Account) -> Result<(Vec<u8>, SendLimits, bool), KvError> {
+    let of = |key, row: proto::AccountRow| {
+        let own = row.send_limits.unwrap_or_default();
+        (key, SendLimits::from_proto(own), own.recipients > 0)
+    };
+    let row: proto::AccountRow = row::get(kv, &tables::account(&account.name))?.unwrap_or_default();
+    let shares = !row.sponsor.is_empty() && row.send_limits.is_none();
+    let Some(domain) = account.domains.first().filter(|_| shares) else {
+        return Ok(of(tables::sent(&account.name), row));
+    };
+    Ok(match query::account_row_in(kv, domain, &row.sponsor)? {
+        Some(sponsor) => of(tables::sent(&row.sponsor), sponsor),
+        None => of(
+            tables::sent_by_colleagues(domain),
+            proto::AccountRow::default(),
+        ),
+    })
+}
+
+/// Stores the new total, and counts the message of `len` bytes in its domain's usage.
+pub(crate) fn sent(kv: &mut dyn Kv, when: Logged, total: &Total, len: u64) -> Result<(), KvError> {
+    let Total {
+        key,
+        row,
+        limits,
+        domain,
+    } = total;
+    row::put(kv, key, row);
+    let Some(domain) = domain else {
+        return Ok(());
+    };
+    let is_low = |used: u64, limit: u64| used >= limit - limit / 10;
+    if is_low(row.recipients, limits.recipients) || is_low(row.bytes, limits.bytes) {
+        let until = (row.period + 1).saturating_mul(HOUR_MS);
+        allowance::apply::change(kv, domain, |it| it.sending_low_until_ms = until)?;
+    }
+    let stored = query::charged(kv, domain)?.bytes;
+    usage::apply::count(kv, when, domain, (stored, stored), &[(Movement::Sent, len)])
+}

@@ -1,0 +1,5 @@
+//! Mail that customers send.
+
+pub(crate) mod apply;
+pub(crate) mod queries;
+pub(crate) mod sent;

@@ -1,0 +1,68 @@
+//! Follows mail that a customer has sent: where it waits, and which recipients have not got it.
+
+use holdfast_mail::{Domain, Envelope, MessageId};
+use holdfast_proto::ledger as proto;
+
+use crate::{Fate, Kv, KvError, Seq, query, row, tables};
+
+/// The message at `seq` has come into the queues of `to`.
+pub(crate) fn waits(
+    kv: &mut dyn Kv,
+    sender: &Domain,
+    seq: Seq,
+    to: &Domain,
+) -> Result<(), KvError> {
+    if query::is_external(kv, to)? && row::exists(kv, &tables::domain(sender))? {
+        kv.put(&tables::waiting_outside(sender, seq, to), &[]);
+    }
+    Ok(())
+}
+
+pub(crate) fn has_left(kv: &mut dyn Kv, sender: &Domain, seq: Seq, to: &Domain) {
+    kv.delete(&tables::waiting_outside(sender, seq, to));
+}
+
+pub(crate) fn forget(kv: &mut dyn Kv, sender: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(
+        &tables::of_domain(tables::WAITING_OUTSIDE, sender),
+        &[],
+        usize::MAX,
+    )? {
+        kv.delete(&key);
+    }
+    Ok(())
+}
+
+/// These recipients have ended. Their rows of finished mail may go long before the writer's copy does.
+pub(crate) fn ended<'a>(
+    kv: &mut dyn Kv,
+    envelope: &Envelope,
+    fates: impl Iterator<Item = (u32, &'a Fate)>,
+) -> Result<(), KvError> {
+    if envelope.account.is_none() {
+        return Ok(());
+    }
+    revised(kv, envelope.id, fates)
+}
+
+pub(crate) fn revised<'a>(
+    kv: &mut dyn Kv,
+    id: MessageId,
+    fates: impl Iterator<Item = (u32, &'a Fate)>,
+) -> Result<(), KvError> {
+    let key = tables::message(id);
+    let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+    let Some(mut message) = message.filter(|it| !it.sent_by.is_empty()) else {
+        return Ok(());
+    };
+    let before = message.undelivered.clone();
+    for (recipient, fate) in fates {
+        message.undelivered.retain(|it| *it != recipient);
+        let has_it = *fate == Fate::Delivered || fate.is_expired_redelivery();
+        message.undelivered.extend((!has_it).then_some(recipient));
+    }
+    if message.undelivered != before {
+        row::put(kv, &key, &message);
+    }
+    Ok(())
+}

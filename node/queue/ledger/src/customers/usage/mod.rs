@@ -1,0 +1,508 @@
+//! Usage: a domain's mail and its price, month by month.
+//!
+//! A month is a calendar month in UTC, by logged time. Every command that changes the stored mail of a domain first
+//! updates its usage to the current time. It adds the stored mail to the month's byte-days, and adds months without
+//! a change. So nothing has to run at midnight, and a month without any event gives a correct answer too.
+//!
+//! The count begins with feature level 5, or with the first plan of a cluster below that level.
+
+pub(crate) mod apply;
+
+use std::fmt;
+use std::str::FromStr;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger::{Stay, UsageRow, UsageSinceRow};
+
+use super::plan::{self, Plan};
+use crate::mail::fate;
+use crate::{FateCounts, KvError, KvRead, query, row, tables};
+
+/// Months whose usage is kept, including the current one. So the invoices of two years can be made again.
+pub const USAGE_MONTHS: u64 = 24;
+
+const DAY_MS: u64 = 86_400_000;
+
+/// A calendar month in UTC: the year times 12, and 0 for January.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Month(pub u64);
+
+impl Month {
+    #[must_use]
+    pub fn of(at: Timestamp) -> Self {
+        let civil = at.civil();
+        Self(civil.year * 12 + civil.month - 1)
+    }
+
+    /// The first millisecond of the month. The result stops at the first and the last possible time.
+    #[must_use]
+    pub fn start(self) -> Timestamp {
+        // In years that begin in March, the leap day is the last day.
+        let march = self.0.saturating_sub(2);
+        let (year, month) = (march / 12, march % 12);
+        let (era, year) = (year / 400, year % 400);
+        let day_of_era = year * 365 + year / 4 - year / 100 + (153 * month + 2) / 5;
+        let days = era.saturating_mul(146_097).saturating_add(day_of_era);
+        Timestamp(days.saturating_sub(719_468).saturating_mul(DAY_MS))
+    }
+
+    #[must_use]
+    pub fn next(self) -> Self {
+        Self(self.0.saturating_add(1))
+    }
+
+    #[must_use]
+    pub fn days(self) -> u32 {
+        self.day_of(self.next().start())
+    }
+
+    /// Days from the month's beginning.
+    fn day_of(self, at: Timestamp) -> u32 {
+        u32::try_from(at.0.saturating_sub(self.start().0) / DAY_MS).unwrap_or(u32::MAX)
+    }
+
+    #[must_use]
+    pub fn back(self, months: u64) -> Self {
+        Self(self.0.saturating_sub(months))
+    }
+
+    /// Whether the month's usage is no longer kept.
+    #[must_use]
+    pub fn is_over_long_ago(self, now: Self) -> bool {
+        self.0.saturating_add(USAGE_MONTHS) <= now.0
+    }
+}
+
+/// `2026-11`
+impl fmt::Display for Month {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:04}-{:02}", self.0 / 12, self.0 % 12 + 1)
+    }
+}
+
+/// Reads the format `2026-11`.
+impl FromStr for Month {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let wrong = "not a month such as 2026-11";
+        let number = |digits: &str, len: usize| {
+            let plain = digits.len() == len && digits.bytes().all(|byte| byte.is_ascii_digit());
+            digits.parse::<u64>().ok().filter(|_| plain)
+        };
+        let (year, month) = text.split_once('-').ok_or(wrong)?;
+        match (number(year, 4), number(month, 2)) {
+            (Some(year), Some(month @ 1..=12)) => Ok(Self(year * 12 + month - 1)),
+            _ => Err(wrong),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Amount {
+    pub messages: u64,
+    pub bytes: u64,
+}
+
+/// One owner of a domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives
+/// or is redelivered, and with its result when its last recipient there is completed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Usage {
+    pub domain: Domain,
+    /// Of the order. Empty: an operator has added the domain, or it was removed below feature level 7.
+    pub reference: String,
+    pub accepted: Amount,
+    pub delivered: Amount,
+    /// Bounced.
+    pub returned: Amount,
+    /// Dropped or discarded.
+    pub discarded: Amount,
+    /// By the domain's accounts and inboxes. Counted since feature level 7.
+    pub sent: Amount,
+    /// The recipients that got a fate in the month. Counted since feature level 6.
+    pub fates: FateCounts,
+    /// The largest amount of stored mail at one time.
+    pub peak_bytes: u64,
+    /// The stored bytes, multiplied by days.
+    pub byte_days: u64,
+    /// `None`: the domain had no plan.
+    pub bill: Option<Bill>,
+    /// In their order, up to today.
+    pub days: Vec<PlanDays>,
+}
+
+/// Days in a row on one plan. A day on which the plan changes counts for the new one, and a last day counts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PlanDays {
+    /// The month's first day is 1.
+    pub first_day: u32,
+    pub days: u32,
+    /// What the whole month would cost.
+    pub bill: Bill,
+}
+
+impl Usage {
+    /// What was added after `former`, an earlier state of the same month.
+    pub(crate) fn without(self, former: &UsageRow) -> Self {
+        let less = |all: Amount, messages, bytes| Amount {
+            messages: all.messages.saturating_sub(messages),
+            bytes: all.bytes.saturating_sub(bytes),
+        };
+        let accepted = less(
+            self.accepted,
+            former.accepted_messages,
+            former.accepted_bytes,
+        );
+        let (all, theirs) = (self.fates, former.fates.unwrap_or_default());
+        Self {
+            accepted,
+            delivered: less(
+                self.delivered,
+                former.delivered_messages,
+                former.delivered_bytes,
+            ),
+            returned: less(
+                self.returned,
+                former.returned_messages,
+                former.returned_bytes,
+            ),
+            discarded: less(
+                self.discarded,
+                former.discarded_messages,
+                former.discarded_bytes,
+            ),
+            sent: less(self.sent, former.sent_messages, former.sent_bytes),
+            fates: FateCounts {
+                delivered: all.delivered.saturating_sub(theirs.delivered),
+                bounced: all.bounced.saturating_sub(theirs.bounced),
+                dropped: all.dropped.saturating_sub(theirs.dropped),
+                discarded: all.discarded.saturating_sub(theirs.discarded),
+                missed: all.missed.saturating_sub(theirs.missed),
+                reopened: all.reopened.saturating_sub(theirs.reopened),
+            },
+            peak_bytes: self.peak_bytes.min(accepted.bytes),
+            byte_days: self.byte_days.saturating_sub(former.byte_days),
+            ..self
+        }
+    }
+}
+
+/// The bill for a month: the domain's last plan in it, at the plan's last price in it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Bill {
+    pub plan: String,
+    pub extra_steps: u32,
+    /// ISO 4217.
+    pub currency: String,
+    /// The amount, in minor units of the currency.
+    pub amount: u64,
+}
+
+/// The beginning of the count. `None`: it has not begun.
+pub(crate) fn since(kv: &dyn KvRead) -> Result<Option<Timestamp>, KvError> {
+    let since: Option<UsageSinceRow> = row::get(kv, tables::USAGE)?;
+    Ok(since.map(|since| Timestamp(since.at_ms)))
+}
+
+/// A domain's usage up to now.
+pub(crate) struct UpToNow {
+    /// Months that have ended and were not closed yet, and the months without a change after them.
+    pub(crate) closed: Vec<(Month, UsageRow)>,
+    pub(crate) month: Month,
+    /// The current month.
+    pub(crate) current: UsageRow,
+}
+
+/// `None`: usage is not counted yet. Reads at most [`USAGE_MONTHS`] rows, and only one if there was an event this
+/// month.
+pub(crate) fn up_to_now(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    stored_bytes: u64,
+    now: Timestamp,
+) -> Result<Option<UpToNow>, KvError> {
+    let Some(since) = since(kv)? else {
+        return Ok(None);
+    };
+    let this = Month::of(now);
+    let latest = latest(kv, domain, this)?;
+    if let Some((month, mut current)) = latest.clone()
+        && month == this
+    {
+        hold(&mut current, stored_bytes, now);
+        let closed = Vec::new();
+        return Ok(Some(UpToNow {
+            closed,
+            month,
+            current,
+        }));
+    }
+    let is_billed = !row::exists(kv, &tables::cancelled(domain))?;
+    let (plan, extra_steps) = query::subscription(kv, domain)?
+        .filter(|_| is_billed)
+        .unwrap_or_default();
+    let begun = |at: Timestamp| UsageRow {
+        until_ms: at.0,
+        plan: plan.clone(),
+        extra_steps,
+        ..UsageRow::default()
+    };
+    let (mut month, mut current) = latest.unwrap_or_else(|| {
+        let first = Month::of(since).max(this.back(USAGE_MONTHS - 1));
+        (first, begun(since.max(first.start())))
+    });
+    let mut closed = Vec::new();
+    while month < this {
+        let end = month.next().start();
+        hold(&mut current, stored_bytes, end);
+        let over = std::mem::replace(&mut current, begun(end));
+        if is_worth_a_row(&over) {
+            closed.push((month, over));
+        }
+        month = month.next();
+    }
+    hold(&mut current, stored_bytes, now);
+    Ok(Some(UpToNow {
+        closed,
+        month,
+        current,
+    }))
+}
+
+/// The domain's latest row up to `this` month.
+fn latest(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    this: Month,
+) -> Result<Option<(Month, UsageRow)>, KvError> {
+    for back in 0..USAGE_MONTHS {
+        let month = this.back(back);
+        if let Some(row) = row::get(kv, &tables::usage(month, domain))? {
+            return Ok(Some((month, row)));
+        }
+    }
+    Ok(None)
+}
+
+/// Adds the stored bytes from the end of the row until `until`.
+fn hold(row: &mut UsageRow, bytes: u64, until: Timestamp) {
+    let ms = until.0.saturating_sub(row.until_ms);
+    let stored = u128::from(bytes) * u128::from(ms) + u128::from(row.byte_ms);
+    let (days, rest) = (stored / u128::from(DAY_MS), stored % u128::from(DAY_MS));
+    row.byte_days = u64::try_from(days).map_or(u64::MAX, |days| row.byte_days.saturating_add(days));
+    row.byte_ms = u64::try_from(rest).unwrap_or(0);
+    row.until_ms = row.until_ms.max(until.0);
+    row.peak_bytes = row.peak_bytes.max(bytes);
+}
+
+/// The sum of two domains' months. The largest stored amount is the sum of both.
+pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
+    let (plan, extra_steps) = if a.plan.is_empty() {
+        (b.plan, b.extra_steps)
+    } else {
+        (a.plan, a.extra_steps)
+    };
+    let byte_ms = a.byte_ms.saturating_add(b.byte_ms);
+    UsageRow {
+        accepted_messages: a.accepted_messages.saturating_add(b.accepted_messages),
+        accepted_bytes: a.accepted_bytes.saturating_add(b.accepted_bytes),
+        delivered_messages: a.delivered_messages.saturating_add(b.delivered_messages),
+        delivered_bytes: a.delivered_bytes.saturating_add(b.delivered_bytes),
+        returned_messages: a.returned_messages.saturating_add(b.returned_messages),
+        returned_bytes: a.returned_bytes.saturating_add(b.returned_bytes),
+        discarded_messages: a.discarded_messages.saturating_add(b.discarded_messages),
+        discarded_bytes: a.discarded_bytes.saturating_add(b.discarded_bytes),
+        sent_messages: a.sent_messages.saturating_add(b.sent_messages),
+        sent_bytes: a.sent_bytes.saturating_add(b.sent_bytes),
+        peak_bytes: a.peak_bytes.max(b.peak_bytes),
+        byte_days: (a.byte_days.saturating_add(b.byte_days)).saturating_add(byte_ms / DAY_MS),
+        byte_ms: byte_ms % DAY_MS,
+        until_ms: a.until_ms.max(b.until_ms),
+        fates: [a.fates, b.fates].into_iter().flatten().reduce(fate::sum),
+        plan,
+        extra_steps,
+        stays: if a.stays.is_empty() { b.stays } else { a.stays },
+        reference: a.reference,
+        formers: [a.formers, b.formers].concat(),
+    }
+}
+
+/// Call it before the row's plan changes. No plan: the bill ends with this day.
+pub(crate) fn begin_stay(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
+    let first_day = Month::of(now).day_of(now) + u32::from(plan.is_empty());
+    row.stays = stays(row);
+    row.stays.retain(|it| it.first_day < first_day);
+    let last = row
+        .stays
+        .last()
+        .map_or(("", 0), |it| (&it.plan, it.extra_steps));
+    if last != (plan, extra_steps) {
+        row.stays.push(Stay {
+            first_day,
+            plan: plan.to_owned(),
+            extra_steps,
+        });
+    }
+}
+
+fn stays(row: &UsageRow) -> Vec<Stay> {
+    if row.stays.is_empty() && !row.plan.is_empty() {
+        return vec![Stay {
+            first_day: 0,
+            plan: row.plan.clone(),
+            extra_steps: row.extra_steps,
+        }];
+    }
+    row.stays.clone()
+}
+
+/// Whether there was any mail, or there is something to pay.
+pub(crate) fn is_worth_a_row(row: &UsageRow) -> bool {
+    let empty = UsageRow {
+        until_ms: row.until_ms,
+        ..UsageRow::default()
+    };
+    *row != empty
+}
+
+/// The usage of a name in a month that has begun: of the owners who have left it, and of its present or last one.
+pub(crate) fn usage(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    month: Month,
+) -> Result<(Vec<Usage>, Option<Usage>), KvError> {
+    let now = query::now(kv)?;
+    let stored = query::charged(kv, domain)?.bytes;
+    let Some(counted) = up_to_now(kv, domain, stored, now)? else {
+        return Ok((Vec::new(), None));
+    };
+    let made_up = counted.closed.into_iter().find(|(of, _)| *of == month);
+    let mut row = match made_up {
+        _ if month == counted.month => counted.current,
+        Some((_, row)) => row,
+        None => row::get(kv, &tables::usage(month, domain))?.unwrap_or_default(),
+    };
+    let of = |row| usage_of(kv, domain, month, now, row);
+    let formers = std::mem::take(&mut row.formers)
+        .into_iter()
+        .map(of)
+        .collect::<Result<_, _>>()?;
+    if !is_worth_a_row(&row) {
+        return Ok((formers, None));
+    }
+    let record = query::domain(kv, domain)?.filter(|it| Month::of(it.created_at) <= month);
+    row.reference = record.map(|it| it.reference).unwrap_or_default();
+    Ok((formers, Some(of(row)?)))
+}
+
+fn usage_of(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    month: Month,
+    now: Timestamp,
+    row: UsageRow,
+) -> Result<Usage, KvError> {
+    let amount = |messages, bytes| Amount { messages, bytes };
+    let (stays, end) = (
+        stays(&row),
+        month.days().min(month.day_of(now).saturating_add(1)),
+    );
+    let mut days = Vec::new();
+    for (at, stay) in stays.iter().enumerate() {
+        let until = stays
+            .get(at + 1)
+            .map_or(end, |next| next.first_day.min(end));
+        let bill =
+            bill(kv, month, &stay.plan, stay.extra_steps)?.filter(|_| stay.first_day < until);
+        days.extend(bill.map(|bill| PlanDays {
+            first_day: stay.first_day + 1,
+            days: until - stay.first_day,
+            bill,
+        }));
+    }
+    Ok(Usage {
+        domain: domain.clone(),
+        accepted: amount(row.accepted_messages, row.accepted_bytes),
+        delivered: amount(row.delivered_messages, row.delivered_bytes),
+        returned: amount(row.returned_messages, row.returned_bytes),
+        discarded: amount(row.discarded_messages, row.discarded_bytes),
+        sent: amount(row.sent_messages, row.sent_bytes),
+        fates: row.fates.unwrap_or_default(),
+        peak_bytes: row.peak_bytes,
+        byte_days: row.byte_days,
+        bill: bill(kv, month, &row.plan, row.extra_steps)?,
+        days,
+        reference: row.reference,
+    })
+}
+
+fn bill(
+    kv: &dyn KvRead,
+    month: Month,
+    name: &str,
+    extra_steps: u32,
+) -> Result<Option<Bill>, KvError> {
+    let plan = plan::plan_row(kv, name)?.and_then(|of| Plan::in_month(name, &of, month));
+    Ok(plan.map(|plan| Bill {
+        amount: plan.amount_with(extra_steps),
+        extra_steps,
+        currency: plan.currency,
+        plan: plan.name,
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn months_are_those_of_the_calendar() {
+        let mut month = Month::of(Timestamp(0));
+        assert_eq!(month.to_string(), "1970-01");
+        assert_eq!(month.start(), Timestamp(0));
+        // Past three years that are not leap years although they are divisible by four, and one that is.
+        while month < Month(2500 * 12) {
+            let start = month.start();
+            assert_eq!(Month::of(start), month);
+            assert_eq!(Month::of(Timestamp(start.0 - u64::from(start.0 > 0))).0, {
+                month.0 - u64::from(start.0 > 0)
+            });
+            assert_eq!(start.civil().day, 1);
+            assert_eq!(start.0 % DAY_MS, 0);
+            assert_eq!(month.to_string().parse(), Ok(month));
+            month = month.next();
+        }
+    }
+
+    #[test]
+    fn a_month_at_the_end_of_time_is_one_too() {
+        let last = Month::of(Timestamp(u64::MAX));
+        assert!(last.start() < Timestamp(u64::MAX));
+        assert_eq!(last.next().start(), Timestamp(u64::MAX));
+        assert_eq!(Month(u64::MAX).next().start(), Timestamp(u64::MAX));
+    }
+
+    #[test]
+    fn a_month_is_written_in_one_way() {
+        for text in [
+            "2026", "2026-13", "2026-00", "26-11", "2026-1", "2026-+1", "-",
+        ] {
+            assert!(text.parse::<Month>().is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn byte_days_lose_nothing_to_rounding() {
+        let mut often = UsageRow::default();
+        let mut at_once = UsageRow::default();
+        for hour in 1..=48 {
+            hold(&mut often, 1001, Timestamp(hour * DAY_MS / 24));
+        }
+        hold(&mut at_once, 1001, Timestamp(2 * DAY_MS));
+        assert_eq!(often, at_once);
+        assert_eq!(often.byte_days, 2002);
+        let before = often.clone();
+        hold(&mut often, 1001, Timestamp(0));
+        assert_eq!(often, before, "time never goes back");
+    }
+}

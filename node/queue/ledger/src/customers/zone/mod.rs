@@ -1,0 +1,68 @@
+//! What the cluster knows about a domain's DNS.
+
+pub(crate) mod apply;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+pub use proto::Zone;
+
+use crate::{Undecodable, wire};
+
+/// The result of reading a domain's DNS.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneCheck {
+    pub domain: Domain,
+    /// `Err`: the DNS did not answer.
+    pub zone: Result<Zone, String>,
+    /// A hash of the nodes' names at that time.
+    pub members: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ZoneRecord {
+    /// The last one that was read.
+    pub zone: Option<Zone>,
+    pub read_at: Timestamp,
+    /// Since when it has had this fault, or none. Without a zone, the first check.
+    pub since: Timestamp,
+    /// As in the check that read the zone.
+    pub members: u64,
+    pub checked_at: Timestamp,
+    /// Why the last check failed.
+    pub error: Option<String>,
+    /// The zone has named a node at some time.
+    pub was_protected: bool,
+}
+
+impl ZoneCheck {
+    pub(crate) fn to_proto(&self) -> proto::ZoneCheck {
+        proto::ZoneCheck {
+            domain: self.domain.to_string(),
+            zone: self.zone.clone().ok(),
+            error: self.zone.clone().err().unwrap_or_default(),
+            members: self.members,
+        }
+    }
+
+    pub(crate) fn from_proto(check: proto::ZoneCheck) -> Result<Self, Undecodable> {
+        Ok(Self {
+            domain: wire::domain(&check.domain)?,
+            zone: check.zone.ok_or(check.error),
+            members: check.members,
+        })
+    }
+}
+
+impl From<proto::ZoneRow> for ZoneRecord {
+    fn from(row: proto::ZoneRow) -> Self {
+        Self {
+            zone: row.zone,
+            read_at: Timestamp(row.read_at_ms),
+            since: Timestamp(row.since_ms),
+            members: row.members,
+            checked_at: Timestamp(row.checked_at_ms),
+            error: Some(row.error).filter(|error| !error.is_empty()),
+            was_protected: row.was_protected,
+        }
+    }
+}

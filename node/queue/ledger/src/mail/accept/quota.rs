@@ -1,0 +1,79 @@
+//! Whether a message fits into the quotas of its domains. Mail for a subdomain counts against its parent domain.
+//!
+//! Accept decides in the log, so quotas are exact for mail at any node. RCPT asks the state of one node, and can reject
+//! earlier. Finished mail counts for no quota, so a refusal that counts frees its space at once.
+
+use std::collections::BTreeMap;
+
+use holdfast_mail::Domain;
+use holdfast_proto::ledger as proto;
+use prost::Message;
+
+use crate::mail::domain::host;
+use crate::{HOSTS_MAX, KvError, KvRead, Refusal, level, query, row, tables};
+
+/// An envelope of up to so many bytes takes nothing of a quota. That is enough for some twenty recipients.
+pub const FREE_ENVELOPE_BYTES: usize = 1024;
+
+/// What each recipient of a message takes of its domain's quota: its part of a large envelope.
+pub(crate) fn recipient_bytes(kv: &dyn KvRead, envelope: &proto::Envelope) -> Result<u64, KvError> {
+    let len = envelope.encoded_len();
+    if len <= FREE_ENVELOPE_BYTES || query::level(kv)? < level::FATES {
+        return Ok(0);
+    }
+    Ok(len.div_ceil(envelope.recipients.len().max(1)) as u64)
+}
+
+/// What a message would take of one quota.
+#[derive(Default)]
+struct Share {
+    /// One for the domain, and one for each of its hosts.
+    messages: u64,
+    bytes: u64,
+    has_too_many_hosts: bool,
+}
+
+/// Why a message does not fit. `shares` has its domains, each with the bytes that it would take there.
+pub(crate) fn refusal<'a>(
+    kv: &dyn KvRead,
+    shares: impl Iterator<Item = (&'a Domain, u64)>,
+) -> Result<Option<Refusal>, KvError> {
+    let mut by_owner: BTreeMap<Domain, Share> = BTreeMap::new();
+    for (domain, bytes) in shares {
+        let parent = host::parent_domain(kv, domain)?;
+        let has_too_many_hosts = match &parent {
+            Some(parent) => {
+                host::subdomain_counts(kv, parent)?.1 >= HOSTS_MAX
+                    && !row::exists(kv, &tables::counts(domain))?
+            }
+            None => false,
+        };
+        let owner = parent.unwrap_or_else(|| domain.clone());
+        let share = by_owner.entry(owner).or_default();
+        share.messages += 1;
+        share.bytes = share.bytes.saturating_add(bytes);
+        share.has_too_many_hosts |= has_too_many_hosts;
+    }
+    let (mut full, mut full_for_good) = (0, true);
+    for (owner, share) in &by_owner {
+        let policy = query::policy(kv, owner)?;
+        let used = query::quota_used(kv, owner)?;
+        let messages = used.messages.saturating_add(share.messages - 1);
+        let has_room = policy.has_room(messages, used.bytes, share.bytes);
+        full += usize::from(!has_room || share.has_too_many_hosts);
+        full_for_good &= !has_room
+            && !share.has_too_many_hosts
+            && (policy.full_for_good || policy.is_too_large(share.bytes));
+    }
+    // The end of the content has one answer for all recipients, and one customer's quota must not cost another's
+    // mail. The full domain is beyond its quota then, so RCPT rejects its next message.
+    let others_have_room = full < by_owner.len();
+    if full == 0 || others_have_room && query::level(kv)? >= level::FATES {
+        return Ok(None);
+    }
+    Ok(Some(if full_for_good {
+        Refusal::FullForGood
+    } else {
+        Refusal::FullForNow
+    }))
+}

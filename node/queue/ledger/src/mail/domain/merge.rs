@@ -1,0 +1,321 @@
+//! MergeDomain: two names mean one domain, so all rows under one name move to the other.
+//!
+//! The command has both names, because they follow from Unicode tables. These change between versions, and every
+//! replica must do the same.
+//!
+//! Everything happens in one command, whose time grows with the queued mail. This is needed only once for a domain
+//! that an older version stored under another name. It makes sure that no mail is ever without a domain's policy.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::{Address, Domain, NodeId};
+use holdfast_proto::ledger as proto;
+
+use super::host;
+use super::policy::changed;
+use crate::apply::{Logged, RECEIVE_SESSION_TTL_MAX, refuse};
+use crate::customers::notice::target;
+use crate::customers::{account, allowance, audit, colleague, plan, usage};
+use crate::mail::finished;
+use crate::mail::queue::counts::{self, Change};
+use crate::mail::queue::message_rows::{self, join};
+use crate::mail::recipients::import;
+use crate::query::{self, DomainRecord};
+use crate::row::unreadable;
+use crate::{Effect, Kv, KvError, KvRead, PolicyChange, Refusal, Reply, Seq, row, tables, wire};
+
+/// A session without a customer. Delivering nodes stop for it.
+const NO_CUSTOMER: [u8; 16] = [0; 16];
+
+pub(crate) fn merge(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    from: &Domain,
+    into: &Domain,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let records = (query::domain(kv, from)?, query::domain(kv, into)?);
+    let has_mail = row::exists(kv, &tables::counts(from))?;
+    if from == into || records.0.is_none() && !has_mail {
+        return refuse(Refusal::UnknownDomain);
+    }
+    // A host moves with its parent domain.
+    if records == (None, None)
+        && let Some(parent) = host::parent_domain(kv, from)?
+        && !into.as_str().ends_with(&format!(".{parent}"))
+    {
+        return refuse(Refusal::TryAgain);
+    }
+    if is_served(kv, when, from, effects)? {
+        return Ok(Reply::Swept { more: true });
+    }
+    for record in [&records.0, &records.1].into_iter().flatten() {
+        usage::apply::charge(kv, when, &record.name, "", 0)?;
+    }
+    let says = settings(kv, when, (from, into), &records)?;
+    let has_record = row::exists(kv, &tables::domain(into))?;
+    if has_record {
+        counts::leave_parent(kv, when, into)?;
+    }
+    usage::apply::merge(kv, when, from, into)?;
+    kv.delete(&tables::allowance(from));
+    crate::customers::submission::sent::forget(kv, from)?;
+    allowance::apply::change(kv, into, |row| row.inboxes = None)?;
+    hosts(kv, from, into)?;
+    mail(kv, when, from, into)?;
+    finished_mail(kv, from, into)?;
+    if has_record {
+        let (plan, extra_steps) = query::subscription(kv, into)?.unwrap_or_default();
+        usage::apply::charge(kv, when, into, &plan, extra_steps)?;
+    }
+    account::apply::rename_domain(kv, from, into)?;
+    audit::apply::rename_domain(kv, from, into)?;
+    if let Some(what) = says {
+        audit::apply::note_of_cluster(kv, when, seq, into, what)?;
+    }
+    kv.delete(&tables::receive_session(from));
+    kv.delete(&tables::lease(from));
+    for domain in [from, into] {
+        let domain = domain.clone();
+        effects.push(Effect::DomainChanged { domain });
+    }
+    if has_mail {
+        let domain = into.clone();
+        effects.push(Effect::Requeued { domain });
+    }
+    Ok(Reply::Swept { more: false })
+}
+
+/// Whether a node delivers for the name, or a customer receives its mail, now. Delivering nodes finish their
+/// current messages and stop, as for a customer's connection to another node. So no message is delivered twice.
+fn is_served(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let key = tables::receive_session(domain);
+    let session: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;
+    if session.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > when.at.0) {
+        return Ok(true);
+    }
+    let lease: Option<proto::LeaseRow> = row::get(kv, &tables::lease(domain))?;
+    let is_leased = lease.is_some_and(|lease| lease.until_ms > when.at.0);
+    if is_leased {
+        let pause = proto::ReceiveSessionRow {
+            session: NO_CUSTOMER.to_vec().into(),
+            address: "::".to_owned(),
+            since_ms: when.at.0,
+            until_ms: when.at.plus(RECEIVE_SESSION_TTL_MAX).0,
+            over: NodeId(u64::MAX).0,
+            ..proto::ReceiveSessionRow::default()
+        };
+        row::put(kv, &key, &pause);
+        effects.push(Effect::LeaseChanged {
+            domain: domain.clone(),
+        });
+    }
+    Ok(is_leased)
+}
+
+/// Moves the settings. If both names have a record, the older one stays with its settings, because the newer one
+/// was only added when mail for its name was refused. Recipients who got mail under either name still get it.
+/// Returns a text for the audit if settings have changed.
+fn settings(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (from, into): (&Domain, &Domain),
+    records: &(Option<DomainRecord>, Option<DomainRecord>),
+) -> Result<Option<String>, KvError> {
+    let is_moved = match records {
+        (Some(old), Some(new)) => old.created_at < new.created_at,
+        (_, new) => new.is_none(),
+    };
+    let (stays, goes) = if is_moved { (from, into) } else { (into, from) };
+    let taken = (whose_mail(kv, stays)?, whose_mail(kv, goes)?);
+    if let Some((plan, _)) = query::subscription(kv, goes)? {
+        plan::apply::leave(kv, &plan)?;
+    }
+    target::forget(kv, goes)?;
+    colleague::apply::forget(kv, when, goes)?;
+    kv.delete(&tables::sent_by_colleagues(from));
+    for &table in tables::SETTINGS {
+        for (key, _) in kv.scan(&tables::of_domain(table, goes), &[], usize::MAX)? {
+            kv.delete(&key);
+        }
+        let prefix = tables::of_domain(table, from);
+        for (key, value) in kv.scan(&prefix, &[], usize::MAX)? {
+            kv.delete(&key);
+            let rest = key.get(prefix.len()..).unwrap_or_default();
+            kv.put(&[&tables::of_domain(table, into), rest].concat(), &value);
+        }
+    }
+    import::rename_domain(kv, from, into, records.0.is_some() && records.1.is_some())?;
+    let (old, new) = match records {
+        (Some(old), Some(new)) => (old, new),
+        (Some(_), None) => return Ok(Some(format!("{from} is kept as {into} from now on"))),
+        (None, _) => return Ok(None),
+    };
+    // It is of one of the two lists.
+    kv.delete(&tables::listed_count(into));
+    match taken {
+        (None, _) => {}
+        (Some(_), None) => {
+            let key = tables::policy(into);
+            let row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+            let all = PolicyChange {
+                listed_only: Some(false),
+                ..PolicyChange::default()
+            };
+            let policy = Some(changed(row.policy.unwrap_or_default(), &all));
+            row::put(kv, &key, &proto::PolicyRow { policy, ..row });
+        }
+        (Some(_), Some(names)) => {
+            for name in names {
+                let since_ms = when.at.0;
+                let key = tables::listed(into, &name);
+                row::put(kv, &key, &proto::RecipientRow { since_ms });
+            }
+        }
+    }
+    let gone = if is_moved { new } else { old };
+    let (host, port) = (&gone.primary.host, gone.primary.port);
+    Ok(Some(format!(
+        "{from} and {into} are one domain: the settings of {stays} stay, those of {goes} are gone \
+         (server {host}:{port})"
+    )))
+}
+
+/// The recipients that a domain accepts. `None`: all.
+fn whose_mail(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Vec<String>>, KvError> {
+    if !query::policy(kv, domain)?.listed_only {
+        return Ok(None);
+    }
+    let names = query::recipients(kv, domain, None, usize::MAX)?;
+    let is_open = names.is_empty() || names.iter().any(|name| name == query::EVERYONE);
+    Ok((!is_open).then_some(names))
+}
+
+/// Changes the parent domain of its hosts to the new name.
+fn hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    let key = tables::subdomain_counts(from);
+    let Some(hosts) = row::get::<proto::CountsRow>(kv, &key)? else {
+        return Ok(());
+    };
+    kv.delete(&key);
+    counts::change(kv, &tables::subdomain_counts(into), Change::all_of(&hosts))?;
+    for (key, value) in kv.scan(tables::COUNTS, &[], usize::MAX)? {
+        let counts: proto::CountsRow = row::decode(&key, &value)?;
+        if counts.parent_name == from.as_str() {
+            let parent_name = into.to_string();
+            row::put(
+                kv,
+                &key,
+                &proto::CountsRow {
+                    parent_name,
+                    ..counts
+                },
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Moves queued and refused mail, and mail on hold. A message may be in the queues of both names.
+fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    let Some(counts) = row::get::<proto::CountsRow>(kv, &tables::counts(from))? else {
+        return Ok(());
+    };
+    let mut seqs = BTreeSet::new();
+    for table in tables::QUEUES {
+        for (key, _) in kv.scan(&tables::of_domain(table, from), &[], usize::MAX)? {
+            seqs.insert(tables::seq_of(&key)?);
+        }
+    }
+    let mut came = Change::all_of(&counts);
+    for seq in seqs {
+        let (mut is_in_both, mut waits_in_both) = (false, false);
+        let mut id = None;
+        let keys = message_rows::keys(from, seq)
+            .into_iter()
+            .zip(message_rows::keys(into, seq));
+        for (index, (old, new)) in keys.enumerate() {
+            let there: Option<proto::QueueRow> = row::get(kv, &new)?;
+            is_in_both |= there.is_some();
+            let Some(moved) = row::get::<proto::QueueRow>(kv, &old)? else {
+                continue;
+            };
+            kv.delete(&old);
+            id = Some(wire::message_id(&moved.message).map_err(|e| unreadable(&old, e))?);
+            waits_in_both |= index == 0 && there.is_some();
+            let queued = match there {
+                Some(there) => in_one(there, moved),
+                None => moved,
+            };
+            row::put(kv, &new, &queued);
+        }
+        let Some(id) = id else { continue };
+        let key = tables::message(id);
+        let mut message: proto::MessageRow =
+            row::get(kv, &key)?.ok_or_else(|| unreadable(&key, "a queue has it"))?;
+        let envelope = message.envelope.get_or_insert_default();
+        if is_in_both {
+            came += -Change::one_message(envelope.body_len);
+        }
+        came += -Change::default().and_pending(waits_in_both.into());
+        readdress(envelope, from, into);
+        if message.sent_by == from.as_str() {
+            message.sent_by = into.to_string();
+        }
+        row::put(kv, &key, &message);
+    }
+    // A host stays with its parent domain, even if the domain no longer accepts mail for hosts.
+    let is_same_host = !counts.parent_name.is_empty()
+        && !row::exists(kv, &tables::domain(into))?
+        && !row::exists(kv, &tables::counts(into))?;
+    if is_same_host {
+        kv.delete(&tables::counts(from));
+        row::put(kv, &tables::counts(into), &counts);
+        return Ok(());
+    }
+    counts::change_domain(kv, when, from, -Change::all_of(&counts), &[])?;
+    counts::change_domain(kv, when, into, came, &[])
+}
+
+fn finished_mail(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    for mail in query::finished(kv, from, None, usize::MAX)? {
+        let key = tables::message(mail.message);
+        if let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? {
+            readdress(message.envelope.get_or_insert_default(), from, into);
+            row::put(kv, &key, &message);
+        }
+        finished::apply::remove(kv, from, &mail)?;
+        finished::apply::add(kv, into, mail)?;
+    }
+    Ok(())
+}
+
+fn readdress(envelope: &mut proto::Envelope, from: &Domain, into: &Domain) {
+    let recipients = envelope.recipients.iter_mut().map(|to| &mut to.address);
+    for text in recipients.chain([&mut envelope.reverse_path]) {
+        match Address::from_stored(text) {
+            Ok(address) if address.domain() == Some(from) => {
+                *text = address.in_domain(into).to_string();
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Merges two rows of one message. If it is on hold under one name and deleted under the other, it stays on hold.
+fn in_one(mut there: proto::QueueRow, moved: proto::QueueRow) -> proto::QueueRow {
+    there.retry_at_ms = there.retry_at_ms.max(moved.retry_at_ms);
+    there.on_hold |= moved.on_hold;
+    there.discard_at_ms = match (there.discard_at_ms, moved.discard_at_ms) {
+        (0, _) | (_, 0) => 0,
+        (a, b) => a.max(b),
+    };
+    join(&mut there, moved);
+    there
+}

@@ -1,0 +1,330 @@
+//! The one exit: every recipient of an accepted message ends here, and gets its [`Fate`].
+//!
+//! The entry that ends a recipient also has all that follows: the pending notification, the row of finished mail, the
+//! counts, and the effect. Lists, usage, metrics and events read these, and so agree.
+//!
+//! Below level 6 there are no rows of finished mail and no counts of fates.
+
+use std::time::Duration;
+
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
+use holdfast_proto::ledger as proto;
+
+use super::domain::policy::KEEP_FINISHED_DEFAULT;
+use super::fate;
+use super::finished::{self, redeliver};
+use super::notification::{pending_dsn, report};
+use super::queue::books::{self, Books};
+use crate::apply::{Logged, UNDELETE_TIME};
+use crate::customers::inbox::Reading;
+use crate::customers::submission::sent;
+use crate::{
+    Cause, Content, Effect, Ended, Fate, FateCounts, Finished, Kv, KvError, Seq, Silence, query,
+};
+
+/// Mail that has waited so long stays listed after its delivery, because a person may have seen it in the queue.
+const SEEN_AFTER: Duration = Duration::from_secs(60);
+
+/// For how long such mail stays listed, and how much of it in one domain.
+const DELIVERED_LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
+const DELIVERED_LISTED_MAX: u64 = 100_000;
+
+/// While reading is on, other mail is listed too. It must leave room for that of an outage.
+const QUICK_LISTED_MAX: u64 = 10_000;
+
+/// A recipient that leaves its queue for good.
+pub(crate) struct Ending {
+    /// The primary's last answer.
+    pub(crate) answer: proto::Answer,
+    pub(crate) how: How,
+}
+
+#[derive(Clone)]
+pub(crate) enum How {
+    Delivered,
+    Failed {
+        cause: Cause,
+        /// What a notification says.
+        reason: proto::DsnReason,
+        /// The earliest time for a notification.
+        notify_from: Timestamp,
+    },
+    /// A person ends it now.
+    Discarded {
+        by: String,
+    },
+    /// A person deleted it, and the time to undo that is over.
+    Deleted {
+        by: String,
+    },
+    /// Its customer is erased. It counts as discarded, and is in no list.
+    Erased,
+}
+
+/// Ends recipients of the message at `seq`. Returns their fates.
+pub(crate) fn end(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    (seq, envelope): (Seq, &Envelope),
+    endings: &[Ending],
+    effects: &mut Vec<Effect>,
+) -> Result<Vec<Fate>, KvError> {
+    let fate_of = |ending| fate_of(envelope, ending, books.level);
+    let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
+    notify(kv, books, envelope, endings, &fates, effects)?;
+    if let [only] = endings {
+        report::has_left_queue(kv, books.when, envelope, &only.how, effects)?;
+    }
+    sent::ended(
+        kv,
+        envelope,
+        endings.iter().map(|it| it.answer.recipient).zip(&fates),
+    )?;
+    let has = |wanted| {
+        let mut all = endings.iter();
+        all.any(|it| matches!(it.how, How::Failed { cause, .. } if cause == wanted))
+    };
+    books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
+    books.undelivered.expired += u64::from(has(Cause::Expired));
+    let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
+    let is_sought = is_sought(kv, books, envelope)?;
+    let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
+    for (ending, fate) in endings.iter().zip(&fates) {
+        fate::count(&mut books.fates, fate, books.level);
+        let kept = match ending.how {
+            How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
+            How::Delivered if is_sought => books.policy.delivered_kept_for(),
+            How::Delivered => books.policy.keep_delivered,
+            // The slip that shortened its lifetime may have shortened this time too.
+            How::Failed {
+                cause: Cause::Expired,
+                ..
+            } if is_shortened => books.policy.keep_finished.max(KEEP_FINISHED_DEFAULT),
+            How::Failed { .. } => books.policy.keep_finished,
+            How::Discarded { .. } => UNDELETE_TIME,
+            How::Deleted { .. } => Duration::ZERO,
+            How::Erased => continue,
+        };
+        content_kept = content_kept.max(kept);
+        let to = envelope.recipients.get(ending.answer.recipient as usize);
+        listed.push(Ended {
+            recipient: ending.answer.recipient,
+            address: to.map_or(String::new(), |to| to.address.to_string()),
+            fate: fate.clone(),
+            at: books.when.at,
+            reply: ending.answer.reply.clone(),
+            is_spam: ending.answer.spam,
+            is_dismissed: fate.is_dismissed_at(books.level),
+        });
+    }
+    if listed.is_empty() {
+        return Ok(fates);
+    }
+    let is_undelivered = |to: &&Ended| to.fate != Fate::Delivered;
+    let undelivered: Vec<Ended> = listed.iter().filter(is_undelivered).cloned().collect();
+    // A fate is listed also where the domain keeps no content.
+    let listed_for = if undelivered.is_empty() && content_kept.is_zero() {
+        DELIVERED_LISTED_FOR
+    } else if undelivered.is_empty() {
+        content_kept
+    } else {
+        (content_kept.max(books.policy.keep_finished)).max(KEEP_FINISHED_DEFAULT)
+    };
+    let now = books.when.at;
+    let is_kept = books.has_fates() && !mutant("finished-mail-is-not-kept");
+    let new = Finished {
+        seq,
+        message: envelope.id,
+        reverse_path: envelope.reverse_path.as_str().to_owned(),
+        received_at: envelope.received_at,
+        len: envelope.body.len,
+        summary: envelope.summary.as_ref().map(|summary| {
+            Box::new(Summary {
+                to: String::new(),
+                ..(**summary).clone()
+            })
+        }),
+        recipients: listed,
+        content: if is_kept && !content_kept.is_zero() {
+            Content::Kept {
+                until: now.plus(content_kept),
+            }
+        } else {
+            Content::Removed
+        },
+        listed_until: now.plus(listed_for),
+    };
+    announce(&books.owner, &new, undelivered, effects);
+    if books.has_fates() {
+        finished::apply::add(kv, &books.owner, new)?;
+    }
+    Ok(fates)
+}
+
+/// Whether a customer may look for the message after its delivery.
+fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
+    let most = match books.policy.reading {
+        _ if books.when.at.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
+        Reading::On => QUICK_LISTED_MAX,
+        Reading::Off | Reading::Forbidden => return Ok(false),
+    };
+    // People look for what the cluster has told them, too.
+    let is_listable = envelope.summary.is_some() || !books.policy.readable_for.is_zero();
+    Ok(is_listable
+        && !query::is_external(kv, &books.owner)?
+        && query::finished_counts(kv, &books.owner)?.delivered < most)
+}
+
+fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
+    let answer = &ending.answer;
+    let cause = match &ending.how {
+        How::Delivered => return Fate::Delivered,
+        How::Discarded { by } | How::Deleted { by } => return Fate::Discarded { by: by.clone() },
+        How::Erased => return Fate::Discarded { by: String::new() },
+        How::Failed { cause, .. } => *cause,
+    };
+    match Silence::after(envelope, answer, cause, level) {
+        Some(why) => Fate::Dropped { cause, why },
+        None => Fate::Bounced {
+            cause,
+            is_notified: answer.before() == proto::State::Bounced && !answer.bounce_waits,
+        },
+    }
+}
+
+/// Adds the pending notification about the bounced recipients.
+fn notify(
+    kv: &mut dyn Kv,
+    books: &Books<'_>,
+    envelope: &Envelope,
+    endings: &[Ending],
+    fates: &[Fate],
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let (mut not_late, mut bounced, mut not_before) = (Vec::new(), Vec::new(), books.when.at);
+    for (Ending { answer, how }, fate) in endings.iter().zip(fates) {
+        match how {
+            // Settle has withdrawn its delay notice.
+            How::Delivered => {}
+            How::Discarded { .. } | How::Deleted { .. } | How::Erased => {
+                not_late.extend(books.has_fates().then_some(answer.recipient));
+            }
+            How::Failed {
+                reason,
+                notify_from,
+                ..
+            } => {
+                not_late.push(answer.recipient);
+                not_before = not_before.max(*notify_from);
+                if fate.awaits_bounce() && !answer.bounce_waits {
+                    bounced.push(pending_dsn::recipient(answer, *reason, &books.remote));
+                }
+            }
+        }
+    }
+    pending_dsn::withdraw(kv, envelope, Kind::Delayed, &not_late)?;
+    pending_dsn::add(
+        kv,
+        books,
+        envelope,
+        Kind::Failed,
+        bounced,
+        not_before,
+        effects,
+    )
+}
+
+/// Gives finished recipients of a message another fate, because more is known now. `revised` returns it.
+pub(crate) fn revise(
+    kv: &mut dyn Kv,
+    when: Logged,
+    message: MessageId,
+    revised: impl Fn(&Ended) -> Option<Fate>,
+    effects: &mut Vec<Effect>,
+) -> Result<Vec<u32>, KvError> {
+    let mut all = Vec::new();
+    for (owner, old) in query::finished_message(kv, message)? {
+        let (mut new, mut fates, mut changed) = (old.clone(), FateCounts::default(), Vec::new());
+        for to in &mut new.recipients {
+            let Some(fate) = revised(to).filter(|fate| *fate != to.fate) else {
+                continue;
+            };
+            let is_same_state = fate.state() == to.fate.state();
+            to.fate = fate;
+            all.push(to.recipient);
+            if !is_same_state {
+                fates.reopened += 1;
+                fate::count(&mut fates, &to.fate, query::level(kv)?);
+                (to.at, to.is_dismissed) = (when.at, false);
+                changed.push(to.clone());
+            }
+        }
+        if new == old {
+            continue;
+        }
+        if changed.iter().any(Ended::is_missed) {
+            // The notification may have been tried for days. The customer gets the full time to see the loss.
+            let keep = match query::retired(kv, &owner)? {
+                Some(retired) if retired.owns(new.seq) => retired.keep_finished,
+                _ => query::policy(kv, &owner)?.keep_finished,
+            };
+            if let Content::Kept { until } = &mut new.content {
+                *until = when.at.plus(keep).max(*until);
+            }
+            let listed_until = when.at.plus(keep.max(KEEP_FINISHED_DEFAULT));
+            new.listed_until = new.listed_until.max(listed_until);
+        }
+        sent::revised(
+            kv,
+            message,
+            changed.iter().map(|to| (to.recipient, &to.fate)),
+        )?;
+        announce(&owner, &new, changed, effects);
+        if query::policy(kv, &owner)?.delivered_kept_for().is_zero() {
+            let is_late = |to: &Ended| to.fate == Fate::Delivered && all.contains(&to.recipient);
+            new.recipients.retain(|to| !is_late(to));
+        }
+        finished::apply::replace(kv, &owner, &old, &new)?;
+        books::count_fates(kv, when, &owner, fates)?;
+    }
+    Ok(all)
+}
+
+/// The notification about these recipients has arrived, or never will.
+pub(crate) fn settle_dsn(
+    kv: &mut dyn Kv,
+    when: Logged,
+    (message, recipients): (MessageId, &[u32]),
+    has_arrived: bool,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let revised = |to: &Ended| match to.fate {
+        Fate::Bounced { cause, .. } if recipients.contains(&to.recipient) => Some(if has_arrived {
+            Fate::Bounced {
+                cause,
+                is_notified: true,
+            }
+        } else {
+            let why = Silence::Unreachable;
+            Fate::Dropped { cause, why }
+        }),
+        _ => None,
+    };
+    redeliver::settle_bounce(kv, message, recipients, has_arrived)?;
+    revise(kv, when, message, revised, effects).map(drop)
+}
+
+fn announce(owner: &Domain, mail: &Finished, recipients: Vec<Ended>, effects: &mut Vec<Effect>) {
+    if !recipients.is_empty() {
+        effects.push(Effect::Ended {
+            domain: owner.clone(),
+            mail: Box::new(Finished {
+                recipients,
+                reverse_path: mail.reverse_path.clone(),
+                summary: None,
+                ..*mail
+            }),
+        });
+    }
+}

@@ -1,0 +1,270 @@
+//! Writes the rows of finished mail, together with their two indexes and their counts. Sweep and GiveWay remove them.
+
+use holdfast_mail::{Domain, MessageId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::Rank;
+use crate::apply::Logged;
+use crate::customers::allowance;
+use crate::mail::message;
+use crate::row::{self, unreadable};
+use crate::{
+    Content, Effect, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, query, tables,
+};
+
+/// Finished messages that one Sweep or GiveWay changes, so that it does not delay the commands after it.
+pub const SWEEP_FINISHED_MAX: usize = 500;
+
+/// Adds recipients to the domain's row of their message. The later times count.
+pub(crate) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<(), KvError> {
+    let old = query::finished_at(kv, owner, new.seq)?;
+    if let Some(old) = &old {
+        new.recipients.extend(old.recipients.iter().cloned());
+        new.listed_until = new.listed_until.max(old.listed_until);
+        new.content = match (old.content, new.content) {
+            (Content::Kept { until: old }, Content::Kept { until }) => Content::Kept {
+                until: until.max(old),
+            },
+            // Open recipients have kept the content after all. It gives way again if need be.
+            (Content::GaveWay, Content::Kept { .. }) => Content::Kept {
+                until: new.listed_until,
+            },
+            (Content::Removed, new) => new,
+            (old, _) => old,
+        };
+    }
+    new.recipients.sort_by_key(|to| to.recipient);
+    write(kv, owner, old.as_ref(), Some(&new))
+}
+
+/// A row without recipients is deleted. If its content is no longer kept, the caller releases the message.
+pub(crate) fn replace(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: &Finished,
+    new: &Finished,
+) -> Result<(), KvError> {
+    let new = Some(new).filter(|new| !new.recipients.is_empty());
+    write(kv, owner, Some(old), new)
+}
+
+pub(crate) fn remove(kv: &mut dyn Kv, owner: &Domain, old: &Finished) -> Result<(), KvError> {
+    write(kv, owner, Some(old), None)
+}
+
+fn write(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: Option<&Finished>,
+    new: Option<&Finished>,
+) -> Result<(), KvError> {
+    let Some(mail) = new.or(old) else {
+        return Ok(());
+    };
+    let due = |it: &Finished| tables::finished_due(it.rank(), it.due_at(), it.seq, owner);
+    let key = tables::finished(owner, mail.seq);
+    if let Some(old) = old {
+        kv.delete(&due(old));
+    }
+    match new {
+        Some(new) => {
+            kv.put(&due(new), &[]);
+            row::put(kv, &key, &new.to_row());
+        }
+        None => kv.delete(&key),
+    }
+    if old.is_some() != new.is_some() {
+        let key = tables::finished_of(mail.message);
+        let mut of: proto::FinishedOfRow = row::get(kv, &key)?.unwrap_or_default();
+        of.seq = mail.seq.0;
+        of.domains.retain(|domain| domain != owner.as_str());
+        of.domains.extend(new.map(|_| owner.to_string()));
+        if of.domains.is_empty() {
+            kv.delete(&key);
+        } else {
+            row::put(kv, &key, &of);
+        }
+    }
+    let [was_kept, is_kept] = [old, new].map(|it| it.map_or(0, Finished::kept_bytes));
+    if was_kept != is_kept {
+        allowance::apply::change(kv, owner, |row| {
+            row.kept_bytes = row
+                .kept_bytes
+                .saturating_sub(was_kept)
+                .saturating_add(is_kept);
+        })?;
+    }
+    let [old, new] = [old, new].map(|it| it.map(Finished::counts).unwrap_or_default());
+    if old != new {
+        count(kv, &tables::finished_counts(owner), old, new)?;
+        count(kv, tables::FINISHED_TOTAL, old, new)?;
+    }
+    Ok(())
+}
+
+fn count(
+    kv: &mut dyn Kv,
+    key: &[u8],
+    old: FinishedCounts,
+    new: FinishedCounts,
+) -> Result<(), KvError> {
+    let all: FinishedCounts = row::get(kv, key)?.unwrap_or_default();
+    let of = |field: fn(&FinishedCounts) -> u64| {
+        let sum = field(&all).saturating_add(field(&new));
+        let sum = sum.checked_sub(field(&old));
+        sum.ok_or_else(|| unreadable(key, "more mail is removed than was counted"))
+    };
+    let all = FinishedCounts {
+        delivered: of(|it| it.delivered)?,
+        bounced: of(|it| it.bounced)?,
+        dropped: of(|it| it.dropped)?,
+        discarded: of(|it| it.discarded)?,
+        missed: of(|it| it.missed)?,
+        expired: of(|it| it.expired)?,
+        content_bytes: of(|it| it.content_bytes)?,
+    };
+    if all == FinishedCounts::default() {
+        kv.delete(key);
+    } else {
+        row::put(kv, key, &all);
+    }
+    Ok(())
+}
+
+/// Removes content and rows whose time is over. Returns whether there may be more.
+pub(crate) fn sweep(
+    kv: &mut dyn Kv,
+    when: Logged,
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let mut due = Vec::new();
+    for rank in Rank::ALL {
+        let first = query::finished_by_time(kv, rank, SWEEP_FINISHED_MAX)?;
+        due.extend(first.into_iter().take_while(|(at, ..)| *at <= when.at));
+    }
+    due.sort();
+    due.truncate(SWEEP_FINISHED_MAX);
+    for (_, seq, owner) in &due {
+        let old = indexed(kv, owner, *seq)?;
+        let mut new = old.clone();
+        if old.listed_until <= when.at {
+            new.recipients.clear();
+        }
+        new.content = Content::Removed;
+        replace(kv, owner, &old, &new)?;
+        message::release(kv, when, old.message, effects)?;
+    }
+    let more = due.len() == SWEEP_FINISHED_MAX;
+    if let Some((last, ..)) = due.last() {
+        // A store may have to step over every deleted row, so the next search begins here.
+        let until_ms = if more { last.0 } else { when.at.0 };
+        let swept = proto::FinishedSweptRow { until_ms };
+        row::put(kv, tables::FINISHED_SWEPT, &swept);
+    }
+    Ok(more)
+}
+
+/// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.
+pub(crate) fn give_way(
+    kv: &mut dyn Kv,
+    when: Logged,
+    ranks: &[Rank],
+    content_bytes: u64,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let mut kept = query::finished_total(kv)?.content_bytes;
+    let mut messages = 0;
+    for &rank in ranks {
+        let left = SWEEP_FINISHED_MAX - messages;
+        for (_, seq, owner) in query::finished_by_time(kv, rank, left)? {
+            if kept <= content_bytes {
+                break;
+            }
+            let old = indexed(kv, &owner, seq)?;
+            lose_content(kv, &owner, &old, Content::GaveWay)?;
+            message::release(kv, when, old.message, effects)?;
+            kept = kept.saturating_sub(old.len);
+            messages += 1;
+        }
+    }
+    Ok(Reply::Disposed {
+        messages: messages as u64,
+        more: messages == SWEEP_FINISHED_MAX && kept > content_bytes,
+    })
+}
+
+fn lose_content(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    old: &Finished,
+    content: Content,
+) -> Result<(), KvError> {
+    let new = Finished {
+        content,
+        ..old.clone()
+    };
+    replace(kv, owner, old, &new)
+}
+
+/// Keeps the content of a finished message until this time at least, if it is still there.
+pub(crate) fn keep_until(
+    kv: &mut dyn Kv,
+    owner: &Domain,
+    message: MessageId,
+    at: Timestamp,
+) -> Result<(), KvError> {
+    let mut places = query::finished_message(kv, message)?.into_iter();
+    if let Some((_, old)) = places.find(|(domain, _)| domain == owner)
+        && matches!(old.content, Content::Kept { until } if until < at)
+    {
+        let new = Finished {
+            content: Content::Kept { until: at },
+            listed_until: old.listed_until.max(at),
+            ..old.clone()
+        };
+        replace(kv, owner, &old, &new)?;
+    }
+    Ok(())
+}
+
+/// No node has the content of the message. Its fates stay listed.
+pub(crate) fn content_is_lost(kv: &mut dyn Kv, message: MessageId) -> Result<(), KvError> {
+    for (owner, old) in query::finished_message(kv, message)? {
+        if old.has_content() {
+            lose_content(kv, &owner, &old, Content::Removed)?;
+        }
+    }
+    Ok(())
+}
+
+/// Deletes all finished mail of a domain, so that its next owner does not see it.
+pub(crate) fn forget(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let all = query::finished(kv, domain, None, usize::MAX)?;
+    purge(kv, when, domain, &all, effects)
+}
+
+/// Deletes these rows, and the content that nothing else needs.
+pub(crate) fn purge(
+    kv: &mut dyn Kv,
+    when: Logged,
+    owner: &Domain,
+    mail: &[Finished],
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    for old in mail {
+        remove(kv, owner, old)?;
+        message::release(kv, when, old.message, effects)?;
+    }
+    Ok(())
+}
+
+/// A row that the index by time names.
+fn indexed(kv: &dyn KvRead, owner: &Domain, seq: Seq) -> Result<Finished, KvError> {
+    let missing = || unreadable(&tables::finished(owner, seq), "an index has it");
+    query::finished_at(kv, owner, seq)?.ok_or_else(missing)
+}

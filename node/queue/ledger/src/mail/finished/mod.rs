@@ -1,0 +1,284 @@
+//! Finished mail: recipients that have their fate, and are still listed.
+//!
+//! A message has one row for each domain, which includes the domain's hosts. The row has all that a list shows, so it
+//! can outlive the content. Finished mail counts for no quota and no bill. `customers/allowance/mod.rs` has its bound.
+
+pub(crate) mod apply;
+pub(crate) mod queries;
+pub(crate) mod redeliver;
+
+use holdfast_mail::{MessageId, Summary, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::wire::field::Field;
+use crate::{Cause, Fate, Seq, Silence, State, Undecodable, wire};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finished {
+    pub seq: Seq,
+    pub message: MessageId,
+    /// Empty: `<>`.
+    pub reverse_path: String,
+    pub received_at: Timestamp,
+    /// Bytes of the content.
+    pub len: u64,
+    /// Without `to`, which may name other customers' people.
+    pub summary: Option<Box<Summary>>,
+    /// In the order of the envelope.
+    pub recipients: Vec<Ended>,
+    pub content: Content,
+    pub listed_until: Timestamp,
+}
+
+/// A recipient with its fate.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Ended {
+    /// The index in the envelope's recipients.
+    pub recipient: u32,
+    pub address: String,
+    pub fate: Fate,
+    pub at: Timestamp,
+    /// The primary's last answer. Empty if there was none.
+    pub reply: String,
+    /// That answer was a refusal as spam.
+    pub is_spam: bool,
+    /// A person has seen the fate, so it raises no alert.
+    pub is_dismissed: bool,
+}
+
+/// Whether a finished message can be delivered again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Content {
+    Kept {
+        until: Timestamp,
+    },
+    /// Its time was over, or it was lost with a cluster.
+    Removed,
+    /// It was removed early, because a disk was nearly full.
+    GaveWay,
+}
+
+/// The order in which content gives way to new mail. The numbers are part of keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Rank {
+    Delivered = 0,
+    SenderNotified = 1,
+    Refused = 2,
+    /// The only trace of the mail, or no content.
+    Never = 3,
+}
+
+impl Rank {
+    /// The recipient has the mail, or the sender knows that it has not arrived.
+    pub(crate) const COPIES: [Self; 2] = [Self::Delivered, Self::SenderNotified];
+    pub(crate) const GIVING_WAY: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
+    pub(crate) const ALL: [Self; 4] = [
+        Self::Delivered,
+        Self::SenderNotified,
+        Self::Refused,
+        Self::Never,
+    ];
+
+    fn of(fate: &Fate) -> Self {
+        match fate {
+            Fate::Delivered => Self::Delivered,
+            Fate::Bounced {
+                is_notified: true, ..
+            } => Self::SenderNotified,
+            Fate::Bounced {
+                cause: Cause::Refused,
+                ..
+            }
+            | Fate::Dropped {
+                cause: Cause::Refused,
+                ..
+            } => Self::Refused,
+            _ if holdfast_mail::mutant("everything-gives-way") => Self::Refused,
+            Fate::Bounced { .. } | Fate::Dropped { .. } | Fate::Discarded { .. } => Self::Never,
+        }
+    }
+}
+
+/// The finished messages that are listed now. A message counts in each state that it has a recipient in.
+pub use proto::FinishedCountsRow as FinishedCounts;
+
+impl Ended {
+    /// The mail expired without a notification, and no person has seen that yet.
+    #[must_use]
+    pub fn is_missed(&self) -> bool {
+        self.fate.is_missed() && !self.is_dismissed
+    }
+
+    /// The mail expired and bounced, and no person has seen that yet.
+    #[must_use]
+    pub fn is_expired(&self) -> bool {
+        let is_expired = matches!(
+            self.fate,
+            Fate::Bounced {
+                cause: Cause::Expired,
+                ..
+            }
+        );
+        is_expired && !self.is_dismissed
+    }
+
+    /// A person can dismiss it.
+    #[must_use]
+    pub fn is_unseen(&self) -> bool {
+        self.is_missed() || self.is_expired()
+    }
+}
+
+impl Finished {
+    #[must_use]
+    pub fn has_content(&self) -> bool {
+        matches!(self.content, Content::Kept { .. })
+    }
+
+    /// The message with only the recipients in this state. `None` if there are none.
+    #[must_use]
+    pub fn in_state(&self, state: State) -> Option<Self> {
+        let theirs = self.recipients.iter().filter(|to| to.fate.state() == state);
+        let recipients: Vec<Ended> = theirs.cloned().collect();
+        (!recipients.is_empty()).then(|| Self {
+            recipients,
+            reverse_path: self.reverse_path.clone(),
+            summary: self.summary.clone(),
+            ..*self
+        })
+    }
+
+    /// The rank of the recipient that needs the content most.
+    pub(crate) fn rank(&self) -> Rank {
+        let ranks = self.recipients.iter().map(|to| Rank::of(&to.fate));
+        let rank = ranks.max().filter(|_| self.has_content());
+        rank.unwrap_or(Rank::Never)
+    }
+
+    /// The content that does not give way to new mail.
+    pub(crate) fn kept_bytes(&self) -> u64 {
+        if self.has_content() && self.rank() == Rank::Never {
+            self.len
+        } else {
+            0
+        }
+    }
+
+    /// When the content is removed, or else the row.
+    pub(crate) fn due_at(&self) -> Timestamp {
+        match self.content {
+            Content::Kept { until } => until,
+            Content::Removed | Content::GaveWay => self.listed_until,
+        }
+    }
+
+    /// What the row adds to the counts.
+    pub(crate) fn counts(&self) -> FinishedCounts {
+        let has = |state| u64::from(self.recipients.iter().any(|to| to.fate.state() == state));
+        FinishedCounts {
+            delivered: has(State::Delivered),
+            bounced: has(State::Bounced),
+            dropped: has(State::Dropped),
+            discarded: has(State::Discarded),
+            missed: self.recipients.iter().any(Ended::is_missed).into(),
+            expired: self.recipients.iter().any(Ended::is_expired).into(),
+            content_bytes: if self.has_content() { self.len } else { 0 },
+        }
+    }
+
+    pub(crate) fn to_row(&self) -> proto::FinishedRow {
+        proto::FinishedRow {
+            message: self.message.to_wire(),
+            reverse_path: self.reverse_path.clone(),
+            received_at_ms: self.received_at.0,
+            body_len: self.len,
+            summary: self.summary.as_deref().map(wire::summary_to),
+            recipients: self.recipients.iter().map(Ended::to_row).collect(),
+            content_until_ms: match self.content {
+                Content::Kept { until } => until.0,
+                Content::Removed | Content::GaveWay => 0,
+            },
+            gave_way: self.content == Content::GaveWay,
+            listed_until_ms: self.listed_until.0,
+        }
+    }
+
+    pub(crate) fn from_row(seq: Seq, row: proto::FinishedRow) -> Result<Self, Undecodable> {
+        let recipients = row.recipients.into_iter().map(Ended::from_row);
+        Ok(Self {
+            seq,
+            message: wire::message_id(&row.message)?,
+            reverse_path: row.reverse_path,
+            received_at: Timestamp(row.received_at_ms),
+            len: row.body_len,
+            summary: row.summary.map(wire::summary_from),
+            recipients: recipients.collect::<Result<_, _>>()?,
+            content: match row.content_until_ms {
+                0 if row.gave_way => Content::GaveWay,
+                0 => Content::Removed,
+                ms => Content::Kept {
+                    until: Timestamp(ms),
+                },
+            },
+            listed_until: Timestamp(row.listed_until_ms),
+        })
+    }
+}
+
+impl Ended {
+    fn to_row(&self) -> proto::Ended {
+        let is_redelivery = self.fate.is_expired_redelivery();
+        let mut row = proto::Ended {
+            recipient: self.recipient,
+            address: self.address.clone(),
+            at_ms: self.at.0,
+            reply: self.reply.clone(),
+            state: self.fate.state().to_wire(),
+            spam: self.is_spam,
+            dismissed: self.is_dismissed && !is_redelivery,
+            missed_again: !self.is_dismissed && is_redelivery,
+            ..proto::Ended::default()
+        };
+        match &self.fate {
+            Fate::Delivered => {}
+            Fate::Bounced { cause, is_notified } => {
+                (row.cause, row.is_notified) = (cause.to_wire(), *is_notified)
+            }
+            Fate::Dropped { cause, why } => {
+                (row.cause, row.silence) = (cause.to_wire(), why.to_wire());
+            }
+            Fate::Discarded { by } => row.by.clone_from(by),
+        }
+        row
+    }
+
+    fn from_row(row: proto::Ended) -> Result<Self, Undecodable> {
+        let cause = || Cause::from_wire("cause", row.cause);
+        let fate = match State::from_wire("state", row.state)? {
+            State::Delivered => Fate::Delivered,
+            State::Bounced => Fate::Bounced {
+                cause: cause()?,
+                is_notified: row.is_notified,
+            },
+            State::Dropped => Fate::Dropped {
+                cause: cause()?,
+                why: Silence::from_wire("silence", row.silence)?,
+            },
+            State::Discarded => Fate::Discarded { by: row.by },
+            State::Queued | State::Refused | State::OnHold | State::Deleted => {
+                return Err(Undecodable::field("state"));
+            }
+        };
+        // Older versions have not counted such mail as missed.
+        let is_dismissed = row.dismissed || fate.is_expired_redelivery() && !row.missed_again;
+        Ok(Self {
+            recipient: row.recipient,
+            address: row.address,
+            fate,
+            at: Timestamp(row.at_ms),
+            reply: row.reply,
+            is_spam: row.spam,
+            is_dismissed,
+        })
+    }
+}

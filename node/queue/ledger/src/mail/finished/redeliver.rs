@@ -1,0 +1,175 @@
+//! Dispose for finished mail: a person has it delivered again, dismisses its alert, or removes it.
+
+use std::collections::BTreeMap;
+
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Domain, MessageId};
+use holdfast_proto::ledger as proto;
+
+use super::apply;
+use crate::apply::Disposal;
+use crate::customers::usage::apply::Movement;
+use crate::mail::domain::host;
+use crate::mail::message;
+use crate::mail::notification::pending_dsn;
+use crate::mail::queue::books::Books;
+use crate::mail::queue::message_rows::{MessageRows, domains, keys};
+use crate::{
+    Effect, Ended, Fate, Finished, GRACE_TIME, Kv, KvError, KvRead, Silence, State, level, query,
+    row,
+};
+
+/// A retired domain has no primary. Its mail would follow the MX records, to the name's present owner.
+pub(crate) fn is_any_retired(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    messages: &[MessageId],
+) -> Result<bool, KvError> {
+    let Some(retired) = query::retired(kv, domain)? else {
+        return Ok(false);
+    };
+    for id in messages {
+        if query::message(kv, *id)?.is_some_and(|(seq, _)| retired.owns(seq)) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Changes the finished recipients of one message that are in `scope`. Returns whether anything has changed.
+pub(crate) fn change(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    id: MessageId,
+    how: Disposal,
+    scope: &[State],
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let mut places = query::finished_message(kv, id)?.into_iter();
+    let Some((owner, old)) = places.find(|(owner, _)| owner == books.domain) else {
+        return Ok(false);
+    };
+    let is_meant = |to: &Ended| scope.contains(&to.fate.state());
+    let mut new = old.clone();
+    match how {
+        Disposal::Redeliver => {
+            let queued = queue(kv, books, &old, is_meant, effects)?;
+            new.recipients.retain(|to| !queued.contains(&to.recipient));
+        }
+        Disposal::Dismiss => {
+            for to in new.recipients.iter_mut().filter(|to| is_meant(to)) {
+                to.is_dismissed |= to.is_unseen();
+            }
+        }
+        _ => new.recipients.retain(|to| !is_meant(to)),
+    }
+    if new == old {
+        return Ok(false);
+    }
+    apply::replace(kv, &owner, &old, &new)?;
+    message::release(kv, books.when, id, effects)?;
+    Ok(true)
+}
+
+/// Queues recipients again, with a new lifetime and whatever the quota says. Returns them.
+fn queue(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    mail: &Finished,
+    is_meant: impl Fn(&Ended) -> bool,
+    effects: &mut Vec<Effect>,
+) -> Result<Vec<u32>, KvError> {
+    let envelope = query::envelope(kv, mail.message)?;
+    let Some(envelope) = envelope.filter(|_| mail.has_content()) else {
+        return Ok(Vec::new());
+    };
+    let mut by_domain: BTreeMap<&Domain, Vec<&Ended>> = BTreeMap::new();
+    for to in mail.recipients.iter().filter(|to| is_meant(to)) {
+        let recipient = envelope.recipients.get(to.recipient as usize);
+        let Some(domain) = recipient.and_then(|it| it.address.domain()) else {
+            continue;
+        };
+        // Mail for a host that is no longer accepted would go to a stranger.
+        if domain == books.domain || host::accepting_domain(kv, domain)?.is_some() {
+            by_domain.entry(domain).or_default().push(to);
+        }
+    }
+    let all = by_domain.values().flatten();
+    let all: Vec<u32> = all.map(|to| to.recipient).collect();
+    let unnotified = pending_dsn::withdraw(kv, &envelope, Kind::Failed, &all)?;
+    books.fates.reopened += all.len() as u64;
+    for (domain, recipients) in by_domain {
+        let Some(mut rows) = MessageRows::find(kv, domain, mail.message)? else {
+            continue;
+        };
+        let mut theirs = Books::open(kv, books.when, books.seq, domain)?;
+        let lifetime = theirs.policy.hold.unwrap_or(GRACE_TIME);
+        let answer = |to: &&Ended| proto::Answer {
+            recipient: to.recipient,
+            before: known_to_sender(to, &unnotified).into(),
+            bounce_waits: books.level >= level::ARRIVED_BOUNCES
+                && to.fate.awaits_bounce()
+                && !unnotified.contains(&to.recipient),
+            ..proto::Answer::default()
+        };
+        let row = proto::QueueRow {
+            recipients: recipients.iter().map(|to| to.recipient).collect(),
+            answers: recipients.iter().map(answer).collect(),
+            delay_notified: true,
+            kept_until_ms: books.when.at.plus(lifetime).0,
+            ..proto::QueueRow::default()
+        };
+        rows.queue(row, effects);
+        rows.put(kv, &mut theirs, Movement::Accepted, effects)?;
+        theirs.close(kv)?;
+    }
+    Ok(all)
+}
+
+/// The bounce about these recipients has arrived, or never will. Those that are open again remember which. So a second
+/// failure makes a new bounce exactly if the first one was lost.
+pub(crate) fn settle_bounce(
+    kv: &mut dyn Kv,
+    message: MessageId,
+    recipients: &[u32],
+    has_arrived: bool,
+) -> Result<(), KvError> {
+    let Some((seq, envelope)) = query::message(kv, message)? else {
+        return Ok(());
+    };
+    for key in domains(&envelope)
+        .into_iter()
+        .flat_map(|domain| keys(domain, seq))
+    {
+        let mut open: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
+        let mut is_changed = false;
+        for answer in &mut open.answers {
+            if answer.bounce_waits && recipients.contains(&answer.recipient) {
+                answer.bounce_waits = false;
+                if !has_arrived {
+                    answer.set_before(proto::State::Unspecified);
+                }
+                is_changed = true;
+            }
+        }
+        if is_changed {
+            row::put(kv, &key, &open);
+        }
+    }
+    Ok(())
+}
+
+/// What the sender believes about the recipient, once the written bounces have arrived. It gets no second notification.
+fn known_to_sender(to: &Ended, unnotified: &[u32]) -> proto::State {
+    match to.fate {
+        Fate::Delivered
+        | Fate::Dropped {
+            why: Silence::DeliveredBefore,
+            ..
+        } => proto::State::Delivered,
+        Fate::Bounced { .. } if !unnotified.contains(&to.recipient) => proto::State::Bounced,
+        Fate::Bounced { .. } | Fate::Dropped { .. } | Fate::Discarded { .. } => {
+            proto::State::Unspecified
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Single messages.
+
+use holdfast_mail::{BodyRef, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::mail::accept::fingerprints::{Slot, last_brought};
+use crate::row::{self, unreadable};
+use crate::{KvError, KvRead, Seq, tables, wire};
+
+/// `None` if the cluster does not keep the content. A finished message may still have it: see [`is_open`].
+pub fn envelope(kv: &dyn KvRead, message: MessageId) -> Result<Option<Envelope>, KvError> {
+    let key = tables::message(message);
+    match row::get::<proto::MessageRow>(kv, &key)? {
+        Some(row) => envelope_of(&key, row).map(Some),
+        None => Ok(None),
+    }
+}
+
+/// The message with its position in the queues.
+pub fn message(kv: &dyn KvRead, message: MessageId) -> Result<Option<(Seq, Envelope)>, KvError> {
+    let key = tables::message(message);
+    match row::get::<proto::MessageRow>(kv, &key)? {
+        Some(row) => Ok(Some((Seq(row.seq), envelope_of(&key, row)?))),
+        None => Ok(None),
+    }
+}
+
+/// Whether a recipient of the message is not finished, or a notification about it is pending.
+pub fn is_open(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
+    Ok(row.is_some_and(|row| !row.finished))
+}
+
+/// Whether the message is marked as damaged: no node that answered could read its body.
+pub fn is_damaged(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
+    Ok(row.is_some_and(|row| row.damaged))
+}
+
+/// Whether the message is damaged, and a person has ended all its recipients. Its envelope stays for some time.
+pub fn is_given_up(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    Ok(is_damaged(kv, message)? && !row::exists(kv, &tables::damaged(message))?)
+}
+
+/// The damaged messages that have open recipients, by id, each with the time since which it is listed.
+pub fn damaged(
+    kv: &dyn KvRead,
+    after: Option<MessageId>,
+    limit: usize,
+) -> Result<Vec<(MessageId, Timestamp)>, KvError> {
+    let from = after.map_or_else(Vec::new, |id| tables::after(tables::damaged(id)));
+    let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
+        let row: proto::DamagedRow = row::decode(key, value)?;
+        Ok((tables::tombstone_id(key)?, Timestamp(row.since_ms)))
+    };
+    let rows = kv.scan(tables::DAMAGED, &from, limit)?;
+    rows.iter().map(read).collect()
+}
+
+/// Whether the message was cancelled within the last [`crate::TOMBSTONE_KEPT`].
+pub fn is_cancelled(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+    let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
+    Ok(tombstone.is_some_and(|tombstone| {
+        matches!(tombstone.why, Some(proto::tombstone_row::Why::Cancelled(_)))
+    }))
+}
+
+/// When the message was cancelled or completed, if its tombstone still exists. From then on, no Accept can queue it
+/// again. A repeated Accept is refused, or gets the answer of the first one. A tombstone is removed only when the Accept
+/// would be refused for its age.
+pub fn marked_at(kv: &dyn KvRead, message: MessageId) -> Result<Option<Timestamp>, KvError> {
+    let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
+    Ok(tombstone.map(|tombstone| Timestamp(tombstone.at_ms)))
+}
+
+/// Every body that a message refers to, by id.
+pub fn bodies(
+    kv: &dyn KvRead,
+    after: Option<MessageId>,
+    limit: usize,
+) -> Result<Vec<BodyRef>, KvError> {
+    let from = after.map_or_else(Vec::new, |id| tables::after(tables::message(id)));
+    kv.scan(tables::MESSAGES, &from, limit)?
+        .iter()
+        .map(|(key, value)| Ok(envelope_of(key, row::decode(key, value)?)?.body))
+        .collect()
+}
+
+/// The body that one row of the state refers to. `None` for rows of other tables. For readers of a snapshot, which
+/// have rows but no store.
+pub fn body_of_row(key: &[u8], value: &[u8]) -> Result<Option<BodyRef>, KvError> {
+    if !key.starts_with(tables::MESSAGES) {
+        return Ok(None);
+    }
+    Ok(Some(envelope_of(key, row::decode(key, value)?)?.body))
+}
+
+pub(crate) fn envelope_of(key: &[u8], row: proto::MessageRow) -> Result<Envelope, KvError> {
+    wire::present("envelope", row.envelope)
+        .and_then(wire::envelope_from)
+        .map_err(|error| unreadable(key, error))
+}
+
+/// The last messages whose senders this node answers, with their fingerprints. A repeated message has its own id here.
+pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageId)>, KvError> {
+    let mut taken = Vec::new();
+    for (key, value) in kv.scan(tables::FINGERPRINTS, &[], usize::MAX)? {
+        let row = row::decode(&key, &value)?;
+        let Slot { key, records } = Slot::new(key, Some(row));
+        for record in records.iter().filter(|it| it.node == node.0) {
+            let fingerprint = wire::exactly("fingerprint", &record.fingerprint);
+            let message = wire::message_id(last_brought(record));
+            taken.push((
+                fingerprint.map_err(|error| unreadable(&key, error))?,
+                message.map_err(|error| unreadable(&key, error))?,
+            ));
+        }
+    }
+    Ok(taken)
+}
+
+/// The last time that a sender brought a message with some fingerprint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LastAttempt {
+    /// The id that the message had then.
+    pub attempt: MessageId,
+    /// The node that answers the sender.
+    pub node: NodeId,
+    /// That node has said that the sender may not have the answer. Such a sender sends the message again.
+    pub is_unanswered: bool,
+}
+
+/// `None` if no message with this fingerprint is known.
+pub fn last_attempt(
+    kv: &dyn KvRead,
+    fingerprint: &[u8; 16],
+) -> Result<Option<LastAttempt>, KvError> {
+    let slot = Slot::of(kv, fingerprint)?;
+    let Some(record) = slot.get(fingerprint) else {
+        return Ok(None);
+    };
+    let attempt = wire::message_id(last_brought(&record));
+    Ok(Some(LastAttempt {
+        attempt: attempt.map_err(|error| unreadable(&slot.key, error))?,
+        node: NodeId(record.node),
+        is_unanswered: record.heard != i32::from(proto::Heard::Yes),
+    }))
+}

@@ -1,0 +1,177 @@
+//! Pending notifications: one row for each message and kind of notification, until a node has written it.
+//!
+//! A row collects recipients until the notification is written. Each change gives the row a new version, and a
+//! notification counts only if it was written from the latest version. So each failed recipient is reported exactly
+//! once, by any node.
+//!
+//! The address of a sender who is not proven may be a stranger's. It gets [`NOTIFICATIONS_PER_HOUR`] at once. Further
+//! notifications wait until the end of the hour, and are merged. One domain has a bound for all such
+//! addresses together, because its customer chooses them and the primary's words. Notifications beyond it leave these
+//! words out, and wait once they are written (`report.rs`). None is dropped.
+
+use std::time::Duration;
+
+use holdfast_mail::dsn::{self, Kind};
+use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_mail::{Envelope, MessageId, Proof, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::apply::Logged;
+use crate::customers::allowance;
+use crate::customers::allowance::HOUR_MS;
+use crate::mail::exit;
+use crate::mail::queue::books::Books;
+use crate::{Effect, Kv, KvError, query, row, tables};
+
+pub const NOTIFICATIONS_PER_HOUR: u32 = 10;
+
+/// Counters of notified addresses that one Sweep deletes.
+const SWEEP_NOTIFIED_MAX: usize = 2_000;
+
+/// What a notification says about the recipient of this answer.
+pub(crate) fn recipient(
+    answer: &proto::Answer,
+    why: proto::DsnReason,
+    remote: &str,
+) -> proto::DsnRecipient {
+    proto::DsnRecipient {
+        recipient: answer.recipient,
+        why: why.into(),
+        reply: answer.reply.clone(),
+        at_ms: answer.at_ms,
+        remote: remote.to_owned(),
+    }
+}
+
+/// Adds a pending notification about those of `recipients` for which the sender requested one.
+pub(crate) fn add(
+    kv: &mut dyn Kv,
+    books: &Books<'_>,
+    envelope: &Envelope,
+    kind: Kind,
+    mut recipients: Vec<proto::DsnRecipient>,
+    not_before: Timestamp,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    recipients.retain(|new| {
+        let to = envelope.recipients.get(new.recipient as usize);
+        to.is_some_and(|to| dsn::is_due(&envelope.reverse_path, to, kind))
+    });
+    if recipients.is_empty() {
+        return Ok(());
+    }
+    let key = tables::pending_dsn(envelope.id, kind);
+    let mut pending: proto::PendingDsnRow = row::get(kv, &key)?.unwrap_or_default();
+    let before = pending.recipients.len();
+    // The sort is stable, so what was pending stays.
+    pending.recipients.extend(recipients);
+    pending.recipients.sort_by_key(|it| it.recipient);
+    pending.recipients.dedup_by_key(|it| it.recipient);
+    if pending.recipients.len() == before {
+        return Ok(());
+    }
+    pending.version = books.seq.0;
+    pending.not_before_ms = pending.not_before_ms.max(not_before.0);
+    if before == 0 && books.has_fates() && envelope.proof() != Proof::Proven {
+        let hour = not_before.0 / HOUR_MS;
+        let key = tables::notified(hour, envelope.reverse_path.as_str());
+        let mut notified: proto::NotifiedRow = row::get(kv, &key)?.unwrap_or_default();
+        if notified.notifications < NOTIFICATIONS_PER_HOUR {
+            notified.notifications += 1;
+            row::put(kv, &key, &notified);
+        } else {
+            let end = Timestamp(hour * HOUR_MS).plus(Duration::from_millis(HOUR_MS));
+            (pending.merged, pending.not_before_ms) = (true, end.0);
+        }
+    }
+    if before == 0
+        && is_unproven(envelope)
+        && !allowance::apply::bounce(kv, &books.owner, books.when.at)?
+    {
+        pending.beyond_bound_of = books.owner.to_string();
+    }
+    if !pending.beyond_bound_of.is_empty() {
+        for to in &mut pending.recipients {
+            to.reply = codes(&to.reply);
+        }
+    }
+    row::put(kv, &key, &pending);
+    effects.push(Effect::ReportDue);
+    Ok(())
+}
+
+/// A customer can turn the check of senders off, which proves none of them.
+fn is_unproven(envelope: &Envelope) -> bool {
+    let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
+    let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
+    envelope.proof() != Proof::Proven || is_stranger && !is_checked
+}
+
+/// `550 5.1.1` of `550 5.1.1 No such user`.
+fn codes(reply: &str) -> String {
+    let is_code =
+        |word: &&str| word.len() <= 9 && word.bytes().all(|it| it.is_ascii_digit() || it == b'.');
+    Vec::from_iter(reply.split([' ', '-']).take(2).take_while(is_code)).join(" ")
+}
+
+/// Deletes the counters of past hours, which come first. Returns whether there may be more.
+pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
+    let this_hour = tables::notified(now.0 / HOUR_MS, "");
+    let mut gone = 0;
+    for (key, _) in kv.scan(tables::NOTIFIED, &[], SWEEP_NOTIFIED_MAX)? {
+        if key >= this_hour {
+            break;
+        }
+        kv.delete(&key);
+        gone += 1;
+    }
+    Ok(gone == SWEEP_NOTIFIED_MAX)
+}
+
+/// Removes these recipients from pending notifications. Returns those that were pending.
+pub(crate) fn withdraw(
+    kv: &mut dyn Kv,
+    envelope: &Envelope,
+    kind: Kind,
+    recipients: &[u32],
+) -> Result<Vec<u32>, KvError> {
+    if recipients.is_empty() {
+        return Ok(Vec::new());
+    }
+    let key = tables::pending_dsn(envelope.id, kind);
+    let Some(mut pending) = row::get::<proto::PendingDsnRow>(kv, &key)? else {
+        return Ok(Vec::new());
+    };
+    let (withdrawn, left): (Vec<_>, Vec<_>) = std::mem::take(&mut pending.recipients)
+        .into_iter()
+        .partition(|pending| recipients.contains(&pending.recipient));
+    if withdrawn.is_empty() {
+        return Ok(Vec::new());
+    }
+    pending.recipients = left;
+    if pending.recipients.is_empty() {
+        kv.delete(&key);
+    } else {
+        // The new version makes notifications invalid that were written before. No later command has this Seq.
+        pending.version = pending.version.wrapping_add(1);
+        row::put(kv, &key, &pending);
+    }
+    Ok(withdrawn.iter().map(|pending| pending.recipient).collect())
+}
+
+/// None of the message's pending notifications will be written. The caller releases the message.
+pub(crate) fn give_up(
+    kv: &mut dyn Kv,
+    when: Logged,
+    id: MessageId,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    if let Some(pending) = query::pending_dsn(kv, id, Kind::Failed)? {
+        let unnotified: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
+        exit::settle_dsn(kv, when, (id, &unnotified), false, effects)?;
+    }
+    for key in tables::pending_dsn_keys(id) {
+        kv.delete(&key);
+    }
+    Ok(())
+}

@@ -1,0 +1,155 @@
+//! Keeps the list of a domain's outages. Observe begins and ends them, and the exit counts their mail.
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::apply::Logged;
+use crate::customers::inbox;
+use crate::customers::notice::{EventKind, announce};
+use crate::customers::usage::apply::Movement;
+use crate::{Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, query, row, tables};
+
+/// Octets of a reason. One row has all outages of a domain.
+const WHY_OCTETS_MAX: usize = 200;
+
+/// The server of a customer who fetches the mail need not be reachable.
+fn is_fetched(policy: &Policy) -> bool {
+    policy.atrn || policy.signed_in_only
+}
+
+/// The primary has been down since `since`.
+pub(crate) fn begin(
+    kv: &mut dyn Kv,
+    seq: Seq,
+    domain: &Domain,
+    since: Timestamp,
+    why: &str,
+) -> Result<(), KvError> {
+    let key = tables::outages(domain);
+    let proto::OutagesRow { mut outages } = row::get(kv, &key)?.unwrap_or_default();
+    let last = outages.last().map(Outage::from);
+    let policy = query::policy(kv, domain)?;
+    if last.as_ref().is_some_and(|it| it.until.is_none()) || is_fetched(&policy) {
+        return Ok(());
+    }
+    match (outages.last_mut(), last) {
+        (Some(row), Some(last)) if !last.is_over(since) => {
+            row.up_ms = row
+                .up_ms
+                .saturating_add(since.0.saturating_sub(row.until_ms));
+            row.until_ms = 0;
+        }
+        (_, last) => {
+            let is_near = |until| since.since(until) < policy.notify_after * REPEAT_FACTOR;
+            outages.push(proto::Outage {
+                id: seq.0,
+                since_ms: since.0,
+                why: why[..why.floor_char_boundary(WHY_OCTETS_MAX)].to_owned(),
+                notify_after_ms: policy.notify_after.as_millis() as u64,
+                is_repeat: last
+                    .is_some_and(|it| it.is_long(since) && it.until.is_some_and(is_near)),
+                ..proto::Outage::default()
+            });
+            outages.drain(..outages.len().saturating_sub(OUTAGES_KEPT));
+        }
+    }
+    row::put(kv, &key, &proto::OutagesRow { outages });
+    inbox::apply::follow_primary(kv, since, domain)?;
+    announce::outdate(kv, domain)
+}
+
+/// The primary is up.
+pub(crate) fn end(kv: &mut dyn Kv, when: Logged, seq: Seq, domain: &Domain) -> Result<(), KvError> {
+    let key = tables::outages(domain);
+    let mut all: proto::OutagesRow = row::get(kv, &key)?.unwrap_or_default();
+    let Some(outage) = all.outages.last_mut().filter(|it| it.until_ms == 0) else {
+        return Ok(());
+    };
+    outage.until_ms = when.at.0;
+    outage.returns = outage.returns.saturating_add(1);
+    outage.last_seq = seq.0;
+    outage.waiting = query::counts(kv, domain)?.messages;
+    row::put(kv, &key, &all);
+    inbox::apply::follow_primary(kv, when.at, domain)?;
+    announce::outdate(kv, domain)
+}
+
+/// A new setting of the domain holds for an outage that is not over.
+pub(crate) fn follow_policy(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+) -> Result<(), KvError> {
+    let policy = query::policy(kv, domain)?;
+    if is_fetched(&policy) {
+        end(kv, when, seq, domain)?;
+    }
+    let after_ms = policy.notify_after.as_millis() as u64;
+    let mut is_changed = false;
+    change(kv, domain, |outage| {
+        if outage.notify_after_ms != after_ms && !Outage::from(&*outage).is_over(when.at) {
+            (outage.notify_after_ms, is_changed) = (after_ms, true);
+        }
+        is_changed
+    })?;
+    if is_changed {
+        announce::outdate(kv, domain)?;
+    }
+    Ok(())
+}
+
+/// Counts messages that have left the domain, in each outage in which they waited.
+pub(crate) fn count(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    left: &[(Seq, Movement)],
+) -> Result<(), KvError> {
+    if left.is_empty() {
+        return Ok(());
+    }
+    change(kv, domain, |outage| {
+        let mut is_changed = false;
+        for (seq, movement) in left {
+            if outage.until_ms != 0 && (outage.waiting == 0 || seq.0 > outage.last_seq) {
+                continue;
+            }
+            outage.waiting = outage.waiting.saturating_sub(1);
+            match movement {
+                Movement::Delivered => outage.delivered += 1,
+                Movement::Returned => outage.bounced += 1,
+                Movement::Discarded | Movement::Accepted | Movement::Sent => outage.dropped += 1,
+            }
+            is_changed = true;
+        }
+        is_changed
+    })
+}
+
+pub(crate) fn mark_announced(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    id: u64,
+    kind: EventKind,
+) -> Result<(), KvError> {
+    change(kv, domain, |outage| {
+        if outage.id == id {
+            outage.set_announced(kind);
+        }
+        outage.id == id
+    })
+}
+
+/// `each` returns whether it has changed the outage.
+fn change(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    each: impl FnMut(&mut proto::Outage) -> bool,
+) -> Result<(), KvError> {
+    let key = tables::outages(domain);
+    let mut all: proto::OutagesRow = row::get(kv, &key)?.unwrap_or_default();
+    if all.outages.iter_mut().map(each).filter(|it| *it).count() > 0 {
+        row::put(kv, &key, &all);
+    }
+    Ok(())
+}

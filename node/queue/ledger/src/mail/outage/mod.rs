@@ -1,0 +1,99 @@
+//! The times in which a primary was down, and what became of their mail.
+
+pub(crate) mod apply;
+pub(crate) mod observe;
+
+use std::time::Duration;
+
+use holdfast_mail::Timestamp;
+use holdfast_proto::ledger as proto;
+
+use crate::Seq;
+use crate::customers::notice::EventKind;
+use crate::query::time;
+
+/// Outages of one domain that are listed.
+pub const OUTAGES_KEPT: usize = 50;
+
+/// An outage that begins within so many times `notify_after` of a long one needs as long to be over. So a primary
+/// that keeps coming and going makes one outage.
+pub const REPEAT_FACTOR: u32 = 12;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outage {
+    /// The position of its beginning in the log.
+    pub id: Seq,
+    pub since: Timestamp,
+    /// When the primary came back last. `None`: it is down.
+    pub until: Option<Timestamp>,
+    /// The time in between in which the primary was up.
+    pub up: Duration,
+    /// How often the primary came back.
+    pub returns: u32,
+    pub why: String,
+    /// The domain's setting at that time.
+    pub notify_after: Duration,
+    pub is_repeat: bool,
+    /// Once the primary is back, the mail up to this position belongs to the outage.
+    pub last_seq: Seq,
+    /// Its messages that are still open. Each other one counts by its fate. One that is queued again counts as a new one.
+    pub waiting: u64,
+    pub delivered: u64,
+    pub bounced: u64,
+    /// Or discarded.
+    pub dropped: u64,
+    /// Its last event.
+    pub announced: EventKind,
+}
+
+impl Outage {
+    #[must_use]
+    pub fn downtime(&self, now: Timestamp) -> Duration {
+        let whole = self.until.unwrap_or(now).since(self.since);
+        whole.saturating_sub(self.up)
+    }
+
+    /// Whether it is worth an event.
+    #[must_use]
+    pub fn is_long(&self, now: Timestamp) -> bool {
+        self.downtime(now) >= self.notify_after
+    }
+
+    /// Whether the primary has been up for so long that another failure is another outage.
+    #[must_use]
+    pub fn is_over(&self, now: Timestamp) -> bool {
+        let factor = if self.is_repeat { REPEAT_FACTOR } else { 1 };
+        let is_announced = matches!(
+            self.announced,
+            EventKind::ServerBack | EventKind::BacklogDelivered
+        );
+        self.until
+            .is_some_and(|until| is_announced || now.since(until) >= self.notify_after * factor)
+    }
+
+    #[must_use]
+    pub fn messages(&self) -> u64 {
+        self.waiting + self.delivered + self.bounced + self.dropped
+    }
+}
+
+impl From<&proto::Outage> for Outage {
+    fn from(row: &proto::Outage) -> Self {
+        Self {
+            id: Seq(row.id),
+            since: Timestamp(row.since_ms),
+            until: time(row.until_ms),
+            up: Duration::from_millis(row.up_ms),
+            returns: row.returns,
+            why: row.why.trim_end_matches("; mail is kept").to_owned(),
+            notify_after: Duration::from_millis(row.notify_after_ms),
+            is_repeat: row.is_repeat,
+            last_seq: Seq(row.last_seq),
+            waiting: row.waiting,
+            delivered: row.delivered,
+            bounced: row.bounced,
+            dropped: row.dropped,
+            announced: row.announced(),
+        }
+    }
+}

@@ -1,0 +1,279 @@
+//! Settle: the results of delivery attempts.
+//!
+//! The lease's epoch protects them. Results for completed recipients are ignored, so a batch that is repeated after
+//! a lost reply does no harm. The primary has got those messages, and this cannot be undone here. Refusals are judged
+//! (see [`crate::mail::probation`]).
+
+use std::collections::BTreeMap;
+
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::routing::retry;
+use holdfast_mail::{Domain, MessageId, NodeId, mutant};
+use holdfast_proto::ledger as proto;
+
+use crate::apply::{Logged, refuse};
+use crate::customers::usage::apply::Movement;
+use crate::mail::exit::{self, How};
+use crate::mail::notification::{pending_dsn, report};
+use crate::mail::probation::refusals::RefusalJudge;
+use crate::mail::queue::books::Books;
+use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortened};
+use crate::mail::round::apply::{RoundJudge, Ruling};
+use crate::mail::round::{Round, Standing};
+use crate::mail::{fate, lease, message, round};
+use crate::{
+    Effect, Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Seq, Verdict, level, query,
+};
+
+pub(crate) fn record(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    (domain, node, epoch): (&Domain, NodeId, u64),
+    outcomes: &[Outcome],
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    if lease::apply::held_by(kv, domain, node, epoch)?.is_none() {
+        return refuse(Refusal::Fenced);
+    }
+    let mut books = Books::open(kv, when, seq, domain)?;
+    let mut judging = RefusalJudge::open(kv, &books, outcomes)?;
+    let mut rounds = RoundJudge::open(kv, &books, node, outcomes)?;
+    let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
+    for outcome in outcomes {
+        by_message.entry(outcome.message).or_default().push(outcome);
+    }
+    query::prefetch_queued(kv, domain, by_message.keys().copied())?;
+    for (id, outcomes) in by_message {
+        if let Some(rows) = MessageRows::find(kv, domain, id)? {
+            let outcomes = (node, &outcomes[..]);
+            settle(
+                kv,
+                &mut books,
+                rows,
+                outcomes,
+                &mut judging,
+                rounds.as_mut(),
+                effects,
+            )?;
+        }
+    }
+    books.close(kv)?;
+    judging.close(kv, domain)?;
+    if let Some(rounds) = rounds {
+        rounds.close(kv, domain)?;
+    }
+    Ok(Reply::Done)
+}
+
+/// Applies the results of one message in one domain.
+fn settle(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    mut rows: MessageRows<'_>,
+    (node, outcomes): (NodeId, &[&Outcome]),
+    judging: &mut RefusalJudge,
+    rounds: Option<&mut RoundJudge>,
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    let is_spared = outcomes.iter().all(|o| o.verdict == Verdict::Spared);
+    let attempts = rows.queued.attempts.saturating_add((!is_spared).into());
+    // Delivered recipients: those that end now, and those that had left the queue during the delivery.
+    let (mut settled, mut late) = (Vec::new(), Vec::new());
+    let mut is_answered = false;
+    let ruling = rule(kv, books, &mut rows, outcomes, judging, rounds)?;
+    for outcome in outcomes {
+        let recipient = outcome.recipient;
+        let now = proto::Answer {
+            reply: shortened(&outcome.reply),
+            at_ms: books.when.at.0,
+            spam: outcome.verdict == Verdict::RefusedAsSpam,
+            awaits_round: false,
+            ..answer(&rows.queued, recipient)
+        };
+        if !rows.queued.recipients.contains(&recipient) {
+            if outcome.verdict.is_delivered() {
+                late.push(recipient);
+                let suspended = [&rows.on_hold, &rows.deleted];
+                if suspended
+                    .iter()
+                    .any(|it| it.recipients.contains(&recipient))
+                {
+                    rows.end(now, How::Delivered);
+                    settled.push(recipient);
+                    is_answered = true;
+                }
+            }
+            continue;
+        }
+        is_answered = true;
+        let standing = match outcome.verdict {
+            Verdict::RefusedForAll => Some(Standing::Counts),
+            _ => ruling.refusals,
+        };
+        let refusal = match outcome.verdict {
+            Verdict::Deferred | Verdict::InDoubt | Verdict::Blocked | Verdict::Stalled => {
+                rows.queued.last_reply.clone_from(&now.reply);
+                set_answer(&mut rows.queued, now);
+                None
+            }
+            Verdict::Delivered | Verdict::Relayed => {
+                rows.end(now, How::Delivered);
+                settled.push(recipient);
+                None
+            }
+            Verdict::Spared => {
+                Some(answer(&rows.queued, recipient)).filter(|recorded| recorded.awaits_round)
+            }
+            Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedForAll => Some(now),
+        };
+        let Some(mut refusal) = refusal else { continue };
+        refusal.awaits_round = standing.is_none();
+        match standing {
+            _ if mutant("refused-mail-is-dropped") => {
+                rows.queued.recipients.retain(|it| *it != recipient)
+            }
+            Some(standing) => {
+                rows.refused.attempts = attempts;
+                judging.refused(books, &mut rows, refusal, standing);
+            }
+            None => {
+                rows.queued.last_reply.clone_from(&refusal.reply);
+                set_answer(&mut rows.queued, refusal);
+            }
+        }
+    }
+    let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
+    let delivered: Vec<u32> = delivered.map(|outcome| outcome.recipient).collect();
+    for bounce in rows.bounces.iter().filter(|_| !delivered.is_empty()) {
+        report::withdraw(
+            kv,
+            books.when,
+            *bounce,
+            (rows.envelope.id, &delivered),
+            effects,
+        )?;
+    }
+    let reprieved = delivered_after_all(kv, books, &rows, &late, effects)?;
+    settled.extend(&reprieved);
+    notify_of_relays(kv, books, &rows, outcomes, &settled, effects)?;
+    if !is_answered {
+        if !reprieved.is_empty() {
+            books.total += message::let_go(kv, books.when, &rows.envelope, rows.seq, effects)?;
+        }
+        return Ok(());
+    }
+    if !rows.queued.recipients.is_empty() {
+        rows.queued.attempts = attempts;
+        schedule(books, &mut rows, node, outcomes, &ruling);
+    }
+    if rows.queued.delay_notified {
+        pending_dsn::withdraw(kv, &rows.envelope, Kind::Delayed, &delivered)?;
+    }
+    let movement = if delivered.is_empty() {
+        Movement::Returned
+    } else {
+        Movement::Delivered
+    };
+    rows.put(kv, books, movement, effects)
+}
+
+/// Lets both judges see the attempt.
+fn rule(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    rows: &mut MessageRows<'_>,
+    outcomes: &[&Outcome],
+    judging: &mut RefusalJudge,
+    rounds: Option<&mut RoundJudge>,
+) -> Result<Ruling, KvError> {
+    let before = |outcome: &Outcome| answer(&rows.queued, outcome.recipient);
+    // The refusals of one round are one refusal.
+    let mut news = outcomes.to_vec();
+    news.retain(|outcome| !(outcome.verdict.is_refused() && before(outcome).awaits_round));
+    judging.learn(kv, books, rows, &news)?;
+    let mut open = outcomes.to_vec();
+    open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
+    let mut refusals = open.iter().filter(|outcome| outcome.verdict.is_refused());
+    let would_count = refusals.all(|outcome| judging.would_count(books, &before(outcome)));
+    Ok(match rounds.filter(|_| !open.is_empty()) {
+        Some(rounds) => rounds.attempt(books, rows, &open, would_count),
+        None => Ruling::now(Standing::Counts),
+    })
+}
+
+/// Sets the earliest time of the next attempt.
+fn schedule(
+    books: &Books<'_>,
+    rows: &mut MessageRows<'_>,
+    node: NodeId,
+    outcomes: &[&Outcome],
+    ruling: &Ruling,
+) {
+    let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
+    let now = books.when.at;
+    let has_rounds = books.level >= level::ROUNDS;
+    if has(Verdict::InDoubt) {
+        rows.queued.doubts = rows.queued.doubts.saturating_add(1);
+        rows.queued.retry_at_ms = now.plus(retry::doubt_delay(rows.queued.doubts)).0;
+        if !has_rounds {
+            Round::default().store(&mut rows.queued);
+        }
+    } else if has(Verdict::Blocked) {
+        rows.queued.retry_at_ms = now.plus(retry::demand_delay(rows.queued.attempts)).0;
+        if !has_rounds {
+            round::apply::block_at_level_7(books, rows, node);
+        }
+    } else if !has(Verdict::Spared) || ruling.retry_at.is_some() {
+        rows.queued.retry_at_ms = ruling.retry_at.unwrap_or_default().0;
+    }
+}
+
+/// These recipients were delivered, and may have ended otherwise meanwhile. Corrects their fates, and withdraws the
+/// notification if it is not written yet. Returns the recipients for which anything has changed.
+fn delivered_after_all(
+    kv: &mut dyn Kv,
+    books: &Books<'_>,
+    rows: &MessageRows<'_>,
+    late: &[u32],
+    effects: &mut Vec<Effect>,
+) -> Result<Vec<u32>, KvError> {
+    if late.is_empty() {
+        return Ok(Vec::new());
+    }
+    let mut changed = pending_dsn::withdraw(kv, &rows.envelope, Kind::Failed, late)?;
+    let delivered = |to: &Ended| late.contains(&to.recipient).then_some(Fate::Delivered);
+    let id = rows.envelope.id;
+    changed.extend(exit::revise(kv, books.when, id, delivered, effects)?);
+    Ok(changed)
+}
+
+/// The cluster reports a delivery that the sender asked about, if the primary does not.
+fn notify_of_relays(
+    kv: &mut dyn Kv,
+    books: &Books<'_>,
+    rows: &MessageRows<'_>,
+    outcomes: &[&Outcome],
+    settled: &[u32],
+    effects: &mut Vec<Effect>,
+) -> Result<(), KvError> {
+    if books.level < level::RELAYED || fate::is_forged(&rows.envelope, books.level) {
+        return Ok(());
+    }
+    let now = books.when.at;
+    let is_news = |outcome: &&&Outcome| {
+        let is_first = answer(&rows.queued, outcome.recipient).before() != proto::State::Delivered;
+        outcome.verdict == Verdict::Relayed && settled.contains(&outcome.recipient) && is_first
+    };
+    let relayed = outcomes.iter().filter(is_news).map(|outcome| {
+        let answer = proto::Answer {
+            recipient: outcome.recipient,
+            reply: shortened(&outcome.reply),
+            at_ms: now.0,
+            ..proto::Answer::default()
+        };
+        pending_dsn::recipient(&answer, proto::DsnReason::Relayed, &books.remote)
+    });
+    let (envelope, relayed) = (&rows.envelope, relayed.collect());
+    pending_dsn::add(kv, books, envelope, Kind::Relayed, relayed, now, effects)
+}

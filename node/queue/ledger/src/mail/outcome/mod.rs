@@ -1,0 +1,157 @@
+//! The results of attempts to deliver mail and notifications.
+
+pub(crate) mod apply;
+
+use holdfast_mail::MessageId;
+use holdfast_proto::ledger as proto;
+
+use crate::{Seq, Undecodable, wire};
+
+/// The result for one recipient in one delivery attempt.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outcome {
+    pub message: MessageId,
+    /// Index in the envelope's recipients.
+    pub recipient: u32,
+    pub verdict: Verdict,
+    /// The primary's answer; cut at [`crate::REPLY_TEXT_OCTETS_MAX`].
+    pub reply: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// The primary accepted the message: 2xx after the final dot.
+    Delivered,
+    /// The same, and the primary does not notify senders of it (RFC 3461).
+    Relayed,
+    /// To be tried again.
+    Deferred,
+    /// To be tried again. The message may have been delivered: the connection broke before the answer.
+    InDoubt,
+    /// To be tried again, first by the other nodes: the answer is known to be about this node.
+    Blocked,
+    /// The same, without a wait: the server throttles this node, cuts it off, or does not answer it.
+    Stalled,
+    /// The node has not asked the server in this round, because other messages have shown the result. The reply is empty
+    /// if those had got other answers than this one. From the node that was refused, it then says that a later one was accepted.
+    Spared,
+    /// A refusal that no other node would escape, such as a certain "no such user".
+    RefusedForAll,
+    /// 5xx. The message is kept: a primary that comes back half-built must not cost mail that it would accept
+    /// tomorrow.
+    Refused,
+    /// The same, because of the message's content or reputation. A sender who is not proven does not hear of it.
+    RefusedAsSpam,
+}
+
+/// The result of one attempt to deliver a notification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReportOutcome {
+    pub seq: Seq,
+    pub fate: ReportFate,
+    pub reply: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReportFate {
+    Delivered,
+    /// To be tried again.
+    Deferred,
+    /// Refused for good, or too old. A notification has no sender who could be notified.
+    Dropped,
+}
+
+impl Verdict {
+    /// Whether the primary accepted the message.
+    #[must_use]
+    pub fn is_delivered(self) -> bool {
+        matches!(self, Self::Delivered | Self::Relayed)
+    }
+
+    #[must_use]
+    pub fn is_refused(self) -> bool {
+        matches!(
+            self,
+            Self::Refused | Self::RefusedAsSpam | Self::RefusedForAll
+        )
+    }
+
+    /// Whether it exists only from [`crate::level::ROUNDS`] on.
+    pub(crate) fn needs_rounds(self) -> bool {
+        matches!(self, Self::Stalled | Self::Spared | Self::RefusedForAll)
+    }
+}
+
+impl ReportOutcome {
+    pub(crate) fn to_proto(&self) -> proto::ReportOutcome {
+        proto::ReportOutcome {
+            seq: self.seq.0,
+            fate: match self.fate {
+                ReportFate::Delivered => proto::ReportFate::Delivered,
+                ReportFate::Deferred => proto::ReportFate::Deferred,
+                ReportFate::Dropped => proto::ReportFate::Dropped,
+            }
+            .into(),
+            reply: self.reply.clone(),
+        }
+    }
+
+    pub(crate) fn from_proto(outcome: proto::ReportOutcome) -> Result<Self, Undecodable> {
+        Ok(Self {
+            seq: Seq(outcome.seq),
+            fate: match proto::ReportFate::try_from(outcome.fate) {
+                Ok(proto::ReportFate::Delivered) => ReportFate::Delivered,
+                Ok(proto::ReportFate::Deferred) => ReportFate::Deferred,
+                Ok(proto::ReportFate::Dropped) => ReportFate::Dropped,
+                _ => return Err(Undecodable::unknown("fate of a report")),
+            },
+            reply: outcome.reply,
+        })
+    }
+}
+
+impl Outcome {
+    pub(crate) fn to_proto(&self) -> proto::Outcome {
+        proto::Outcome {
+            message: self.message.to_bytes().to_vec().into(),
+            recipient: self.recipient,
+            verdict: match self.verdict {
+                Verdict::Delivered | Verdict::Relayed => proto::Verdict::Delivered,
+                Verdict::Deferred => proto::Verdict::Deferred,
+                Verdict::InDoubt => proto::Verdict::InDoubt,
+                Verdict::Blocked => proto::Verdict::Blocked,
+                Verdict::Stalled => proto::Verdict::Stalled,
+                Verdict::Spared => proto::Verdict::Spared,
+                Verdict::RefusedForAll => proto::Verdict::RefusedForAll,
+                Verdict::Refused | Verdict::RefusedAsSpam => proto::Verdict::Refused,
+            }
+            .into(),
+            reply: self.reply.clone(),
+            relayed: self.verdict == Verdict::Relayed,
+            spam: self.verdict == Verdict::RefusedAsSpam,
+        }
+    }
+
+    pub(crate) fn from_proto(outcome: proto::Outcome) -> Result<Self, Undecodable> {
+        Ok(Self {
+            message: wire::message_id(&outcome.message)?,
+            recipient: outcome.recipient,
+            verdict: match proto::Verdict::try_from(outcome.verdict) {
+                Ok(proto::Verdict::Delivered) if outcome.relayed => Verdict::Relayed,
+                Ok(proto::Verdict::Delivered) => Verdict::Delivered,
+                Ok(proto::Verdict::Deferred) => Verdict::Deferred,
+                Ok(proto::Verdict::InDoubt) => Verdict::InDoubt,
+                Ok(proto::Verdict::Blocked) => Verdict::Blocked,
+                Ok(proto::Verdict::Stalled) => Verdict::Stalled,
+                Ok(proto::Verdict::Spared) => Verdict::Spared,
+                Ok(proto::Verdict::RefusedForAll) => Verdict::RefusedForAll,
+                Ok(proto::Verdict::Refused) if outcome.spam => Verdict::RefusedAsSpam,
+                Ok(proto::Verdict::Refused) => Verdict::Refused,
+                Ok(proto::Verdict::Unspecified) | Err(_) => {
+                    return Err(Undecodable::unknown("verdict"));
+                }
+            },
+            reply: outcome.reply,
+        })
+    }
+}

@@ -1,0 +1,5 @@
+//! Delivery that a customer's server asks for.
+
+pub(crate) mod acl;
+pub(crate) mod flush;
+pub(crate) mod receive_session;

@@ -1,0 +1,212 @@
+//! Judges the refusals of one Settle, by [`crate::mail::probation`].
+//!
+//! A long row of refusals may be spam, or a server that is broken. Whether they count or not, their mail can be
+//! delivered again for some days, and the customer is told.
+
+use std::time::Duration;
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::{Before, Health, Judgement, health, judge, retry_at};
+use crate::mail::domain::policy::Probation;
+use crate::mail::exit::How;
+use crate::mail::finished;
+use crate::mail::queue::books::Books;
+use crate::mail::queue::message_rows::{MessageRows, answer};
+use crate::mail::round::Standing;
+use crate::row::unreadable;
+use crate::wire::field::Field;
+use crate::{
+    Cause, Habits, Kv, KvError, Outcome, REFUSED_IN_A_ROW, Refused, Silence, Verdict, level, query,
+    row, tables, wire,
+};
+
+/// How long the content of mail in a long row of refusals is kept at least. The customer may be told only after a day,
+/// and then a weekend may come.
+const LONG_ROW_KEPT: Duration = Duration::from_secs(4 * 24 * 3600);
+
+pub(crate) struct RefusalJudge {
+    probation: Probation,
+    health: Health,
+    habits: Habits,
+    has_habits: bool,
+    /// The entry has accepted mail, so its refusals are in no row.
+    has_taken: bool,
+}
+
+impl RefusalJudge {
+    /// The accepted recipients count before the refusals are judged.
+    pub(crate) fn open(
+        kv: &dyn Kv,
+        books: &Books<'_>,
+        outcomes: &[Outcome],
+    ) -> Result<Self, KvError> {
+        let (mut health, mut habits) = query::health_and_habits(kv, books.domain)?;
+        let is_external = query::is_external(kv, books.domain)?;
+        let has_habits = books.level >= level::HABITS && !is_external;
+        // The end of a pause changes the domain's own row, but not those of its hosts.
+        let resumed_at = books.policy.resumed_at;
+        if books.domain != &books.owner && health.since.max(health.restarted) < resumed_at {
+            health = health::restarted_at(if has_habits {
+                resumed_at
+            } else {
+                Timestamp::default()
+            });
+            habits.end_row();
+        }
+        let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
+        let taken = taken.count() as u64;
+        if taken > 0 {
+            health.took(books.when.at, taken);
+            habits.end_row();
+        }
+        health.refuses_all = habits.refuses_all();
+        // Refusals by an external server are final, because the problem is not a restored server, and the sender
+        // should be told.
+        let probation = if is_external {
+            Probation::For(Duration::ZERO)
+        } else {
+            books.policy.probation
+        };
+        Ok(Self {
+            probation,
+            health,
+            habits,
+            has_habits,
+            has_taken: taken > 0,
+        })
+    }
+
+    /// Notes the answers about one message, before its refusals are judged.
+    pub(crate) fn learn(
+        &mut self,
+        kv: &mut dyn Kv,
+        books: &mut Books<'_>,
+        rows: &MessageRows<'_>,
+        outcomes: &[&Outcome],
+    ) -> Result<(), KvError> {
+        if !self.has_habits {
+            return Ok(());
+        }
+        let (envelope, mut refusals) = (&rows.envelope, Vec::new());
+        let (from, proof) = (&envelope.reverse_path, envelope.proof());
+        let (now, has_lasting_doubt) = (books.when.at, books.level >= level::LASTING_DOUBT);
+        for outcome in outcomes {
+            let to = envelope.recipients.get(outcome.recipient as usize);
+            let Some(to) = to.filter(|_| rows.queued.recipients.contains(&outcome.recipient))
+            else {
+                continue;
+            };
+            if outcome.verdict.is_delivered() {
+                self.habits.accepted(from, proof, &to.address, now);
+                self.health.refuses_all = self.habits.refuses_all();
+                if has_lasting_doubt {
+                    let newest = &mut self.habits.0.newest_accepted_ms;
+                    *newest = envelope.id.at().min(now).0.max(*newest);
+                }
+            } else if outcome.verdict.is_refused()
+                && answer(&rows.queued, outcome.recipient).refusals == 0
+            {
+                refusals.push(Refused {
+                    to: &to.address,
+                    reply: &outcome.reply,
+                    is_spam: outcome.verdict == Verdict::RefusedAsSpam,
+                });
+            }
+        }
+        if self.has_taken || refusals.is_empty() {
+            return Ok(());
+        }
+        self.habits.refused(from, proof, &refusals);
+        if has_lasting_doubt {
+            self.habits.await_mail_like(from, proof, &refusals, now);
+        }
+        self.health.refuses_all = self.habits.refuses_all();
+        if !self.is_long_row() {
+            self.habits.0.first_refused.push(envelope.id.to_wire());
+            return Ok(());
+        }
+        books.undelivered.refused += 1;
+        for id in std::mem::take(&mut self.habits.0.first_refused) {
+            let id = wire::message_id(&id);
+            let id = id.map_err(|error| unreadable(&tables::health(books.domain), error))?;
+            finished::apply::keep_until(kv, &books.owner, id, books.when.at.plus(LONG_ROW_KEPT))?;
+            books.undelivered.refused += 1;
+        }
+        Ok(())
+    }
+
+    fn is_long_row(&self) -> bool {
+        self.habits.0.refused >= REFUSED_IN_A_ROW
+    }
+
+    /// Whether the probation lets this refusal count, if it is the next one.
+    pub(crate) fn would_count(&self, books: &Books<'_>, answer: &proto::Answer) -> bool {
+        let health = Health {
+            refused: self.health.refused.saturating_add(1),
+            ..self.health
+        };
+        judge(self.probation, health, before(answer), books.when.at) == Judgement::Believed
+    }
+
+    /// Ends a refused recipient, or keeps it for another attempt.
+    pub(crate) fn refused(
+        &mut self,
+        books: &mut Books<'_>,
+        rows: &mut MessageRows<'_>,
+        mut now: proto::Answer,
+        standing: Standing,
+    ) {
+        let at = books.when.at;
+        let before = before(&now);
+        self.health.refused = self.health.refused.saturating_add(1);
+        let cause = Cause::Refused;
+        let silence = Silence::of(&rows.envelope, now.recipient, cause, false, books.level);
+        let retry_at = match judge(self.probation, self.health, before, at) {
+            Judgement::Kept { retry_at } => retry_at,
+            Judgement::Believed if matches!(standing, Standing::AwaitsRound) => {
+                retry_at(self.probation, before, at)
+            }
+            // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
+            Judgement::Believed if !books.has_fates() && silence == Some(Silence::Forged) => None,
+            Judgement::Believed => {
+                if self.is_long_row() {
+                    books.policy.keep_finished = books.policy.keep_finished.max(LONG_ROW_KEPT);
+                }
+                let how = How::Failed {
+                    cause,
+                    reason: proto::DsnReason::Refused,
+                    notify_from: at,
+                };
+                return rows.end(now, how);
+            }
+        };
+        if !before.is_since(self.health.restarted) {
+            now.first_refused_ms = at.0;
+        }
+        now.refusals = now.refusals.saturating_add(1);
+        rows.refuse(now, retry_at);
+    }
+
+    pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+        // For a domain without a record, the data is deleted with its last message.
+        if !row::exists(kv, &tables::counts(domain))? && !row::exists(kv, &tables::domain(domain))?
+        {
+            kv.delete(&tables::health(domain));
+            return Ok(());
+        }
+        let (health, habits) = query::health_and_habits(kv, domain)?;
+        if self.health != health || self.habits != habits {
+            health::put(kv, domain, self.health, self.habits);
+        }
+        Ok(())
+    }
+}
+
+fn before(answer: &proto::Answer) -> Before {
+    Before {
+        refusals: answer.refusals,
+        first: Timestamp(answer.first_refused_ms),
+    }
+}

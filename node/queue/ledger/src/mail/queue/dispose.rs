@@ -1,0 +1,319 @@
+//! Dispose: manual changes to mail by an operator or a customer. Each change adds an entry to the audit.
+
+use std::time::Duration;
+
+use holdfast_mail::{Domain, MessageId, mutant};
+use holdfast_proto::ledger as proto;
+
+use super::books::Books;
+use super::message_rows::{MessageRows, join};
+use crate::apply::{Logged, refuse};
+use crate::customers::allowance::Allowance;
+use crate::customers::audit;
+use crate::customers::usage::apply::Movement;
+use crate::mail::exit::How;
+use crate::mail::finished::redeliver;
+use crate::row::unreadable;
+use crate::{Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire};
+
+/// Messages that one Dispose may change, so that it does not delay the commands after it.
+pub const DISPOSE_MAX: usize = 256;
+
+/// How long a deleted message can be restored.
+pub const UNDELETE_TIME: Duration = Duration::from_secs(24 * 3600);
+
+/// A manual change to mail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Disposal {
+    /// Try refused mail again, as if it had just arrived.
+    Requeue,
+    /// End the mail now. The sender is not notified. It can be redelivered for [`UNDELETE_TIME`].
+    Discard,
+    /// Return the mail to its senders.
+    Bounce,
+    /// Put the mail on hold: it is neither delivered nor returned until it is released.
+    Hold,
+    /// Deliver mail that was on hold.
+    Release,
+    /// Keep the mail back from delivery, and drop it after [`UNDELETE_TIME`]. The sender is not notified.
+    Delete,
+    /// Take Delete back.
+    Undelete,
+    /// Queue finished mail again.
+    Redeliver,
+    /// A person has seen that this mail has expired, so it raises no alert any more.
+    Dismiss,
+    /// Remove finished mail now: its content and its place in the lists.
+    Purge,
+}
+
+impl Disposal {
+    /// The word in the audit.
+    pub(crate) fn word(self) -> &'static str {
+        match self {
+            Self::Requeue => "requeue",
+            Self::Discard => "discard",
+            Self::Bounce => "bounce",
+            Self::Hold => "hold",
+            Self::Release => "release",
+            Self::Delete => "delete",
+            Self::Undelete => "undelete",
+            Self::Redeliver => "redeliver",
+            Self::Dismiss => "dismiss",
+            Self::Purge => "purge",
+        }
+    }
+
+    /// The states of the recipients that it can change.
+    #[must_use]
+    pub fn states(self) -> &'static [State] {
+        match self {
+            Self::Requeue => &[State::Refused],
+            Self::Discard | Self::Bounce => &State::OPEN,
+            Self::Hold => &[State::Queued, State::Refused],
+            Self::Release => &[State::OnHold],
+            Self::Delete => &[State::OnHold, State::Queued, State::Refused],
+            Self::Undelete => &[State::Deleted],
+            Self::Redeliver | Self::Purge => &State::FINISHED,
+            Self::Dismiss => &[State::Bounced, State::Dropped],
+        }
+    }
+
+    #[must_use]
+    pub fn is_for_finished_mail(self) -> bool {
+        self.states().iter().all(|state| state.is_finished())
+    }
+}
+
+/// The requested change, and the user who requested it.
+pub(crate) struct Request<'a> {
+    pub(crate) how: Disposal,
+    pub(crate) messages: &'a [MessageId],
+    pub(crate) queued: bool,
+    pub(crate) states: &'a [State],
+    pub(crate) by: &'a str,
+}
+
+impl Request<'_> {
+    /// The states of the recipients that it changes.
+    fn scope(&self) -> Vec<State> {
+        let asked = match (self.states, self.how) {
+            ([], Disposal::Discard | Disposal::Bounce) if !self.queued => &[State::Refused][..],
+            ([], Disposal::Redeliver) => &State::UNDELIVERED,
+            ([], how) => how.states(),
+            (_, how) if mutant("action-takes-all-recipients") => how.states(),
+            (states, _) => states,
+        };
+        let possible = self.how.states().iter().copied();
+        possible.filter(|state| asked.contains(state)).collect()
+    }
+}
+
+pub(crate) fn dispose(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    request: &Request<'_>,
+    effects: &mut Vec<Effect>,
+) -> Result<Reply, KvError> {
+    let is_for_finished = request.how.is_for_finished_mail();
+    let is_known = row::exists(kv, &tables::domain(domain))?
+        || row::exists(kv, &tables::counts(domain))?
+        || is_for_finished;
+    if !is_known {
+        return refuse(Refusal::UnknownDomain);
+    }
+    if request.messages.len() > DISPOSE_MAX
+        || request.queued && !matches!(request.how, Disposal::Discard | Disposal::Bounce)
+        || is_for_finished && request.messages.is_empty()
+    {
+        return refuse(Refusal::Malformed);
+    }
+    if request.how == Disposal::Redeliver
+        && redeliver::is_any_retired(kv, domain, request.messages)?
+    {
+        return refuse(Refusal::Retired);
+    }
+    let scope = request.scope();
+    let (messages, mut more) = if request.messages.is_empty() {
+        all(kv, domain, &scope)?
+    } else {
+        (request.messages.to_vec(), false)
+    };
+    let mut books = Books::open(kv, when, seq, domain)?;
+    let mut done = Vec::new();
+    let account: Option<proto::AccountRow> = row::get(kv, &tables::account(request.by))?;
+    let is_bounded = matches!(request.how, Disposal::Discard | Disposal::Bounce)
+        && account.is_some_and(|it| it.role == 0);
+    for id in messages {
+        // Each turn of the queue would add to the finished mail that cannot give way.
+        if is_bounded && Allowance::of(kv, &books.owner)?.has_too_much_kept(&books.policy) {
+            if done.is_empty() {
+                return refuse(Refusal::PurgeFirst);
+            }
+            more = true;
+            break;
+        }
+        let is_changed = if is_for_finished {
+            redeliver::change(kv, &mut books, id, request.how, &scope, effects)?
+        } else {
+            change(kv, &mut books, id, request, &scope, effects)?
+        };
+        done.extend(is_changed.then_some(id));
+    }
+    books.close(kv)?;
+    if !done.is_empty() {
+        note(kv, when, seq, domain, request, &done)?;
+    }
+    Ok(Reply::Disposed {
+        messages: done.len() as u64,
+        more,
+    })
+}
+
+/// Changes the open recipients of one message that are in `scope`. Returns whether there are any.
+fn change(
+    kv: &mut dyn Kv,
+    books: &mut Books<'_>,
+    id: MessageId,
+    request: &Request<'_>,
+    scope: &[State],
+    effects: &mut Vec<Effect>,
+) -> Result<bool, KvError> {
+    let Some(mut rows) = MessageRows::find(kv, books.domain, id)? else {
+        return Ok(false);
+    };
+    let states: Vec<State> = scope.iter().copied().filter(|it| rows.has(*it)).collect();
+    // Only a good copy releases a damaged message.
+    if states.is_empty() || (rows.is_damaged && request.how == Disposal::Release) {
+        return Ok(false);
+    }
+    for state in states {
+        change_state(books, &mut rows, state, request, effects);
+    }
+    let movement = match request.how {
+        Disposal::Bounce => Movement::Returned,
+        _ => Movement::Discarded,
+    };
+    rows.put(kv, books, movement, effects)?;
+    Ok(true)
+}
+
+fn change_state(
+    books: &Books<'_>,
+    rows: &mut MessageRows<'_>,
+    state: State,
+    request: &Request<'_>,
+    effects: &mut Vec<Effect>,
+) {
+    let now = books.when.at;
+    match request.how {
+        Disposal::Hold => {
+            let row = rows.take(state);
+            join(&mut rows.on_hold, row);
+            rows.on_hold.on_hold = true;
+        }
+        Disposal::Delete => {
+            let row = rows.take(state);
+            rows.deleted.on_hold |= row.on_hold;
+            join(&mut rows.deleted, row);
+            rows.deleted.discard_at_ms = now.plus(UNDELETE_TIME).0;
+            if books.has_fates() {
+                request.by.clone_into(&mut rows.deleted.deleted_by);
+            }
+        }
+        // The message was on hold before it was deleted.
+        Disposal::Undelete if rows.deleted.on_hold => {
+            let row = rows.take(state);
+            join(&mut rows.on_hold, row);
+            rows.on_hold.on_hold = true;
+        }
+        Disposal::Release | Disposal::Undelete => {
+            let row = rows.take(state);
+            rows.release(books, row, effects);
+        }
+        Disposal::Requeue => {
+            let mut row = rows.take(state);
+            // A new beginning: earlier refusals no longer count.
+            for answer in &mut row.answers {
+                (answer.refusals, answer.first_refused_ms) = (0, 0);
+            }
+            rows.queue(row, effects);
+        }
+        Disposal::Discard => {
+            let by = request.by.to_owned();
+            rows.end_all(state, &How::Discarded { by });
+        }
+        Disposal::Bounce => {
+            let how = How::Failed {
+                cause: Cause::ByHand,
+                reason: match state {
+                    State::Refused => proto::DsnReason::Refused,
+                    _ => proto::DsnReason::Returned,
+                },
+                notify_from: now,
+            };
+            rows.end_all(state, &how);
+        }
+        Disposal::Redeliver | Disposal::Dismiss | Disposal::Purge => {}
+    }
+}
+
+/// The first messages of the domain with recipients in `scope`, and whether there may be more.
+fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>, bool), KvError> {
+    let mut found = Vec::new();
+    for (table, states) in [
+        (tables::REFUSED, &[State::Refused][..]),
+        (tables::QUEUED, &[State::Queued]),
+        (tables::ON_HOLD, &[State::OnHold, State::Deleted]),
+        (tables::DELETED, &[State::Deleted]),
+    ] {
+        let mut after = Vec::new();
+        // Messages with another state are skipped, so there may be more after them.
+        while found.len() < DISPOSE_MAX && states.iter().any(|state| scope.contains(state)) {
+            let page = kv.scan(&tables::of_domain(table, domain), &after, DISPOSE_MAX)?;
+            for (key, value) in &page {
+                let queued: proto::QueueRow = row::decode(key, value)?;
+                let state = match queued.discard_at_ms {
+                    0 => states[0],
+                    _ => State::Deleted,
+                };
+                let id = wire::message_id(&queued.message).map_err(|e| unreadable(key, e))?;
+                if scope.contains(&state) && !found.contains(&id) {
+                    found.push(id);
+                }
+            }
+            match page.into_iter().nth(DISPOSE_MAX - 1) {
+                Some((last, _)) => after = tables::after(last),
+                None => break,
+            }
+        }
+    }
+    let more = found.len() >= DISPOSE_MAX;
+    found.truncate(DISPOSE_MAX);
+    Ok((found, more))
+}
+
+fn note(
+    kv: &mut dyn Kv,
+    when: Logged,
+    seq: Seq,
+    domain: &Domain,
+    request: &Request<'_>,
+    done: &[MessageId],
+) -> Result<(), KvError> {
+    let entry = proto::AuditRow {
+        at_ms: when.at.0,
+        by: request.by.to_owned(),
+        what: request.how.word().to_owned(),
+        domain: domain.to_string(),
+        messages: done.len() as u64,
+        ids: done
+            .iter()
+            .map(|id| id.to_bytes().to_vec().into())
+            .collect(),
+        ..proto::AuditRow::default()
+    };
+    audit::apply::note(kv, audit::apply::DECISIONS, seq, entry)
+}

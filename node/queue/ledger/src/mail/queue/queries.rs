@@ -1,0 +1,356 @@
+//! Queued mail, and refused mail that is kept.
+
+use std::collections::BTreeMap;
+
+use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::mail::accept::quota;
+use crate::mail::domain::host;
+use crate::mail::round::Round;
+use crate::query::{behind, time};
+use crate::row::{self, unreadable};
+use crate::{Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, tables, wire};
+
+/// An amount of open mail: queued, refused, on hold or deleted.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Counts {
+    pub messages: u64,
+    pub bytes: u64,
+}
+
+/// What the counts of a domain say about its queue.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OpenMail {
+    pub domain: Domain,
+    pub queued: u64,
+    /// The position of the oldest open message, if it is queued and the counts tell that.
+    pub oldest: Option<Seq>,
+}
+
+/// A message in one domain's queue, on its refused list, or on hold or deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct QueueEntry {
+    pub seq: Seq,
+    pub message: MessageId,
+    /// The recipients that this row is about, as indices in the envelope.
+    pub pending: Vec<u32>,
+    /// How many attempts the primary has answered.
+    pub attempts: u32,
+    /// The primary's last answer for these recipients. Empty before the first attempt.
+    pub last_reply: String,
+    /// For refused mail: the next automatic attempt. For queued mail: the earliest time of the next attempt.
+    pub retry_at: Option<Timestamp>,
+    /// Attempts that may have delivered the message, because the connection broke before the answer.
+    pub doubts: u32,
+    /// Whether the sender got a delay notice, or will get it.
+    pub delay_notified: bool,
+    /// Whether the message is on hold until an operator or customer releases it.
+    pub on_hold: bool,
+    /// When a deleted message is dropped.
+    pub discard_at: Option<Timestamp>,
+    /// The message was released or redelivered, and does not expire before this time.
+    pub kept_until: Option<Timestamp>,
+    pub round: Round,
+}
+
+impl QueueEntry {
+    /// When the message expires, if it is queued or refused. `None`: never.
+    #[must_use]
+    pub fn expires_at(&self, policy: &Policy, received_at: Timestamp) -> Option<Timestamp> {
+        let end = policy.expires_at(received_at)?;
+        Some(end.max(self.kept_until.unwrap_or_default()))
+    }
+}
+
+/// The domain's open messages.
+pub fn counts(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
+    counts_at(kv, &tables::counts(domain))
+}
+
+/// What the domain uses of its quota: the content of [`charged`], and large envelopes. What it has sent to itself does
+/// not count.
+pub fn quota_used(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
+    let parent = host::parent_domain(kv, domain)?;
+    let domain = parent.as_ref().unwrap_or(domain);
+    let mut used = Counts::default();
+    for key in [tables::counts(domain), tables::subdomain_counts(domain)] {
+        let row: proto::CountsRow = row::get(kv, &key)?.unwrap_or_default();
+        let bytes = row.bytes.saturating_add(row.envelope_bytes);
+        used.messages =
+            (used.messages).saturating_add(row.messages.saturating_sub(row.own_messages));
+        used.bytes = used
+            .bytes
+            .saturating_add(bytes.saturating_sub(row.own_bytes));
+    }
+    Ok(used)
+}
+
+/// Why a message of `len` bytes for only this domain would not be accepted now.
+pub fn quota_refusal(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    len: u64,
+) -> Result<Option<Refusal>, KvError> {
+    quota::refusal(kv, [(domain, len)].into_iter())
+}
+
+/// The mail that the domain pays for: its own, and that of its hosts.
+pub fn charged(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
+    let parent = host::parent_domain(kv, domain)?;
+    let domain = parent.as_ref().unwrap_or(domain);
+    let (own, (hosts, _)) = (counts(kv, domain)?, host::subdomain_counts(kv, domain)?);
+    Ok(Counts {
+        messages: own.messages.saturating_add(hosts.messages),
+        bytes: own.bytes.saturating_add(hosts.bytes),
+    })
+}
+
+/// The counts of the domain's hosts, and the number of hosts.
+pub fn subdomain_counts(kv: &dyn KvRead, domain: &Domain) -> Result<(Counts, u64), KvError> {
+    host::subdomain_counts(kv, domain)
+}
+
+/// All open messages. A message with recipients in two domains counts once here, because its body is stored once. It
+/// also counts in each domain.
+pub fn total(kv: &dyn KvRead) -> Result<Counts, KvError> {
+    counts_at(kv, tables::TOTAL)
+}
+
+/// The number of messages with anything to deliver to the domain.
+pub fn pending(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    let counts: Option<proto::CountsRow> = row::get(kv, &tables::counts(domain))?;
+    Ok(counts.map_or(0, |counts| counts.pending))
+}
+
+/// The domains with anything to deliver, by name.
+pub fn queued_domains(
+    kv: &dyn KvRead,
+    after: Option<&Domain>,
+    limit: usize,
+) -> Result<Vec<Domain>, KvError> {
+    /// Rows that are read at once.
+    const PAGE: usize = 256;
+    let mut found = Vec::new();
+    let mut from = behind(tables::COUNTS, after);
+    loop {
+        let page = kv.scan(tables::COUNTS, &from, PAGE)?;
+        for (key, value) in &page {
+            if found.len() == limit {
+                return Ok(found);
+            }
+            let counts: proto::CountsRow = row::decode(key, value)?;
+            if counts.pending > 0 {
+                found.push(tables::domain_of(key)?);
+            }
+        }
+        match page.into_iter().nth(PAGE - 1) {
+            Some((last, _)) => from = tables::after(last),
+            None => return Ok(found),
+        }
+    }
+}
+
+/// The domains with any mail, by name.
+pub fn domains_with_mail(
+    kv: &dyn KvRead,
+    after: Option<&Domain>,
+    limit: usize,
+) -> Result<Vec<Domain>, KvError> {
+    kv.scan(tables::COUNTS, &behind(tables::COUNTS, after), limit)?
+        .iter()
+        .map(|(key, _)| tables::domain_of(key))
+        .collect()
+}
+
+/// The domains with any mail, by name. Reads one row for each.
+pub fn open_mail(
+    kv: &dyn KvRead,
+    after: Option<&Domain>,
+    limit: usize,
+) -> Result<Vec<OpenMail>, KvError> {
+    kv.scan(tables::COUNTS, &behind(tables::COUNTS, after), limit)?
+        .iter()
+        .map(|(key, value)| {
+            let row: proto::CountsRow = row::decode(key, value)?;
+            let is_known = row.first_queued != 0 && row.pending == row.messages;
+            Ok(OpenMail {
+                domain: tables::domain_of(key)?,
+                queued: row.pending,
+                oldest: is_known.then_some(Seq(row.first_queued)),
+            })
+        })
+        .collect()
+}
+
+/// The rows of a queue after `after`, for a reader that may stop early. `read` gets a position and a limit, as
+/// [`queued`] does. The first page has one row, and the pages grow. An error is the last item.
+pub fn in_order(
+    mut after: Option<Seq>,
+    read: impl Fn(Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>,
+) -> impl Iterator<Item = Result<QueueEntry, KvError>> {
+    const PAGE_MAX: usize = 256;
+    let mut next = Some(1);
+    let pages = std::iter::from_fn(move || {
+        let limit = next.take()?;
+        Some(match read(after, limit) {
+            Ok(page) => {
+                after = page.last().map(|row| row.seq);
+                next = (page.len() >= limit).then_some(PAGE_MAX.min(4 * limit));
+                page.into_iter().map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        })
+    });
+    pages.flatten()
+}
+
+/// The domain's queued messages in the order of acceptance.
+pub fn queued(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<Seq>,
+    limit: usize,
+) -> Result<Vec<QueueEntry>, KvError> {
+    // A store would step over the deleted rows of all mail that was delivered lately.
+    let counts: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
+    if counts.pending == 0 {
+        return Ok(Vec::new());
+    }
+    let before_first = counts.first_queued.checked_sub(1).map(Seq);
+    queue(kv, tables::QUEUED, domain, after.max(before_first), limit)
+}
+
+/// The domain's queued message at this position.
+pub fn queued_at(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    seq: Seq,
+) -> Result<Option<QueueEntry>, KvError> {
+    let key = tables::queued(domain, seq);
+    kv.get(&key)?.map(|value| entry(&key, &value)).transpose()
+}
+
+/// Tells the store that these messages, and their rows in the domain's queue, are read next.
+pub fn prefetch_queued(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    messages: impl IntoIterator<Item = MessageId>,
+) -> Result<(), KvError> {
+    let keys: Vec<Vec<u8>> = messages.into_iter().map(tables::message).collect();
+    kv.prefetch(keys.clone());
+    let mut queued = Vec::with_capacity(keys.len());
+    for key in keys {
+        let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+        queued.extend(message.map(|it| tables::queued(domain, Seq(it.seq))));
+    }
+    kv.prefetch(queued);
+    Ok(())
+}
+
+/// The messages that the domain's primary refused and that are kept, in the order of acceptance.
+pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<QueueEntry>, KvError> {
+    refused_after(kv, domain, None, limit)
+}
+
+/// The refused messages after `after`.
+pub fn refused_after(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<Seq>,
+    limit: usize,
+) -> Result<Vec<QueueEntry>, KvError> {
+    queue(kv, tables::REFUSED, domain, after, limit)
+}
+
+/// The messages that are kept from delivery, those on hold and the deleted ones, in the order of acceptance.
+/// `limit` counts messages, and a message with recipients in both states has two entries.
+pub fn on_hold(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<Seq>,
+    limit: usize,
+) -> Result<Vec<QueueEntry>, KvError> {
+    let mut rows = queue(kv, tables::ON_HOLD, domain, after, limit)?;
+    rows.extend(queue(kv, tables::DELETED, domain, after, limit)?);
+    rows.sort_by_key(|row| row.seq);
+    let messages = rows.chunk_by(|a, b| a.seq == b.seq).take(limit);
+    rows.truncate(messages.map(<[_]>::len).sum());
+    Ok(rows)
+}
+
+/// The domain's oldest message on hold. Mail that was deleted below feature level 6 can hide it for a day.
+pub fn oldest_on_hold(kv: &dyn KvRead, domain: &Domain) -> Result<Option<QueueEntry>, KvError> {
+    const LOOKED_AT: usize = 256;
+    let rows = queue(kv, tables::ON_HOLD, domain, None, LOOKED_AT)?;
+    Ok(rows.into_iter().find(|row| row.discard_at.is_none()))
+}
+
+/// The recipients of an open row whose sender will not be notified if they expire, or if their refusal counts.
+pub fn unnotified(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    (state, seq): (State, Seq),
+    envelope: &Envelope,
+) -> Result<Vec<(u32, Silence)>, KvError> {
+    let table = match state {
+        State::Queued => tables::QUEUED,
+        State::Refused => tables::REFUSED,
+        State::OnHold => tables::ON_HOLD,
+        _ => return Ok(Vec::new()),
+    };
+    let key = tables::in_queue(table, domain, seq);
+    let row: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
+    let level = crate::query::level(kv)?;
+    let answers: BTreeMap<u32, _> = row.answers.iter().map(|it| (it.recipient, it)).collect();
+    let silence = |&to: &u32| {
+        let why = match answers.get(&to) {
+            Some(answer) => Silence::after(envelope, answer, Cause::Expired, level),
+            None => Silence::of(envelope, to, Cause::Expired, false, level),
+        };
+        Some((to, why?))
+    };
+    Ok(row.recipients.iter().filter_map(silence).collect())
+}
+
+fn queue(
+    kv: &dyn KvRead,
+    table: &[u8],
+    domain: &Domain,
+    after: Option<Seq>,
+    limit: usize,
+) -> Result<Vec<QueueEntry>, KvError> {
+    let from = after.map_or_else(Vec::new, |seq| {
+        tables::after(tables::in_queue(table, domain, seq))
+    });
+    kv.scan(&tables::of_domain(table, domain), &from, limit)?
+        .iter()
+        .map(|(key, value)| entry(key, value))
+        .collect()
+}
+
+pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
+    let row: proto::QueueRow = row::decode(key, value)?;
+    Ok(QueueEntry {
+        seq: tables::seq_of(key)?,
+        message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
+        round: Round::of(&row),
+        pending: row.recipients,
+        attempts: row.attempts,
+        last_reply: row.last_reply,
+        retry_at: time(row.retry_at_ms),
+        doubts: row.doubts,
+        delay_notified: row.delay_notified,
+        on_hold: row.on_hold,
+        discard_at: time(row.discard_at_ms),
+        kept_until: time(row.kept_until_ms),
+    })
+}
+
+fn counts_at(kv: &dyn KvRead, key: &[u8]) -> Result<Counts, KvError> {
+    let row: proto::CountsRow = row::get(kv, key)?.unwrap_or_default();
+    Ok(Counts {
+        messages: row.messages,
+        bytes: row.bytes,
+    })
+}

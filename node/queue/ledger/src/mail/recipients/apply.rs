@@ -1,0 +1,113 @@
+//! SetRecipients: the recipient list of a domain.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::Domain;
+use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_proto::ledger as proto;
+
+use super::lost_names::Loss;
+use crate::apply::{Logged, refuse};
+use crate::query::listed_name;
+use crate::{Kv, KvError, KvRead, Refusal, Reply, query, row, tables};
+
+/// Names that one SetRecipients adds or removes, so that it does not delay the commands after it.
+pub const RECIPIENTS_PER_COMMAND_MAX: usize = 1_000;
+
+/// Names in one list. This is enough for a large company, and one node can still read, show and replace the list at
+/// once. For longer lists, the primary can be asked instead.
+pub const RECIPIENTS_MAX: usize = 100_000;
+
+pub(crate) fn set(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    add: &[String],
+    remove: &[String],
+    clear: bool,
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
+    if !fits(add, remove) {
+        return refuse(Refusal::Malformed);
+    }
+    let before = query::recipients_count(kv, domain)?;
+    let added: BTreeSet<String> = add.iter().map(|name| listed_name(name)).collect();
+    let gone = gone(kv, domain, &added, remove, clear)?;
+    let mut names = before.saturating_sub(gone.len() as u64);
+    for name in &added {
+        names += u64::from(!row::exists(kv, &tables::listed(domain, name))?);
+    }
+    // A list that was longer before there was a limit may still get shorter.
+    if names > before && names > RECIPIENTS_MAX as u64 {
+        return refuse(Refusal::TooManyRecipients);
+    }
+    match Loss::of(kv, domain, before, &gone, &added)? {
+        Ok(loss) => loss.put(kv, when),
+        Err(refusal) => return refuse(refusal),
+    }
+    if clear {
+        forget(kv, domain)?;
+    }
+    for name in remove {
+        kv.delete(&tables::listed(domain, &listed_name(name)));
+    }
+    for name in add {
+        let key = tables::listed(domain, &listed_name(name));
+        if !row::exists(kv, &key)? {
+            row::put(
+                kv,
+                &key,
+                &proto::RecipientRow {
+                    since_ms: when.at.0,
+                },
+            );
+        }
+    }
+    row::put(
+        kv,
+        &tables::listed_count(domain),
+        &proto::RecipientsRow {
+            names,
+            importing_until_ms: 0,
+        },
+    );
+    Ok(Reply::Done)
+}
+
+/// Whether one command may have these names.
+pub(crate) fn fits(add: &[String], remove: &[String]) -> bool {
+    let is_name = |name: &String| !name.is_empty() && name.len() <= LOCAL_PART_OCTETS_MAX;
+    add.len() + remove.len() <= RECIPIENTS_PER_COMMAND_MAX && add.iter().all(is_name)
+}
+
+/// The listed names that the change removes and does not add again.
+fn gone(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    added: &BTreeSet<String>,
+    remove: &[String],
+    clear: bool,
+) -> Result<BTreeSet<String>, KvError> {
+    let mut gone = BTreeSet::new();
+    if clear {
+        gone.extend(query::recipients(kv, domain, None, usize::MAX)?);
+    }
+    for name in remove.iter().map(|name| listed_name(name)) {
+        if row::exists(kv, &tables::listed(domain, &name))? {
+            gone.insert(name);
+        }
+    }
+    gone.retain(|name| !added.contains(name));
+    Ok(gone)
+}
+
+/// Deletes the whole list. This is rare, and a list has only thousands of rows.
+pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(&tables::of_domain(tables::LISTED, domain), &[], usize::MAX)? {
+        kv.delete(&key);
+    }
+    kv.delete(&tables::listed_count(domain));
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! A long list of recipients that loses most of its names at once keeps accepting them.
+//!
+//! The usual cause is an export that failed, and mail that is rejected with 550 does not come again. The lost names
+//! leave the list, so that the list is what was asked for, and are kept beside it. A name is no longer lost when it is
+//! added again, or when a person confirms the loss.
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::{Domain, Timestamp, mutant};
+use holdfast_proto::ledger as proto;
+
+use crate::apply::{Logged, RECIPIENTS_MAX, refuse};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, level, query, row, tables};
+
+/// A list with this many names is long. A shorter one is typed by hand, and changes much.
+pub const LONG_LIST: u64 = 20;
+
+/// Whether the `gone` of `listed` names become lost names. `lost` names were lost before, and `found` of them come back.
+#[must_use]
+pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
+    // What one failed export has left of a list is as precious as the list.
+    let is_long = listed >= LONG_LIST || lost > 0;
+    // The next good export brings most lost names back, and removes what the failed one has added.
+    let mends = found > lost / 2 && found >= gone;
+    is_long && gone > listed / 2 && !mends
+}
+
+/// What a change of a list does to its lost names.
+pub(crate) struct Loss<'a> {
+    domain: &'a Domain,
+    before: proto::LostRow,
+    lost: Vec<&'a String>,
+    found: Vec<&'a String>,
+}
+
+impl<'a> Loss<'a> {
+    /// A list of `listed` names loses `gone` and gets `added`.
+    pub(crate) fn of(
+        kv: &dyn KvRead,
+        domain: &'a Domain,
+        listed: u64,
+        gone: &'a BTreeSet<String>,
+        added: &'a BTreeSet<String>,
+    ) -> Result<Result<Self, Refusal>, KvError> {
+        let before: proto::LostRow = row::get(kv, &tables::lost(domain, ""))?.unwrap_or_default();
+        let mut found = Vec::new();
+        for name in added.iter().filter(|_| before.names > 0) {
+            if row::exists(kv, &tables::lost(domain, name))? {
+                found.push(name);
+            }
+        }
+        let is_guarded = query::level(kv)? >= level::GRACE && !mutant("lost-names-are-rejected");
+        let collapses =
+            is_guarded && is_collapse(listed, gone.len() as u64, before.names, found.len() as u64);
+        let lost: Vec<&String> = gone.iter().filter(|_| collapses).collect();
+        let loss = Self {
+            domain,
+            before,
+            lost,
+            found,
+        };
+        let grows = loss.names() > before.names;
+        if grows && before.names > 0 && loss.names() > 2 * RECIPIENTS_MAX as u64 {
+            return Ok(Err(Refusal::TooManyRecipients));
+        }
+        Ok(Ok(loss))
+    }
+
+    fn names(&self) -> u64 {
+        (self.before.names + self.lost.len() as u64).saturating_sub(self.found.len() as u64)
+    }
+
+    pub(crate) fn put(self, kv: &mut dyn Kv, when: Logged) {
+        if self.lost.is_empty() && self.found.is_empty() {
+            return;
+        }
+        for name in &self.found {
+            kv.delete(&tables::lost(self.domain, name));
+        }
+        for name in &self.lost {
+            kv.put(&tables::lost(self.domain, name), &[]);
+        }
+        let key = tables::lost(self.domain, "");
+        let at_ms = if self.lost.is_empty() {
+            self.before.at_ms
+        } else {
+            // A confirmation names this time, so each loss has its own.
+            when.at.0.max(self.before.at_ms + 1)
+        };
+        match self.names() {
+            0 => kv.delete(&key),
+            names => row::put(kv, &key, &proto::LostRow { names, at_ms }),
+        }
+    }
+}
+
+/// `lost_at` names the loss that the person has seen.
+pub(crate) fn confirm(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    lost_at: Timestamp,
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
+    if query::loss(kv, domain)?.is_some_and(|loss| loss.at != lost_at) {
+        return refuse(Refusal::ListChanged);
+    }
+    forget(kv, domain)?;
+    Ok(Reply::Done)
+}
+
+pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(&tables::lost(domain, ""), &[], usize::MAX)? {
+        kv.delete(&key);
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! CacheAnswer and ForgetAnswers: the cached answers of the primary about its recipients.
+//!
+//! Senders choose the names that are checked, so the rows of a domain are limited, and a no never replaces a yes.
+
+use holdfast_mail::Domain;
+use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_proto::ledger as proto;
+
+use crate::apply::{Logged, RECIPIENTS_PER_COMMAND_MAX, refuse};
+use crate::mail::queue::message_rows::shortened;
+use crate::query::{self, listed_name};
+use crate::{CachedAnswer, Kv, KvError, Policy, Refusal, Reply, row, tables};
+
+/// Cached names of one domain, about 200 bytes each.
+pub const CACHED_ANSWERS_MAX: u64 = 10_000;
+
+/// Rows that are checked to make space for a new one, so that this does not delay the commands after it.
+const LOOKED_AT_MAX: usize = 64;
+
+/// Rows that one Sweep checks, for the same reason.
+pub const SWEEP_ANSWERS_MAX: usize = 1_000;
+
+pub(crate) fn store(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    name: &str,
+    answer: proto::CachedAnswerRow,
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
+    if name.len() > LOCAL_PART_OCTETS_MAX {
+        return refuse(Refusal::Malformed);
+    }
+    let answer = proto::CachedAnswerRow {
+        reply: shortened(&answer.reply),
+        ..answer
+    };
+    let of_domain = tables::cached_answer(domain, "");
+    let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+    if name.is_empty() {
+        all.anyone = Some(answer);
+        row::put(kv, &of_domain, &all);
+        return Ok(Reply::Done);
+    }
+    let key = tables::cached_answer(domain, &listed_name(name));
+    if !row::exists(kv, &key)? {
+        if all.names >= CACHED_ANSWERS_MAX {
+            let gone = make_room(kv, when, domain, &key, answer.takes)?;
+            if gone == 0 {
+                return refuse(Refusal::VerifyCacheFull);
+            }
+            all.names = all.names.saturating_sub(gone);
+        }
+        all.names += 1;
+        row::put(kv, &of_domain, &all);
+    }
+    row::put(kv, &key, &answer);
+    Ok(Reply::Done)
+}
+
+/// Deletes the expired rows among those after `key`. If there are none, deletes the oldest no, or for a new yes the
+/// oldest yes. Returns the number of deleted rows.
+fn make_room(
+    kv: &mut dyn Kv,
+    when: Logged,
+    domain: &Domain,
+    key: &[u8],
+    for_yes: bool,
+) -> Result<u64, KvError> {
+    let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
+    let mut rows = kv.scan(&prefix, key, LOOKED_AT_MAX)?;
+    if rows.len() < LOOKED_AT_MAX {
+        // Continues from the first name, after the domain's own row.
+        let first = tables::after(prefix.clone());
+        rows.extend(kv.scan(&prefix, &first, LOOKED_AT_MAX - rows.len())?);
+    }
+    let policy = query::policy(kv, domain)?;
+    let mut gone = 0;
+    let mut oldest: Option<(bool, u64, Vec<u8>)> = None;
+    for (key, value) in rows {
+        let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
+        if is_useless(&cached, when, &policy) {
+            kv.delete(&key);
+            gone += 1;
+        } else if for_yes || !cached.takes {
+            let this = (cached.takes, cached.at_ms, key);
+            if oldest.as_ref().is_none_or(|oldest| this < *oldest) {
+                oldest = Some(this);
+            }
+        }
+    }
+    if gone == 0
+        && let Some((_, _, key)) = oldest
+    {
+        kv.delete(&key);
+        gone = 1;
+    }
+    Ok(gone)
+}
+
+pub(crate) fn forget_answers(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    names: &[String],
+) -> Result<Reply, KvError> {
+    if !row::exists(kv, &tables::domain(domain))? {
+        return refuse(Refusal::UnknownDomain);
+    }
+    if names.len() > RECIPIENTS_PER_COMMAND_MAX {
+        return refuse(Refusal::Malformed);
+    }
+    if names.is_empty() {
+        forget(kv, domain)?;
+        return Ok(Reply::Done);
+    }
+    let of_domain = tables::cached_answer(domain, "");
+    let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+    // The empty name is the domain's own row.
+    for name in names.iter().filter(|name| !name.is_empty()) {
+        let key = tables::cached_answer(domain, &listed_name(name));
+        if row::exists(kv, &key)? {
+            kv.delete(&key);
+            all.names = all.names.saturating_sub(1);
+        }
+    }
+    if row::exists(kv, &of_domain)? {
+        row::put(kv, &of_domain, &all);
+    }
+    Ok(Reply::Done)
+}
+
+/// Deletes all answers of a domain. This is rare, and there are at most [`CACHED_ANSWERS_MAX`] rows.
+pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    for (key, _) in kv.scan(
+        &tables::of_domain(tables::VERIFY_CACHE, domain),
+        &[],
+        usize::MAX,
+    )? {
+        kv.delete(&key);
+    }
+    Ok(())
+}
+
+/// Handles a new primary, which may have more names. Each yes stays, because a new server often replaces a failed
+/// one and has its mailboxes.
+pub(crate) fn doubt(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    let of_domain = tables::cached_answer(domain, "");
+    let Some(mut all) = row::get::<proto::VerifyCacheRow>(kv, &of_domain)? else {
+        return Ok(());
+    };
+    all.anyone = None;
+    let first = tables::after(of_domain.clone());
+    for (key, value) in kv.scan(&of_domain, &first, usize::MAX)? {
+        if !row::decode::<proto::CachedAnswerRow>(&key, &value)?.takes {
+            kv.delete(&key);
+            all.names = all.names.saturating_sub(1);
+        }
+    }
+    row::put(kv, &of_domain, &all);
+    Ok(())
+}
+
+/// Checks the next part of the table, and starts again at its end.
+pub(crate) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<(), KvError> {
+    let swept: Option<proto::SweptRow> = row::get(kv, tables::VERIFY_CACHE)?;
+    let from = match &swept {
+        Some(swept) => tables::after(swept.last.to_vec()),
+        None => tables::after(tables::VERIFY_CACHE.to_vec()),
+    };
+    let rows = kv.scan(tables::VERIFY_CACHE, &from, SWEEP_ANSWERS_MAX)?;
+    let last = (rows.len() == SWEEP_ANSWERS_MAX)
+        .then(|| rows.last().map(|(key, _)| key.clone()))
+        .flatten();
+    for (key, value) in rows {
+        let (domain, name) = tables::cached_answer_name(&key)?;
+        if name.is_empty() {
+            continue;
+        }
+        let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
+        if is_useless(&cached, when, &query::policy(kv, &domain)?) {
+            kv.delete(&key);
+            let of_domain = tables::cached_answer(&domain, "");
+            let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+            all.names = all.names.saturating_sub(1);
+            row::put(kv, &of_domain, &all);
+        }
+    }
+    match last {
+        Some(last) => row::put(
+            kv,
+            tables::VERIFY_CACHE,
+            &proto::SweptRow { last: last.into() },
+        ),
+        None if swept.is_some() => kv.delete(tables::VERIFY_CACHE),
+        None => {}
+    }
+    Ok(())
+}
+
+fn is_useless(cached: &proto::CachedAnswerRow, when: Logged, policy: &Policy) -> bool {
+    CachedAnswer::from_row(cached.clone()).is_useless(policy, when.at)
+}

@@ -1,0 +1,73 @@
+//! The cached answers of a primary about its recipients.
+
+pub(crate) mod apply;
+
+use std::time::Duration;
+
+use holdfast_mail::{NodeId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::Policy;
+
+/// How long a yes counts, at least, if the primary cannot be asked again. No primary is down for longer, even if
+/// mail is queued without a time limit.
+const YES_KEPT: Duration = Duration::from_secs(366 * 24 * 3600);
+
+/// The primary's answer about one name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CachedAnswer {
+    /// Whether the primary accepts mail for the name.
+    pub takes: bool,
+    pub at: Timestamp,
+    /// The text of the answer.
+    pub reply: String,
+    /// The node that asked.
+    pub node: NodeId,
+}
+
+/// What the cached answers say about a recipient.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RecipientStatus {
+    Taken,
+    Refused,
+    /// Ask the primary. If it does not answer, accept the recipient.
+    TakenUnlessRefused,
+    /// Ask the primary. Nothing is known.
+    Unknown,
+}
+
+impl CachedAnswer {
+    pub(crate) fn from_row(row: proto::CachedAnswerRow) -> Self {
+        Self {
+            takes: row.takes,
+            at: Timestamp(row.at_ms),
+            reply: row.reply,
+            node: NodeId(row.node),
+        }
+    }
+
+    /// An expired yes still counts if the primary does not answer, because that says nothing about the recipient.
+    #[must_use]
+    pub fn status(&self, policy: &Policy, now: Timestamp) -> RecipientStatus {
+        let fresh = self
+            .at
+            .plus(if self.takes { policy.yes } else { policy.no })
+            > now;
+        match (self.takes, fresh) {
+            (true, true) => RecipientStatus::Taken,
+            (false, true) => RecipientStatus::Refused,
+            (true, false) if !self.is_useless(policy, now) => RecipientStatus::TakenUnlessRefused,
+            _ => RecipientStatus::Unknown,
+        }
+    }
+
+    /// Whether the answer has no effect any more.
+    pub(crate) fn is_useless(&self, policy: &Policy, now: Timestamp) -> bool {
+        let kept = if self.takes {
+            policy.yes.max(YES_KEPT)
+        } else {
+            policy.no
+        };
+        self.at.plus(kept) <= now
+    }
+}

@@ -1,0 +1,272 @@
+//! Founds a new cluster from the data of an old one.
+//!
+//! Domains, accounts, mail and its results stay. Members, keys, invitations and leases of the old cluster are
+//! deleted, so that none of its nodes can take part in the new one.
+
+pub(crate) mod lost;
+mod other_copy;
+pub(crate) mod survivor;
+
+use std::collections::BTreeSet;
+
+use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
+use crate::{
+    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, apply, query, row, tables,
+};
+pub use other_copy::{Taken, take_domains, take_messages};
+
+/// As the last reply of mail that a restore has put on hold. The operator releases it by that, and no other mail.
+const RESTORED: &str = "restored from a copy; the old cluster may have delivered it";
+
+/// The data of the new cluster.
+#[derive(Clone, Debug)]
+pub struct Founding {
+    pub cluster_id: [u8; 16],
+    pub ca_certificate: Vec<u8>,
+    pub ca_key: Vec<u8>,
+    /// The only member. Its id was never used in the old cluster.
+    pub first: Member,
+    /// The feature level of the old cluster.
+    pub level: u32,
+    pub at: Timestamp,
+    pub purpose: Purpose,
+}
+
+/// Why a cluster is founded from a copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// It takes the place of the old one.
+    Recovery,
+    /// It only shows that the copy is good. The old cluster may still run.
+    Rehearsal,
+}
+
+/// Rows that are read at a time.
+const PAGE: usize = 1_000;
+
+/// Changes the rows of an old cluster into those of a new one.
+///
+/// # Errors
+/// The rows cannot be read, or are not from a cluster.
+pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
+    if query::cluster(kv)?.is_none() {
+        return Err(KvError("they are of no cluster".to_owned()));
+    }
+    let old_members = query::members(kv)?;
+    for table in [
+        tables::MEMBERS,
+        tables::REMOVED,
+        tables::TOKENS,
+        tables::LEASES,
+        tables::BOUNCE_SENDER,
+        tables::ROTATION,
+        tables::TRUSTING,
+        tables::GRANTS,
+        tables::OPERATOR_TOKENS,
+        // The ACME account and key stay with the old cluster. The new cluster may also be a test copy beside the
+        // old one.
+        tables::ACME,
+        tables::ACME_ANSWERS,
+        tables::ACME_ISSUED,
+        tables::DRAINED,
+        tables::WIPED,
+        tables::RECEIVE_SESSIONS,
+        tables::FINGERPRINTS,
+    ] {
+        for (key, _) in kv.scan(table, &[], usize::MAX)? {
+            kv.delete(&key);
+        }
+    }
+    // Their access may have been revoked since the copy was made.
+    for account in query::accounts(kv, None, usize::MAX)? {
+        if account.role.is_some() {
+            kv.delete(&tables::account(&account.name));
+        }
+    }
+    let cluster = proto::ClusterRow {
+        id: founding.cluster_id.to_vec().into(),
+        ca_certificate: founding.ca_certificate.into(),
+        ca_key: founding.ca_key.into(),
+        ..proto::ClusterRow::default()
+    };
+    row::put(kv, tables::CLUSTER, &cluster);
+    let is_rehearsal = founding.purpose == Purpose::Rehearsal;
+    let at_ms = founding.at.max(query::now(kv)?).0;
+    row::put(
+        kv,
+        tables::RESTORED,
+        &proto::RestoredRow {
+            at_ms,
+            is_rehearsal,
+        },
+    );
+    apply::begin_cancellations_again(kv, Timestamp(at_ms))?;
+    // An older version does not know rehearsals, and would send mail. It cannot run at this level.
+    let level = if is_rehearsal { NEWEST } else { founding.level };
+    row::put(kv, tables::LEVEL, &proto::LevelRow { level });
+    if level >= USAGE_WITHOUT_PLANS {
+        let now = query::now(kv)?;
+        apply::begin_usage(kv, now)?;
+    }
+    for old in &old_members {
+        apply::remember_name(kv, old)?;
+    }
+    let member = founding.first.to_proto();
+    row::put(kv, &tables::member(founding.first.id), &member);
+    Ok(())
+}
+
+/// The result of sorting the mail.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Sorted {
+    /// Queued messages that were put on hold until an operator decides.
+    pub put_on_hold: u64,
+    /// Pending and queued notifications. They are sent in any case. The old cluster may have sent them already, but
+    /// two notifications about a failure are better than none.
+    pub notifications: u64,
+    /// Messages whose content is lost. They cannot be delivered.
+    pub without_content: Vec<Envelope>,
+}
+
+/// Drops messages without a body, and puts queued mail on hold unless `keep_queued` is set, because the old cluster
+/// may have delivered it. `by` is the name in the audit.
+///
+/// # Errors
+/// The rows cannot be read.
+pub fn sort_mail(
+    kv: &mut dyn Kv,
+    when: &mut Logged,
+    by: &str,
+    keep_queued: bool,
+    has_body: &dyn Fn(MessageId) -> bool,
+) -> Result<Sorted, KvError> {
+    let without_content = give_up(kv, when, by, has_body)?;
+    let put_on_hold = if keep_queued {
+        0
+    } else {
+        put_on_hold(kv, when, by)?
+    };
+    Ok(Sorted {
+        put_on_hold,
+        notifications: notifications(kv)?,
+        without_content,
+    })
+}
+
+fn give_up(
+    kv: &mut dyn Kv,
+    when: &mut Logged,
+    by: &str,
+    has_body: &dyn Fn(MessageId) -> bool,
+) -> Result<Vec<Envelope>, KvError> {
+    let mut given_up = Vec::new();
+    let mut after = None;
+    loop {
+        let page = query::bodies(kv, after, PAGE)?;
+        let Some(last) = page.last() else {
+            return Ok(given_up);
+        };
+        after = Some(last.id);
+        for body in page.iter().filter(|body| !has_body(body.id)) {
+            let Some(envelope) = query::envelope(kv, body.id)? else {
+                continue;
+            };
+            let is_open = query::is_open(kv, body.id)?;
+            // A pending or queued notification is in no domain's queue, and its domain may be external, so Dispose
+            // could not remove it.
+            for domain in apply::give_up(kv, *when, body.id)? {
+                dispose(kv, when, &domain, Disposal::Discard, &[body.id], by)?;
+            }
+            apply::give_up(kv, *when, body.id)?;
+            // The loss of a finished message is in its row.
+            given_up.extend(is_open.then_some(envelope));
+        }
+    }
+}
+
+/// Also for domains without queued mail, because refused mail is tried again automatically.
+fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvError> {
+    let mut put_on_hold = 0;
+    let mut after: Option<Domain> = None;
+    loop {
+        let domains = query::domains_with_mail(kv, after.as_ref(), PAGE)?;
+        let Some(last) = domains.last().cloned() else {
+            return Ok(put_on_hold);
+        };
+        for domain in domains {
+            let prefix = tables::of_domain(tables::ON_HOLD, &domain);
+            let before = BTreeSet::from_iter(
+                kv.scan(&prefix, &[], usize::MAX)?
+                    .into_iter()
+                    .map(|(key, _)| key),
+            );
+            let mut more = true;
+            while more {
+                let done = dispose(kv, when, &domain, Disposal::Hold, &[], by)?;
+                put_on_hold += done.0;
+                more = done.1;
+            }
+            for (key, value) in kv
+                .scan(&prefix, &[], usize::MAX)?
+                .into_iter()
+                .filter(|(key, _)| !before.contains(key))
+            {
+                let held: proto::QueueRow = row::decode(&key, &value)?;
+                row::put(
+                    kv,
+                    &key,
+                    &proto::QueueRow {
+                        last_reply: RESTORED.to_owned(),
+                        ..held
+                    },
+                );
+            }
+        }
+        after = Some(last);
+    }
+}
+
+fn notifications(kv: &dyn KvRead) -> Result<u64, KvError> {
+    let pending = kv.scan(tables::PENDING_DSNS, &[], usize::MAX)?.len();
+    let on_their_way = kv.scan(tables::REPORTS, &[], usize::MAX)?.len();
+    Ok((pending + on_their_way) as u64)
+}
+
+/// Returns the number of messages, and whether there are more.
+fn dispose(
+    kv: &mut dyn Kv,
+    when: &mut Logged,
+    domain: &Domain,
+    how: Disposal,
+    messages: &[MessageId],
+    by: &str,
+) -> Result<(u64, bool), KvError> {
+    // Each change needs its own position in the audit.
+    when.step();
+    let command = Command::Dispose {
+        domain: domain.clone(),
+        how,
+        messages: messages.to_vec(),
+        // Hold always includes queued mail.
+        queued: how != Disposal::Hold,
+        by: by.to_owned(),
+        states: Vec::new(),
+    };
+    match apply(kv, *when, &command, &mut Vec::new())? {
+        Reply::Disposed { messages, more } => Ok((messages, more && messages > 0)),
+        other => Err(KvError(format!("mail was not sorted: {other:?}"))),
+    }
+}
+
+/// An id for the first node that no node of the old cluster had or can get, because those ids are indexes in its
+/// log.
+#[must_use]
+pub fn first_node(last_index: u64) -> NodeId {
+    NodeId(last_index + 1)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,789 @@
+//! The keys of all rows: one byte for the table, then the rest of the key.
+//!
+//! | byte | table            | rest of the key      | row                 | kept until |
+//! |------|------------------|----------------------|---------------------|------------|
+//! | 01   | clock            |                      | `ClockRow`          | for ever |
+//! | 02   | cluster          |                      | `ClusterRow`        | for ever |
+//! | 03   | total            |                      | `CountsRow`         | for ever |
+//! | 04   | swept            |                      | `SweptRow`          | for ever |
+//! | 05   | bounce sender    |                      | `LeaseRow`          | another node takes the lease |
+//! | 06   | audit count      |                      | `AuditCountRow`     | for ever |
+//! | 07   | sign-in count    |                      | `AuditCountRow`     | for ever |
+//! | 08   | fates            |                      | `FateCounts`        | for ever |
+//! | 09   | finished total   |                      | `FinishedCountsRow` | the last finished message goes |
+//! | 0a   | finished swept   |                      | `FinishedSweptRow`  | for ever |
+//! | 0b   | notice count     |                      | `NoticeCountRow`    | for ever |
+//! | 0c   | last erasure     |                      | `LogPointRow`       | for ever |
+//! | 0d   | brand            |                      | `Brand`             | SetBrand |
+//! | 0e   | logo             |                      | the file            | SetBrand |
+//! | 0f   | restored         |                      | `RestoredRow`       | EndRecovery; in a rehearsal for ever |
+//! | 10   | members          | node                 | `Member`            | RemoveMember |
+//! | 11   | removed          | node                 | `RemovedRow`        | for ever: ids are never reused |
+//! | 12   | tokens           | token id             | `TokenRow`          | Redeem, or Sweep once expired |
+//! | 13   | former names     | `smtp.name`          | none                | for ever: zones may have it for years |
+//! | 20   | domains          | domain 00            | `DomainRow`         | RemoveDomain |
+//! | 21   | counts           | domain 00            | `CountsRow`         | the domain's last message goes |
+//! | 22   | leases           | domain 00            | `LeaseRow`          | release, removal of domain or member, or Sweep once the domain is gone |
+//! | 23   | policies         | domain 00            | `PolicyRow`         | RemoveDomain |
+//! | 24   | health           | domain 00            | `HealthRow`         | RemoveDomain; without a record, the last message goes |
+//! | 5f   | rounds           | domain 00            | `RoundsRow`         | as health; also a change of the server |
+//! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
+//! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
+//! | 2e   | lost names       | domain 00 name       | none                | it is listed again, ConfirmRecipients, or RemoveDomain |
+//! |      |                  | domain 00            | `LostRow`           | no name is lost any more |
+//! | 2d   | staged           | import id, piece     | `StagedRow`         | ImportRecipients, MergeDomain of two lists, or Sweep once the id is stale |
+//! |      |                  | import id            | none                | Sweep, once the id is stale |
+//! | 26   | verify cache     | domain 00 name       | `CachedAnswerRow`   | ForgetAnswers, Sweep once out of date, or RemoveDomain |
+//! |      |                  | domain 00            | `VerifyCacheRow`    | RemoveDomain |
+//! |      |                  |                      | `SweptRow`          | for ever |
+//! | 27   | reach            | domain 00            | `ReachRow`          | removal or change of the primary |
+//! | 28   | plans            | name                 | `PlanRow`           | a bill of the last 24 months needs it |
+//! | 29   | usage            | month domain 00      | `UsageRow`          | Sweep, after 24 months |
+//! | 29   | usage since      |                      | `UsageSinceRow`     | for ever |
+//! | 2a   | pickup ACLs      | domain 00            | `PickupAclRow`      | RemoveDomain |
+//! | 2b   | routes           | domain 00            | `RouteRow`          | RemoveDomain |
+//! | 30   | messages         | message id           | `MessageRow`        | nothing refers to it any more |
+//! | 31   | queued           | domain 00 seq        | `QueueRow`          | its last recipient there is settled |
+//! | 32   | refused          | domain 00 seq        | `QueueRow`          | it is tried again, bounced or discarded |
+//! | 33   | tombstones       | message id           | `TombstoneRow`      | Sweep, once an Accept would be stale |
+//! | 34   | pending DSNs     | message id, kind     | `PendingDsnRow`     | Report: its notification is written |
+//! | 35   | queued DSNs      | seq                  | `ReportRow`         | the notification is delivered or dropped |
+//! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
+//! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
+//! | 37   | suspended        | domain 00 seq        | `QueueRow`          | it is released, deleted or ended; below level 6 also deleted mail |
+//! | 3d   | deleted          | domain 00 seq        | `QueueRow`          | it is undeleted or ended |
+//! | 3a   | finished         | domain 00 seq        | `FinishedRow`       | Sweep, once its time is over; redelivery; RemoveDomain |
+//! | 3b   | finished by time | rank time seq domain 00 | none             | its row changes |
+//! | 3c   | finished counts  | domain 00            | `FinishedCountsRow` | the domain's last finished message goes |
+//! | 3e   | finished of      | message id           | `FinishedOfRow`     | the message's last finished row goes |
+//! | 3f   | damaged          | message id           | `DamagedRow`        | MarkRepaired, or its last recipient ends |
+//! | 45   | notified         | hour address         | `NotifiedRow`       | Sweep, after the hour |
+//! | 46   | zones            | domain 00            | `ZoneRow`           | RemoveDomain |
+//! | 47   | outages          | domain 00            | `OutagesRow`        | RemoveDomain |
+//! | 48   | announced        | domain 00            | `AnnouncedRow`      | RemoveDomain |
+//! | 49   | targets          | owner 00             | `TargetsRow`        | RemoveDomain |
+//! | 4a   | queued notices   | owner 00 target number | `NoticeRow`       | it is delivered or dropped, or its target goes |
+//! | 4b   | sent notices     | owner 00             | `SentNoticesRow`    | RemoveDomain |
+//! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
+//! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
+//! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
+//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has nothing (`apply/inbox/`), or RemoveDomain |
+//! | 7a   | marks            | domain 00 name       | `MarksRow`          | its inbox goes |
+//! | 7b   | waiting outside  | domain 00 seq domain 00 | none             | the message leaves the second, external domain; RemoveDomain |
+//! | 7c   | cancelled        | domain 00            | none                | the domain is resumed or removed |
+//! | 7e   | retired          | domain 00            | `RetiredRow`        | its finished mail goes, or the name gets a record again |
+//! | 7f   | set aside        | domain 00 key        | the row of that key | the domain is no longer retired |
+//! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
+//! | 7d   | mailed           | domain 00 digest     | `MailedRow`         | the domain mails on a later day, or RemoveDomain |
+//! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
+//! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
+//! | 43   | sent             | account              | `SentRow`           | it is removed |
+//! |      |                  | domain 00            | `SentRow`           | RemoveDomain |
+//! | 44   | fingerprints     | two octets of one    | `FingerprintRow`    | newer messages take its place   |
+//! | 42   | receive sessions | domain 00            | `ReceiveSessionRow` | EndReceiveSession, RemoveDomain, or another session |
+//! | 5d   | subdomain counts | domain 00            | `CountsRow`         | its hosts have no mail any more |
+//! | 60   | drills           | drill id             | `DrillRow`          | enough newer ones exist |
+//! | 61   | schedules        | name                 | `DrillSchedule`     | it is removed |
+//! | 70   | erasing          | domain 00            | `ErasingRow`        | the last ContinueErasure |
+//! | 71   | erased           | domain 00            | `ErasedRow`         | for ever: a node that was away needs the name |
+//! | 72   | wiped            | node                 | `LogPointRow`       | RemoveMember |
+//! | 73   | signing keys     | domain 00            | `SigningRow`        | RemoveDomain |
+//! | 74   | waiting keys     | domain 00            | `WaitingKeyRow`     | UseSigningKey, StopSigning, or RemoveDomain |
+//! | 75   | server changes   | domain 00            | `ServerChangeRow`   | it takes effect or is cancelled, or RemoveDomain |
+//! | 76   | colleagues       | domain 00            | `ColleaguesRow`     | RemoveDomain |
+//! | 56   | rotation         |                      | `RotationRow`       | RetireAuthority |
+//! | 57   | trusting         | node                 | `TrustRow`          | RetireAuthority, or RemoveMember |
+//! | 58   | grants           | name                 | `GrantRow`          | Revoke |
+//! | 5e   | operator tokens  | name                 | `OperatorToken`     | RemoveOperatorToken |
+//! | 59   | acme             |                      | `AcmeRow`           | it is stopped |
+//! | 5a   | acme answers     | token                | `AcmeAnswerRow`     | the order has ended, or is tried again |
+//! | 5b   | acme issued      |                      | `AcmeIssuedRow`     | it is stopped |
+//! | 50   | level            |                      | `LevelRow`          | for ever |
+//! | 51   | drained          | node                 | `DrainedRow`        | SetDrained, or RemoveMember |
+//!
+//! Numbers are big-endian, so that rows sort by them. A domain ends with a zero byte, which no domain contains. So
+//! `example.org` is never a prefix of `example.org.uk`, and the rows of one domain are one range, in the order of
+//! acceptance. Message ids begin with their time, so the oldest tombstones come first. The owner of a target is a
+//! domain, or empty for the operator.
+//!
+//! The table bytes are part of the stored format. None may ever get another meaning.
+
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Domain, MessageId, NodeId, Timestamp};
+
+use crate::mail::finished::Rank;
+use crate::{KvError, Month, Seq};
+
+pub(crate) const CLOCK: &[u8] = &[0x01];
+pub(crate) const CLUSTER: &[u8] = &[0x02];
+pub(crate) const TOTAL: &[u8] = &[0x03];
+pub(crate) const SWEPT: &[u8] = &[0x04];
+pub(crate) const BOUNCE_SENDER: &[u8] = &[0x05];
+pub(crate) const AUDIT_COUNT: &[u8] = &[0x06];
+pub(crate) const SIGN_IN_COUNT: &[u8] = &[0x07];
+pub(crate) const FATES: &[u8] = &[0x08];
+pub(crate) const FINISHED_TOTAL: &[u8] = &[0x09];
+pub(crate) const FINISHED_SWEPT: &[u8] = &[0x0a];
+pub(crate) const NOTICE_COUNT: &[u8] = &[0x0b];
+pub(crate) const LAST_ERASURE: &[u8] = &[0x0c];
+pub(crate) const BRAND: &[u8] = &[0x0d];
+pub(crate) const LOGO: &[u8] = &[0x0e];
+pub(crate) const RESTORED: &[u8] = &[0x0f];
+pub(crate) const MEMBERS: &[u8] = &[0x10];
+pub(crate) const REMOVED: &[u8] = &[0x11];
+pub(crate) const TOKENS: &[u8] = &[0x12];
+pub(crate) const FORMER_NAMES: &[u8] = &[0x13];
+pub(crate) const DOMAINS: &[u8] = &[0x20];
+pub(crate) const COUNTS: &[u8] = &[0x21];
+pub(crate) const LEASES: &[u8] = &[0x22];
+const POLICIES: &[u8] = &[0x23];
+const HEALTH: &[u8] = &[0x24];
+const ROUNDS: &[u8] = &[0x5f];
+pub(crate) const LISTED: &[u8] = &[0x25];
+pub(crate) const VERIFY_CACHE: &[u8] = &[0x26];
+const REACH: &[u8] = &[0x27];
+pub(crate) const PLANS: &[u8] = &[0x28];
+/// The row with exactly this key has the beginning of the usage count.
+pub(crate) const USAGE: &[u8] = &[0x29];
+const PICKUP_ACL: &[u8] = &[0x2a];
+const ROUTES: &[u8] = &[0x2b];
+const LISTED_COUNTS: &[u8] = &[0x2c];
+pub(crate) const STAGED: &[u8] = &[0x2d];
+pub(crate) const LOST: &[u8] = &[0x2e];
+pub(crate) const MESSAGES: &[u8] = &[0x30];
+pub(crate) const QUEUED: &[u8] = &[0x31];
+pub(crate) const REFUSED: &[u8] = &[0x32];
+pub(crate) const TOMBSTONES: &[u8] = &[0x33];
+pub(crate) const PENDING_DSNS: &[u8] = &[0x34];
+pub(crate) const REPORTS: &[u8] = &[0x35];
+pub(crate) const AUDIT: &[u8] = &[0x36];
+pub(crate) const ON_HOLD: &[u8] = &[0x37];
+pub(crate) const SIGN_INS: &[u8] = &[0x38];
+const AUDIT_OF: &[u8] = &[0x39];
+pub(crate) const FINISHED: &[u8] = &[0x3a];
+const FINISHED_BY_TIME: &[u8] = &[0x3b];
+pub(crate) const FINISHED_COUNTS: &[u8] = &[0x3c];
+pub(crate) const DELETED: &[u8] = &[0x3d];
+const FINISHED_OF: &[u8] = &[0x3e];
+pub(crate) const DAMAGED: &[u8] = &[0x3f];
+pub(crate) const ACCOUNTS: &[u8] = &[0x40];
+const TOKEN_IDS: &[u8] = &[0x41];
+pub(crate) const RECEIVE_SESSIONS: &[u8] = &[0x42];
+const SENT: &[u8] = &[0x43];
+pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
+pub(crate) const NOTIFIED: &[u8] = &[0x45];
+pub(crate) const ZONES: &[u8] = &[0x46];
+const OUTAGES: &[u8] = &[0x47];
+const ANNOUNCED: &[u8] = &[0x48];
+const TARGETS: &[u8] = &[0x49];
+pub(crate) const NOTICES: &[u8] = &[0x4a];
+const SENT_NOTICES: &[u8] = &[0x4b];
+pub(crate) const ORDERS: &[u8] = &[0x4c];
+pub(crate) const SOURCES: &[u8] = &[0x4d];
+const FORMER_OWNERS: &[u8] = &[0x4e];
+const INBOXES: &[u8] = &[0x78];
+pub(crate) const ALLOWANCES: &[u8] = &[0x79];
+const MARKS: &[u8] = &[0x7a];
+pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
+pub(crate) const CANCELLED: &[u8] = &[0x7c];
+pub(crate) const MAILED: &[u8] = &[0x7d];
+pub(crate) const RETIRED: &[u8] = &[0x7e];
+const SET_ASIDE: &[u8] = &[0x7f];
+pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
+pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
+pub(crate) const DRILLS: &[u8] = &[0x60];
+pub(crate) const SCHEDULES: &[u8] = &[0x61];
+pub(crate) const ERASING: &[u8] = &[0x70];
+pub(crate) const ERASED: &[u8] = &[0x71];
+pub(crate) const WIPED: &[u8] = &[0x72];
+const SIGNING_KEYS: &[u8] = &[0x73];
+pub(crate) const WAITING_KEYS: &[u8] = &[0x74];
+const SERVER_CHANGES: &[u8] = &[0x75];
+const COLLEAGUES: &[u8] = &[0x76];
+pub(crate) const ROTATION: &[u8] = &[0x56];
+pub(crate) const TRUSTING: &[u8] = &[0x57];
+pub(crate) const GRANTS: &[u8] = &[0x58];
+pub(crate) const ACME: &[u8] = &[0x59];
+pub(crate) const ACME_ANSWERS: &[u8] = &[0x5a];
+pub(crate) const ACME_ISSUED: &[u8] = &[0x5b];
+pub(crate) const LEVEL: &[u8] = &[0x50];
+pub(crate) const DRAINED: &[u8] = &[0x51];
+
+/// The tables with a domain's settings, and with what is known about its primary. The number of listed names is
+/// counted again after a merge.
+pub(crate) const SETTINGS: &[&[u8]] = &[
+    INBOXES,
+    MARKS,
+    DOMAINS,
+    POLICIES,
+    ROUTES,
+    PICKUP_ACL,
+    HEALTH,
+    ROUNDS,
+    REACH,
+    LISTED,
+    LISTED_COUNTS,
+    LOST,
+    VERIFY_CACHE,
+    ZONES,
+    OUTAGES,
+    ANNOUNCED,
+    TARGETS,
+    NOTICES,
+    SENT_NOTICES,
+    SOURCES,
+    SIGNING_KEYS,
+    WAITING_KEYS,
+    SERVER_CHANGES,
+    COLLEAGUES,
+];
+
+/// Those of [`SETTINGS`] that a retired domain does not get back: they are soon out of date, or need rows that are gone.
+pub(crate) const NOT_REVIVED: &[&[u8]] =
+    &[REACH, VERIFY_CACHE, NOTICES, SERVER_CHANGES, COLLEAGUES];
+
+/// The tables with the open recipients of a domain.
+pub(crate) const QUEUES: [&[u8]; 4] = [QUEUED, REFUSED, ON_HOLD, DELETED];
+
+/// The prefixes of the notices to the operator's targets.
+pub(crate) const OPERATORS_NOTICES: [u8; 2] = [NOTICES[0], DOMAIN_END];
+pub(crate) const OPERATORS_SENT_NOTICES: [u8; 2] = [SENT_NOTICES[0], DOMAIN_END];
+
+/// The end of a domain's name in a key.
+const DOMAIN_END: u8 = 0;
+
+/// The end of an account's name in a key. No name contains it.
+const NAME_END: u8 = 0;
+
+/// The kinds of notification, at the end of a key.
+const FAILED: u8 = 1;
+const DELAYED: u8 = 2;
+const RELAYED: u8 = 3;
+
+pub(crate) fn member(node: NodeId) -> Vec<u8> {
+    [MEMBERS, &node.0.to_be_bytes()].concat()
+}
+
+/// Fingerprints with the same first octets share one row.
+pub(crate) fn fingerprint(fingerprint: &[u8; 16]) -> Vec<u8> {
+    [FINGERPRINTS, &fingerprint[..2]].concat()
+}
+
+pub(crate) fn removed(node: NodeId) -> Vec<u8> {
+    [REMOVED, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn removed_of(key: &[u8]) -> Result<NodeId, KvError> {
+    key.last_chunk()
+        .map(|bytes| NodeId(u64::from_be_bytes(*bytes)))
+        .ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn former_name(name: &str) -> Vec<u8> {
+    [FORMER_NAMES, name.to_ascii_lowercase().as_bytes()].concat()
+}
+
+pub(crate) fn former_name_of(key: &[u8]) -> Result<&str, KvError> {
+    plan_of(key)
+}
+
+pub(crate) fn trusting(node: NodeId) -> Vec<u8> {
+    [TRUSTING, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn grant(name: &str) -> Vec<u8> {
+    [GRANTS, name.as_bytes()].concat()
+}
+
+pub(crate) fn grant_of(key: &[u8]) -> Result<&str, KvError> {
+    account_of(key)
+}
+
+pub(crate) fn acme_answer(token: &str) -> Vec<u8> {
+    [ACME_ANSWERS, token.as_bytes()].concat()
+}
+
+pub(crate) fn drained(node: NodeId) -> Vec<u8> {
+    [DRAINED, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn wiped(node: NodeId) -> Vec<u8> {
+    [WIPED, &node.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn erasing(domain: &Domain) -> Vec<u8> {
+    of_domain(ERASING, domain)
+}
+
+pub(crate) fn erased(domain: &Domain) -> Vec<u8> {
+    of_domain(ERASED, domain)
+}
+
+pub(crate) fn token(id: &[u8; 16]) -> Vec<u8> {
+    [TOKENS, id].concat()
+}
+
+pub(crate) fn domain(domain: &Domain) -> Vec<u8> {
+    of_domain(DOMAINS, domain)
+}
+
+pub(crate) fn counts(domain: &Domain) -> Vec<u8> {
+    of_domain(COUNTS, domain)
+}
+
+/// The counts of the hosts below a domain.
+pub(crate) fn subdomain_counts(domain: &Domain) -> Vec<u8> {
+    of_domain(SUBDOMAIN_COUNTS, domain)
+}
+
+pub(crate) fn allowance(domain: &Domain) -> Vec<u8> {
+    of_domain(ALLOWANCES, domain)
+}
+
+pub(crate) fn mailed(domain: &Domain, digest: u64) -> Vec<u8> {
+    [&of_domain(MAILED, domain)[..], &digest.to_be_bytes()].concat()
+}
+
+pub(crate) fn lease(domain: &Domain) -> Vec<u8> {
+    of_domain(LEASES, domain)
+}
+
+pub(crate) fn policy(domain: &Domain) -> Vec<u8> {
+    of_domain(POLICIES, domain)
+}
+
+pub(crate) fn rounds(domain: &Domain) -> Vec<u8> {
+    of_domain(ROUNDS, domain)
+}
+
+pub(crate) fn health(domain: &Domain) -> Vec<u8> {
+    of_domain(HEALTH, domain)
+}
+
+pub(crate) fn pickup_acl(domain: &Domain) -> Vec<u8> {
+    of_domain(PICKUP_ACL, domain)
+}
+
+pub(crate) fn plan(name: &str) -> Vec<u8> {
+    [PLANS, name.as_bytes()].concat()
+}
+
+pub(crate) fn plan_of(key: &[u8]) -> Result<&str, KvError> {
+    key.split_first()
+        .and_then(|(_, name)| std::str::from_utf8(name).ok())
+        .ok_or_else(|| unreadable(key))
+}
+
+/// The prefix of a month's usage.
+pub(crate) fn usage_in(month: Month) -> Vec<u8> {
+    [USAGE, &month.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn usage(month: Month, domain: &Domain) -> Vec<u8> {
+    of_domain(&usage_in(month), domain)
+}
+
+/// The month and the domain of a usage row.
+pub(crate) fn usage_of(key: &[u8]) -> Result<(Month, Domain), KvError> {
+    let (month, rest) = key
+        .get(1..)
+        .and_then(|rest| rest.split_first_chunk())
+        .ok_or_else(|| unreadable(key))?;
+    let domain = rest
+        .strip_suffix(&[DOMAIN_END])
+        .and_then(|name| std::str::from_utf8(name).ok())
+        .and_then(|name| Domain::from_stored(name).ok())
+        .ok_or_else(|| unreadable(key))?;
+    Ok((Month(u64::from_be_bytes(*month)), domain))
+}
+
+pub(crate) fn reach(domain: &Domain) -> Vec<u8> {
+    of_domain(REACH, domain)
+}
+
+pub(crate) fn zone(domain: &Domain) -> Vec<u8> {
+    of_domain(ZONES, domain)
+}
+
+pub(crate) fn order(domain: &Domain) -> Vec<u8> {
+    of_domain(ORDERS, domain)
+}
+
+pub(crate) fn cancelled(domain: &Domain) -> Vec<u8> {
+    of_domain(CANCELLED, domain)
+}
+
+pub(crate) fn retired(domain: &Domain) -> Vec<u8> {
+    of_domain(RETIRED, domain)
+}
+
+/// Where a retired domain keeps the row that had this key. Without a key: the prefix of all these rows.
+pub(crate) fn set_aside(domain: &Domain, key: &[u8]) -> Vec<u8> {
+    [&of_domain(SET_ASIDE, domain)[..], key].concat()
+}
+
+pub(crate) fn former_owner(domain: &Domain) -> Vec<u8> {
+    of_domain(FORMER_OWNERS, domain)
+}
+
+pub(crate) fn source(domain: &Domain) -> Vec<u8> {
+    of_domain(SOURCES, domain)
+}
+
+pub(crate) fn signing_keys(domain: &Domain) -> Vec<u8> {
+    of_domain(SIGNING_KEYS, domain)
+}
+
+pub(crate) fn waiting_key(domain: &Domain) -> Vec<u8> {
+    of_domain(WAITING_KEYS, domain)
+}
+
+pub(crate) fn server_change(domain: &Domain) -> Vec<u8> {
+    of_domain(SERVER_CHANGES, domain)
+}
+
+pub(crate) fn colleagues(domain: &Domain) -> Vec<u8> {
+    of_domain(COLLEAGUES, domain)
+}
+
+/// What the colleagues without a sponsor have sent. No account's name has the end of a domain.
+pub(crate) fn sent_by_colleagues(domain: &Domain) -> Vec<u8> {
+    of_domain(SENT, domain)
+}
+
+pub(crate) fn operator_token(name: &str) -> Vec<u8> {
+    [OPERATOR_TOKENS, name.as_bytes()].concat()
+}
+
+pub(crate) fn outages(domain: &Domain) -> Vec<u8> {
+    of_domain(OUTAGES, domain)
+}
+
+pub(crate) fn announced(domain: &Domain) -> Vec<u8> {
+    of_domain(ANNOUNCED, domain)
+}
+
+pub(crate) fn targets(owner: Option<&Domain>) -> Vec<u8> {
+    of_owner(TARGETS, owner)
+}
+
+pub(crate) fn sent_notices(owner: Option<&Domain>) -> Vec<u8> {
+    of_owner(SENT_NOTICES, owner)
+}
+
+/// The prefix of a target's queued notices.
+pub(crate) fn notices(owner: Option<&Domain>, target: u32) -> Vec<u8> {
+    [&of_owner(NOTICES, owner)[..], &target.to_be_bytes()].concat()
+}
+
+pub(crate) fn notice(owner: Option<&Domain>, target: u32, number: Seq) -> Vec<u8> {
+    [&notices(owner, target)[..], &number.0.to_be_bytes()].concat()
+}
+
+/// The owner and the target of a queued notice.
+pub(crate) fn notice_of(key: &[u8]) -> Result<(Option<Domain>, u32), KvError> {
+    let parts = key.split_last_chunk::<8>();
+    let parts = parts.and_then(|(rest, _)| rest.split_last_chunk());
+    let (owner, target) = parts.ok_or_else(|| unreadable(key))?;
+    let owner = match owner {
+        [_, DOMAIN_END] => None,
+        owner => Some(domain_of(owner)?),
+    };
+    Ok((owner, u32::from_be_bytes(*target)))
+}
+
+fn of_owner(table: &[u8], owner: Option<&Domain>) -> Vec<u8> {
+    let name = owner.map_or("", Domain::as_str);
+    [table, name.as_bytes(), &[DOMAIN_END]].concat()
+}
+
+pub(crate) fn route(domain: &Domain) -> Vec<u8> {
+    of_domain(ROUTES, domain)
+}
+
+pub(crate) fn drill(id: MessageId) -> Vec<u8> {
+    [DRILLS, &id.to_bytes()].concat()
+}
+
+pub(crate) fn drill_of(key: &[u8]) -> Result<MessageId, KvError> {
+    key.get(1..)
+        .and_then(MessageId::from_bytes)
+        .ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn schedule(name: &str) -> Vec<u8> {
+    [SCHEDULES, name.as_bytes()].concat()
+}
+
+pub(crate) fn schedule_of(key: &[u8]) -> Result<String, KvError> {
+    plan_of(key).map(str::to_owned)
+}
+
+pub(crate) fn sent(account: &str) -> Vec<u8> {
+    [SENT, account.as_bytes()].concat()
+}
+
+pub(crate) fn receive_session(domain: &Domain) -> Vec<u8> {
+    of_domain(RECEIVE_SESSIONS, domain)
+}
+
+pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(LISTED, domain)[..], name.as_bytes()].concat()
+}
+
+/// Without a name: the prefix of the domain's inboxes.
+pub(crate) fn inbox(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(INBOXES, domain)[..], name.as_bytes()].concat()
+}
+
+/// Without a name: the prefix of the marks of the domain's inboxes.
+pub(crate) fn marks(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(MARKS, domain)[..], name.as_bytes()].concat()
+}
+
+/// The message at `seq`, which `sender` has sent, is open in the external domain `to`.
+pub(crate) fn waiting_outside(sender: &Domain, seq: Seq, to: &Domain) -> Vec<u8> {
+    of_domain(&in_queue(WAITING_OUTSIDE, sender, seq), to)
+}
+
+pub(crate) fn waiting_outside_of(sender: &Domain, key: &[u8]) -> Result<(Seq, Domain), KvError> {
+    let parts = || {
+        let (seq, rest) = key
+            .get(of_domain(WAITING_OUTSIDE, sender).len()..)?
+            .split_first_chunk()?;
+        let name = std::str::from_utf8(rest.strip_suffix(&[DOMAIN_END])?).ok()?;
+        Some((
+            Seq(u64::from_be_bytes(*seq)),
+            Domain::from_stored(name).ok()?,
+        ))
+    };
+    parts().ok_or_else(|| unreadable(key))
+}
+
+/// Without a name: the domain's own row, and the prefix of the others.
+pub(crate) fn lost(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(LOST, domain)[..], name.as_bytes()].concat()
+}
+
+pub(crate) fn listed_count(domain: &Domain) -> Vec<u8> {
+    of_domain(LISTED_COUNTS, domain)
+}
+
+/// The key that records an import as done. It is also the prefix of the import's pieces.
+pub(crate) fn import(import: MessageId) -> Vec<u8> {
+    [STAGED, &import.to_bytes()].concat()
+}
+
+pub(crate) fn staged(import: MessageId, piece: u32) -> Vec<u8> {
+    [STAGED, &import.to_bytes(), &piece.to_be_bytes()].concat()
+}
+
+pub(crate) fn import_of(key: &[u8]) -> Result<MessageId, KvError> {
+    let id = key.get(STAGED.len()..STAGED.len() + size_of::<MessageId>());
+    id.and_then(MessageId::from_bytes)
+        .ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn account(name: &str) -> Vec<u8> {
+    [ACCOUNTS, name.as_bytes()].concat()
+}
+
+pub(crate) fn account_of(key: &[u8]) -> Result<&str, KvError> {
+    key.split_first()
+        .and_then(|(_, name)| std::str::from_utf8(name).ok())
+        .ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn token_id(id: &[u8; 16]) -> Vec<u8> {
+    [TOKEN_IDS, id].concat()
+}
+
+pub(crate) fn cached_answer(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(VERIFY_CACHE, domain)[..], name.as_bytes()].concat()
+}
+
+pub(crate) fn message(id: MessageId) -> Vec<u8> {
+    [MESSAGES, &id.to_bytes()].concat()
+}
+
+pub(crate) fn damaged(id: MessageId) -> Vec<u8> {
+    [DAMAGED, &id.to_bytes()].concat()
+}
+
+pub(crate) fn tombstone(id: MessageId) -> Vec<u8> {
+    [TOMBSTONES, &id.to_bytes()].concat()
+}
+
+pub(crate) fn pending_dsn(about: MessageId, kind: Kind) -> Vec<u8> {
+    let kind = match kind {
+        Kind::Failed => FAILED,
+        Kind::Delayed => DELAYED,
+        Kind::Relayed => RELAYED,
+    };
+    [&pending_dsns_of(about)[..], &[kind]].concat()
+}
+
+/// The keys of a message's pending notifications, for all kinds.
+pub(crate) fn pending_dsn_keys(about: MessageId) -> [Vec<u8>; 3] {
+    [Kind::Failed, Kind::Delayed, Kind::Relayed].map(|kind| pending_dsn(about, kind))
+}
+
+/// The prefix of the pending notifications about a message.
+pub(crate) fn pending_dsns_of(about: MessageId) -> Vec<u8> {
+    [PENDING_DSNS, &about.to_bytes()].concat()
+}
+
+pub(crate) fn report(seq: Seq) -> Vec<u8> {
+    [REPORTS, &seq.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn audit(seq: Seq) -> Vec<u8> {
+    audited(AUDIT, seq)
+}
+
+/// The key of an audit entry, in one of the two tables.
+pub(crate) fn audited(table: &[u8], seq: Seq) -> Vec<u8> {
+    [table, &seq.0.to_be_bytes()].concat()
+}
+
+/// The prefix of an account's entries in one of the audit's tables.
+pub(crate) fn audit_of(table: &[u8], account: &str) -> Vec<u8> {
+    [AUDIT_OF, table, account.as_bytes(), &[NAME_END]].concat()
+}
+
+pub(crate) fn queued(domain: &Domain, seq: Seq) -> Vec<u8> {
+    in_queue(QUEUED, domain, seq)
+}
+
+pub(crate) fn finished(domain: &Domain, seq: Seq) -> Vec<u8> {
+    in_queue(FINISHED, domain, seq)
+}
+
+pub(crate) fn finished_counts(domain: &Domain) -> Vec<u8> {
+    of_domain(FINISHED_COUNTS, domain)
+}
+
+pub(crate) fn finished_of(id: MessageId) -> Vec<u8> {
+    [FINISHED_OF, &id.to_bytes()].concat()
+}
+
+/// The prefix of the finished mail of one rank.
+pub(crate) fn finished_ranked(rank: Rank) -> Vec<u8> {
+    [FINISHED_BY_TIME, &[rank as u8]].concat()
+}
+
+/// The first key of the finished mail of one rank that is due at this time.
+pub(crate) fn finished_from(rank: Rank, at: Timestamp) -> Vec<u8> {
+    [&finished_ranked(rank)[..], &at.0.to_be_bytes()].concat()
+}
+
+pub(crate) fn finished_due(rank: Rank, at: Timestamp, seq: Seq, domain: &Domain) -> Vec<u8> {
+    let before = [&finished_from(rank, at)[..], &seq.0.to_be_bytes()].concat();
+    of_domain(&before, domain)
+}
+
+pub(crate) fn finished_due_of(key: &[u8]) -> Result<(Timestamp, Seq, Domain), KvError> {
+    let parts = || {
+        let (at, rest) = key.get(2..)?.split_first_chunk()?;
+        let (seq, rest) = rest.split_first_chunk()?;
+        let name = std::str::from_utf8(rest.strip_suffix(&[DOMAIN_END])?).ok()?;
+        let (at, seq) = (u64::from_be_bytes(*at), u64::from_be_bytes(*seq));
+        Some((Timestamp(at), Seq(seq), Domain::from_stored(name).ok()?))
+    };
+    parts().ok_or_else(|| unreadable(key))
+}
+
+pub(crate) fn notified(hour: u64, address: &str) -> Vec<u8> {
+    let address = address.to_ascii_lowercase();
+    [NOTIFIED, &hour.to_be_bytes(), address.as_bytes()].concat()
+}
+
+pub(crate) fn in_queue(table: &[u8], domain: &Domain, seq: Seq) -> Vec<u8> {
+    let mut key = of_domain(table, domain);
+    key.extend_from_slice(&seq.0.to_be_bytes());
+    key
+}
+
+/// The key of a domain's own row in `table`, or the prefix of its rows.
+pub(crate) fn of_domain(table: &[u8], domain: &Domain) -> Vec<u8> {
+    [table, domain.as_str().as_bytes(), &[DOMAIN_END]].concat()
+}
+
+/// The smallest key after `key`, where the next page of a scan begins.
+pub(crate) fn after(mut key: Vec<u8>) -> Vec<u8> {
+    key.push(0);
+    key
+}
+
+/// The domain of a row, in a table with one row for each domain.
+pub(crate) fn domain_of(key: &[u8]) -> Result<Domain, KvError> {
+    key.split_first()
+        .and_then(|(_, rest)| rest.strip_suffix(&[DOMAIN_END]))
+        .and_then(|name| std::str::from_utf8(name).ok())
+        .and_then(|name| Domain::from_stored(name).ok())
+        .ok_or_else(|| unreadable(key))
+}
+
+/// The domain and the name of a cached answer. The domain's own row has no name.
+pub(crate) fn cached_answer_name(key: &[u8]) -> Result<(Domain, &str), KvError> {
+    let end = key.iter().position(|byte| *byte == DOMAIN_END);
+    let (domain, name) = key.split_at(end.ok_or_else(|| unreadable(key))? + 1);
+    let name = std::str::from_utf8(name).map_err(|_| unreadable(key))?;
+    Ok((domain_of(domain)?, name))
+}
+
+/// The position in the queue, for a row of a message.
+pub(crate) fn seq_of(key: &[u8]) -> Result<Seq, KvError> {
+    key.last_chunk()
+        .map(|bytes| Seq(u64::from_be_bytes(*bytes)))
+        .ok_or_else(|| unreadable(key))
+}
+
+/// The message and the kind of a pending notification.
+pub(crate) fn pending_dsn_about(key: &[u8]) -> Result<(MessageId, Kind), KvError> {
+    let (kind, rest) = key.split_last().ok_or_else(|| unreadable(key))?;
+    let kind = match *kind {
+        FAILED => Kind::Failed,
+        DELAYED => Kind::Delayed,
+        RELAYED => Kind::Relayed,
+        _ => return Err(unreadable(key)),
+    };
+    Ok((tombstone_id(rest)?, kind))
+}
+
+/// The message of a row in a table with one row for each message.
+pub(crate) fn tombstone_id(key: &[u8]) -> Result<MessageId, KvError> {
+    key.split_first()
+        .and_then(|(_, id)| MessageId::from_bytes(id))
+        .ok_or_else(|| unreadable(key))
+}
+
+fn unreadable(key: &[u8]) -> KvError {
+    KvError(format!("the key {key:02x?} is not one that was written"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_of_one_domain_never_match_another_whose_name_begins_the_same() {
+        let short = Domain::parse("example.org").unwrap();
+        let long = Domain::parse("example.org.uk").unwrap();
+        let row = queued(&long, Seq(7));
+        assert!(!row.starts_with(&of_domain(QUEUED, &short)));
+        assert!(row.starts_with(&of_domain(QUEUED, &long)));
+        assert_eq!(seq_of(&row), Ok(Seq(7)));
+        assert_eq!(domain_of(&counts(&long)), Ok(long));
+    }
+
+    #[test]
+    fn an_unknown_key_is_an_error_and_no_panic() {
+        for key in [&b""[..], b"\x21", b"\x21example.org", b"\x21\xff\0"] {
+            assert!(domain_of(key).is_err(), "{key:?}");
+        }
+        assert!(seq_of(b"short").is_err());
+        assert!(tombstone_id(b"").is_err() && tombstone_id(b"\x33short").is_err());
+    }
+}

@@ -1,0 +1,101 @@
+//! Encoded words in header fields (RFC 2047).
+
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
+
+use super::{charset, transfer};
+use crate::line;
+
+/// With its frame and the name of a field, a word of so many octets fits a line of 76.
+const WORD_OCTETS_MAX: usize = 39;
+
+/// The name of a charset has 40 at most (RFC 2978 section 2.3). It may be looked up for each letter of a word.
+const LABEL_OCTETS_MAX: usize = 64;
+
+/// The text with its words decoded. Neighbours are decoded together, because senders cut characters in two.
+pub(crate) fn decode(mut text: &str) -> String {
+    let mut decoded = String::with_capacity(text.len());
+    let (mut label, mut octets) = ("", Vec::new());
+    while let Some(at) = text.find("=?") {
+        let word = Word::at_start_of(&text[at + 2..]);
+        let is_neighbour = word.is_some() && !label.is_empty() && text[..at].trim().is_empty();
+        let continues = |word: &Word<'_>| {
+            // Each word of ISO-2022-JP is whole, and two escapes in a row are an error.
+            word.label.eq_ignore_ascii_case(label) && !word.octets.starts_with(b"\x1b")
+        };
+        if !(is_neighbour && word.as_ref().is_some_and(continues)) {
+            decoded.push_str(&charset::decode(&octets, label));
+            octets.clear();
+        }
+        if !is_neighbour {
+            decoded.push_str(&text[..at]);
+        }
+        (label, text) = match word {
+            Some(word) => {
+                octets.extend(word.octets);
+                (word.label, word.rest)
+            }
+            None => {
+                decoded.push('=');
+                ("", &text[at + 1..])
+            }
+        };
+    }
+    decoded + &*charset::decode(&octets, label) + text
+}
+
+struct Word<'a> {
+    label: &'a str,
+    octets: Vec<u8>,
+    rest: &'a str,
+}
+
+impl<'a> Word<'a> {
+    /// Looks no further than three question marks, so that words without an end take linear time.
+    fn at_start_of(text: &'a str) -> Option<Self> {
+        let mut pieces = text.splitn(4, '?');
+        let (label, method, data) = (pieces.next()?, pieces.next()?, pieces.next()?);
+        let rest = pieces.next()?.strip_prefix('=')?;
+        let is_label = |it: &&str| (1..=LABEL_OCTETS_MAX).contains(&it.len());
+        let mut label = label.split('*').next().filter(is_label)?;
+        let octets;
+        match method {
+            "b" | "B" => octets = transfer::base64(data.as_bytes()),
+            "q" | "Q" if data.is_ascii() => octets = unescaped(data),
+            "q" | "Q" => (octets, label) = (with_raw_letters(data, label).into_bytes(), "utf-8"),
+            _ => return None,
+        }
+        Some(Self {
+            label,
+            octets,
+            rest,
+        })
+    }
+}
+
+fn unescaped(data: &str) -> Vec<u8> {
+    let mut octets = Vec::new();
+    transfer::unescape(data.replace('_', " ").as_bytes(), b'=', &mut octets);
+    octets
+}
+
+/// Some programs leave letters of 8 bits in a word. They were decoded with the field already.
+fn with_raw_letters(data: &str, label: &str) -> String {
+    let mut text = String::new();
+    for piece in data.split_inclusive(|c: char| !c.is_ascii()) {
+        let escaped = piece.trim_end_matches(|c: char| !c.is_ascii());
+        text.push_str(&charset::decode(&unescaped(escaped), label));
+        text.push_str(&piece[escaped.len()..]);
+    }
+    text
+}
+
+pub(crate) fn encode(mut text: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    while !text.is_empty() {
+        let piece = line::cut(text, WORD_OCTETS_MAX);
+        words.push(format!("=?utf-8?B?{}?=", BASE64_STANDARD.encode(piece)));
+        text = &text[piece.len()..];
+    }
+    words
+}

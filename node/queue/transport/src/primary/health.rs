@@ -1,0 +1,294 @@
+//! Whether a domain's primary can be reached: from one node, and as the cluster records it (`Observe`).
+//!
+//! A node that does not reach a primary asks the other nodes before it reports that. If another node reaches the
+//! primary, this node gives it the domain's lease, so that a fault in its own network delays no mail. The record
+//! decides whether senders are asked to deliver to the primary, or passed through to it (`--while-up`). Delivery does
+//! not depend on it.
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_ledger::query::Reach;
+use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
+use holdfast_mail::checkup::Leaves;
+use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_net::ping;
+use tokio::time::Instant;
+
+use crate::primary::other_nodes;
+use crate::primary::target::{Destination, Purpose, Unreachable};
+use holdfast_context::Cluster;
+
+/// How long a primary may take for each step until it has answered EHLO. Senders should not be sent to a slower one.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+
+/// How long the cluster may take to record a result. After that the next check has a newer one.
+const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How long a primary must have been up before senders are sent there. A primary that comes and goes is not reliable.
+const UP_AT_LEAST: Duration = Duration::from_secs(60);
+
+/// Whether senders are asked to deliver to the primary.
+pub fn puts_off(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+    policy.while_up == WhileUp::Defer && is_surely_up(policy, reach, now)
+}
+
+/// Whether the sessions of senders are passed through to the primary.
+pub fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+    policy.while_up == WhileUp::Pass && is_surely_up(policy, reach, now)
+}
+
+/// Whether the primary has been up for a while, and was checked lately. A domain whose mail needs a receive session has
+/// no such primary, nor has one whose delivery is stopped.
+fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+    !policy.signed_in_only
+        && policy.stop.is_none()
+        && reach.down.is_none()
+        && now.since(reach.since) >= UP_AT_LEAST
+        && now.since(reach.at) < policy.probe * 2 + UP_AT_LEAST
+}
+
+/// How the domain's mail leaves the cluster, which decides whether nodes must reach the primary.
+pub fn leaves(policy: &Policy) -> Leaves {
+    if policy.signed_in_only && policy.at_host {
+        Leaves::SignedInAtHost
+    } else if policy.signed_in_only {
+        Leaves::SignedIn
+    } else if policy.atrn {
+        Leaves::DeliveredOrFetched
+    } else {
+        Leaves::Delivered
+    }
+}
+
+/// A failed attempt to open a session.
+pub struct Failed {
+    pub why: String,
+    /// The host that was tried last.
+    pub host: Option<IpAddr>,
+}
+
+impl From<Unreachable> for Failed {
+    fn from(why: Unreachable) -> Self {
+        Self {
+            host: why.host(),
+            why: why.to_string(),
+        }
+    }
+}
+
+/// A primary that answered this node's EHLO.
+pub struct Reached {
+    /// Why it would not know the original client of a message, although the route says so.
+    pub client_refusal: Option<String>,
+}
+
+/// Opens a session with the primary and ends it.
+///
+/// # Errors
+/// The primary does not answer EHLO.
+pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
+    let connection = if destination.is_external()? {
+        destination.open_external(Purpose::own(WAIT_MAX)).await?
+    } else {
+        destination.open(WAIT_MAX).await?
+    };
+    let client_refusal = connection.client_refusal().map(str::to_owned);
+    let activity = destination.cluster.activity();
+    activity.client_refused(&destination.domain, client_refusal.as_deref());
+    let me = destination.cluster.me().id;
+    activity.blocked().reached(me, destination.domain.as_str());
+    connection.quit().await;
+    Ok(Reached { client_refusal })
+}
+
+/// How other nodes fare with a server that this node has not reached.
+pub enum Compared {
+    Down,
+    /// It has come back meanwhile.
+    Up,
+    /// That node reaches it, and this one still does not.
+    UpFor(NodeId),
+}
+
+/// Asks the other nodes. If the fault is this node's, operators are told.
+pub async fn compare(destination: &Destination) -> Compared {
+    let (cluster, domain) = (&destination.cluster, &destination.domain);
+    let me = cluster.me().id;
+    let members = cluster.members().into_iter().map(|member| member.id);
+    let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
+    let Some(other) = other_nodes::first_that_reaches(cluster, domain, &others).await else {
+        return Compared::Down;
+    };
+    let Err(why) = reached(destination).await else {
+        return Compared::Up;
+    };
+    if !why.is_too_much() {
+        let (text, is_refused) = (why.to_string(), why.is_about_us());
+        let text = text.trim_end_matches("; mail is kept");
+        (cluster.activity().blocked()).note(me, domain.as_str(), text, is_refused);
+    }
+    Compared::UpFor(other)
+}
+
+/// What the cluster should record about a primary that this node does not reach, and the node that can deliver instead.
+pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, Option<NodeId>) {
+    let (cluster, domain) = (&destination.cluster, destination.domain.clone());
+    let other = match compare(destination).await {
+        Compared::Up => None,
+        Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
+        Compared::Down => {
+            let policy = query::policy(&cluster.view(), &domain);
+            let mut why = failed.why;
+            if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
+                let kept = "; mail is kept";
+                why = format!("{}; {}{kept}", why.trim_end_matches(kept), hint(host).await);
+            }
+            let down = Some(why);
+            return (Observation { domain, down }, None);
+        }
+    };
+    (Observation { domain, down: None }, other)
+}
+
+/// What a ping says about a host without an SMTP session. This is only a hint: firewalls answer for other hosts, or
+/// drop pings.
+async fn hint(host: IpAddr) -> String {
+    match ping::answers(host).await {
+        Ok(true) => {
+            format!("{host} answers ping, so its mail server may be down, and not its network")
+        }
+        Ok(false) => {
+            format!("{host} does not answer ping either: its machine or its network may be down")
+        }
+        Err(error) => format!(
+            "{host} could not be pinged: {error}; the sysctl net.ipv4.ping_group_range allows it"
+        ),
+    }
+}
+
+/// Records results in the cluster.
+pub async fn note(cluster: &Cluster, seen: Vec<Observation>) {
+    let command = Command::Observe {
+        node: cluster.me().id,
+        seen,
+    };
+    let noted = cluster.propose(command, Instant::now() + NOTE_TIME_MAX);
+    if let Err(error) = noted.await {
+        tracing::debug!(%error, "the state of primaries was not recorded");
+    }
+}
+
+/// Records an outage whose end this node does not wait for, so that the probation begins again. The other nodes are not
+/// asked: they try the queued mail next, and correct the record if they reach the primary.
+pub async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
+    if !is_recorded_down(cluster, domain) {
+        let (domain, down) = (domain.clone(), Some(why.to_owned()));
+        note(cluster, vec![Observation { domain, down }]).await;
+    }
+}
+
+/// Whether the cluster's record says that the primary is down.
+pub fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
+    recorded_reason(cluster, domain).is_some()
+}
+
+/// Why the primary is down, by the cluster's record. The record has only the beginning of a long reason.
+pub fn recorded_reason(cluster: &Cluster, domain: &Domain) -> Option<String> {
+    query::reach(&cluster.view(), domain).ok()??.down
+}
+
+/// For how long mail has waited without a delivery, and without a record of an outage. A node that takes the lease
+/// over counts this time, so an outage is recorded also while leases keep moving.
+pub fn unrecorded_for(cluster: &Cluster, domain: &Domain) -> Duration {
+    let view = cluster.view();
+    let oldest = query::queued(&view, domain, None, 1)
+        .ok()
+        .and_then(|mut it| it.pop());
+    match (oldest, query::health(&view, domain)) {
+        (Some(oldest), Ok(health)) if !is_recorded_down(cluster, domain) => {
+            cluster.time().since(oldest.message.at().max(health.last))
+        }
+        _ => Duration::ZERO,
+    }
+}
+
+/// The primary has accepted a session. If the cluster's record says that it is down, the record is corrected.
+pub fn mark_up(cluster: &Cluster, domain: &Domain) {
+    if !is_recorded_down(cluster, domain) {
+        return;
+    }
+    let seen = Observation {
+        domain: domain.clone(),
+        down: None,
+    };
+    let cluster = cluster.clone();
+    tokio::spawn(async move { note(&cluster, vec![seen]).await });
+}
+
+/// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
+/// mail that it accepted before proves nothing.
+pub fn record_recovery(cluster: &Cluster, domain: &Domain) {
+    let of = |down: Option<&str>| Observation {
+        domain: domain.clone(),
+        down: down.map(str::to_owned),
+    };
+    let mut seen = vec![of(None)];
+    if !is_recorded_down(cluster, domain) {
+        seen.insert(0, of(Some("it was down for a moment")));
+    }
+    let cluster = cluster.clone();
+    tokio::spawn(async move { note(&cluster, seen).await });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn senders_are_asked_to_go_to_a_primary_that_has_been_up_and_was_seen_lately() {
+        let minute = |minutes: u64| Timestamp(minutes * 60_000);
+        let policy = Policy {
+            while_up: WhileUp::Defer,
+            probe: Duration::from_secs(300),
+            ..Policy::default()
+        };
+        let reach = Reach {
+            down: None,
+            since: minute(100),
+            at: minute(110),
+            node: NodeId(1),
+        };
+        let down = Reach {
+            down: Some("refused".to_owned()),
+            ..reach.clone()
+        };
+        let signed_in_only = Policy {
+            signed_in_only: true,
+            ..policy
+        };
+        for (policy, reach, now, is_asked) in [
+            (&policy, &reach, minute(112), true),
+            (&policy, &reach, minute(121), false),
+            (&policy, &down, minute(112), false),
+            (&signed_in_only, &reach, minute(112), false),
+            (&Policy::default(), &reach, minute(112), false),
+        ] {
+            assert_eq!(puts_off(policy, reach, now), is_asked, "{now:?}");
+        }
+        let fresh = Reach {
+            at: minute(100),
+            ..reach
+        };
+        assert!(!puts_off(&policy, &fresh, Timestamp(minute(101).0 - 1)));
+        assert!(puts_off(&policy, &fresh, minute(101)));
+        let pass = Policy {
+            while_up: WhileUp::Pass,
+            ..policy
+        };
+        assert!(!puts_off(&pass, &fresh, minute(101)));
+        assert!(passes_through(&pass, &fresh, minute(101)));
+        assert!(!passes_through(&pass, &down, minute(112)));
+        assert!(!passes_through(&policy, &fresh, minute(101)));
+    }
+}

@@ -1,0 +1,124 @@
+//! The MTA-STS policies that this node has fetched (RFC 8461 section 5.1). A policy holds until its age is over, also
+//! if its record is gone or a new one cannot be fetched. They are in memory, so a restart forgets them.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::now;
+use holdfast_mail::routing::sts::{Mode, Policy};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_net::dns::Resolver;
+use parking_lot::Mutex;
+use tokio::time::timeout;
+
+const DOMAINS_MAX: usize = 4096;
+
+/// How long the DNS may take for the record. Without it, the known policy counts.
+const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Section 3.3: the delay after a fetch that failed, and the age at which a policy is fetched again.
+const RETRY_AFTER: Duration = Duration::from_secs(5 * 60);
+const REFRESH_AFTER: Duration = Duration::from_secs(24 * 3600);
+
+/// The lock of a domain is held during a fetch, so that no delivery goes without the policy meanwhile.
+#[derive(Debug, Default)]
+pub(crate) struct Policies(Mutex<HashMap<Domain, Arc<tokio::sync::Mutex<Known>>>>);
+
+#[derive(Debug, Default)]
+struct Known {
+    /// With the end of its age.
+    policy: Option<(Arc<Policy>, Timestamp)>,
+    /// The id at the last fetch. With that id, there is no fetch before this time.
+    fetched: Option<(String, Timestamp)>,
+}
+
+impl Policies {
+    /// The domain's policy, if it is to be enforced. `private`: its host may have a private address.
+    pub(crate) async fn enforced(
+        &self,
+        resolver: &Resolver,
+        domain: &Domain,
+        private: bool,
+    ) -> Option<Arc<Policy>> {
+        if domain.is_literal() {
+            return None;
+        }
+        let id = timeout(LOOK_UP_TIME_MAX, super::current_id(resolver, domain)).await;
+        let id = id.ok().and_then(Result::ok).flatten();
+        let mut known = self.entry(domain, id.is_some())?.lock_owned().await;
+        let Some(id) = id.filter(|id| known.is_due(id, now())) else {
+            return known.enforced(now());
+        };
+        let (resolver, domain) = (resolver.clone(), domain.clone());
+        // In a task of its own, so that the result is kept also if the caller has no patience.
+        let fetching = tokio::spawn(async move {
+            let fetched = super::policy(&resolver, &domain, private).await;
+            if let Err(why) = &fetched {
+                tracing::warn!(%domain, "the MTA-STS policy cannot be fetched, so only an earlier one counts: {why}");
+            }
+            known.set(id, fetched.ok(), now());
+            known.enforced(now())
+        });
+        fetching.await.ok()?
+    }
+
+    fn entry(&self, domain: &Domain, has_record: bool) -> Option<Arc<tokio::sync::Mutex<Known>>> {
+        let mut domains = self.0.lock();
+        if !has_record || domains.contains_key(domain) {
+            return domains.get(domain).cloned();
+        }
+        if domains.len() >= DOMAINS_MAX {
+            let protects = |known: &Known| known.enforced(now()).is_some();
+            domains.retain(|_, known| known.try_lock().map_or(true, |it| protects(&it)));
+            let spare = domains.len().saturating_sub(DOMAINS_MAX * 7 / 8);
+            domains.extract_if(|_, _| true).take(spare).for_each(drop);
+        }
+        Some(domains.entry(domain.clone()).or_default().clone())
+    }
+}
+
+impl Known {
+    fn is_due(&self, id: &str, now: Timestamp) -> bool {
+        let fetched = self.fetched.as_ref();
+        fetched.is_none_or(|(last, next_at)| last != id || *next_at <= now)
+    }
+
+    fn set(&mut self, id: String, fetched: Option<Policy>, now: Timestamp) {
+        let mut delay = RETRY_AFTER;
+        if let Some(policy) = fetched {
+            delay = (policy.max_age / 2).min(REFRESH_AFTER);
+            let until = now.plus(policy.max_age);
+            self.policy = (policy.mode == Mode::Enforce).then(|| (Arc::new(policy), until));
+        }
+        self.fetched = Some((id, now.plus(delay)));
+    }
+
+    fn enforced(&self, now: Timestamp) -> Option<Arc<Policy>> {
+        let valid = self.policy.as_ref().filter(|(_, until)| now <= *until);
+        valid.map(|(policy, _)| Arc::clone(policy))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_policy_holds_until_its_age_is_over_or_another_one_is_fetched() {
+        let hour = |hours: u64| Timestamp(hours * 3_600_000);
+        let policy = |mode: &str| {
+            let text = format!("version: STSv1\nmode: {mode}\nmx: a.example\nmax_age: 360000\n");
+            Policy::parse(&text).ok()
+        };
+        let mut known = Known::default();
+        known.set("1".into(), policy("enforce"), hour(0));
+        assert!(!known.is_due("1", hour(23)) && known.is_due("1", hour(24)));
+        assert!(known.is_due("2", hour(1)));
+        known.set("2".into(), None, hour(1));
+        assert!(!known.is_due("2", hour(1)) && known.is_due("2", hour(2)));
+        assert!(known.enforced(hour(99)).is_some() && known.enforced(hour(101)).is_none());
+        known.set("2".into(), policy("testing"), hour(2));
+        assert!(known.enforced(hour(2)).is_none());
+    }
+}

@@ -1,0 +1,51 @@
+//! Which domains have the same server. A provider has thousands of domains on one, and one session shows whether it is
+//! up for all of them.
+
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{KvError, KvRead, Primary, Route};
+use holdfast_mail::Domain;
+
+use holdfast_context::Cluster;
+
+/// All that the opening of a session depends on.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Server {
+    primary: Primary,
+    route: Route,
+    ping: bool,
+    /// The domain, if its MX records or its receive session say where mail goes.
+    only_for: Option<Domain>,
+}
+
+impl Server {
+    pub(super) fn of(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
+        let domain = &record.name;
+        let (route, policy) = (query::route(view, domain)?, query::policy(view, domain)?);
+        let is_own =
+            route.by_mx || policy.signed_in_only || query::receive_session(view, domain)?.is_some();
+        Ok(Self {
+            primary: record.primary.clone(),
+            route,
+            ping: policy.ping,
+            only_for: is_own.then(|| domain.clone()),
+        })
+    }
+
+    fn find(view: &dyn KvRead, domain: &Domain) -> Result<Option<Self>, KvError> {
+        let record = query::domain(view, domain)?;
+        record.map(|record| Self::of(view, &record)).transpose()
+    }
+
+    /// `None`: the domain has no record, or it cannot be read. Then the domain shares its server with no other.
+    pub fn of_domain(cluster: &Cluster, domain: &Domain) -> Option<Self> {
+        Self::find(&cluster.view(), domain).unwrap_or_else(|error| {
+            tracing::error!(%domain, %error, "the primary cannot be read");
+            None
+        })
+    }
+
+    /// Whether the domain still has this server.
+    pub(super) fn is_of(&self, view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+        Ok(Self::find(view, domain)?.as_ref() == Some(self))
+    }
+}

@@ -1,0 +1,415 @@
+//! The way to a domain's primary: its record, its route, a session.
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_cluster::random_id;
+use holdfast_ledger::members::drill::DRILL_DOMAIN;
+use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
+use holdfast_mail::Domain;
+use holdfast_net::dns::Resolver;
+use holdfast_net::tls::Trust;
+use holdfast_smtp::PORT;
+use holdfast_smtp::client::{OriginalClient, Protocol, Xclient};
+use holdfast_smtp::login::Login;
+
+use super::hosts::{self, Host};
+use super::relay::Relay;
+use super::{dial, original_client};
+use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Way, literal};
+use crate::primary::reversed::ReversedConnections;
+use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
+use holdfast_context::Cluster;
+
+/// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for now.
+const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
+
+pub struct Destination {
+    pub cluster: Cluster,
+    pub resolver: Arc<Resolver>,
+    pub domain: Domain,
+    /// Connections that customers made, and that wait for mail.
+    pub reversed: ReversedConnections,
+    /// A relay for mail to external domains.
+    pub relay: Option<Arc<Relay>>,
+}
+
+/// What a session with the primary is for.
+#[derive(Clone, Copy, Debug)]
+pub struct Purpose<'a> {
+    /// Caps each wait until the session is ready for mail.
+    pub opening_wait_max: Duration,
+    /// The client that brought the mail. `None`: the session is a check, or for mail that this cluster wrote.
+    pub client: Option<&'a OriginalClient>,
+    /// Sessions under TLS keep breaking. Then mail goes in clear text, unless the route requires TLS.
+    pub avoid_tls: bool,
+    /// The addresses that have deferred the message in this attempt.
+    pub tried: &'a [SocketAddr],
+}
+
+impl Purpose<'_> {
+    /// A session that carries no client's mail.
+    pub fn own(opening_wait_max: Duration) -> Self {
+        Self {
+            opening_wait_max,
+            client: None,
+            avoid_tls: false,
+            tried: &[],
+        }
+    }
+}
+
+/// Why there is no session with the primary. Mail stays queued in every case.
+#[derive(Debug, thiserror::Error)]
+pub enum Unreachable {
+    #[error("the domain has no record of its primary; mail is kept; configure the domain again")]
+    NoPrimary,
+    #[error("the customer is not signed in to receive the domain's mail; mail is kept until then")]
+    NotSignedIn,
+    #[error(transparent)]
+    State(#[from] KvError),
+    #[error(transparent)]
+    NoSession(#[from] NoSession),
+}
+
+impl Unreachable {
+    /// The DNS says that no server accepts the domain's mail, and waiting does not help. Returns the reply for the
+    /// sender, which begins with a status (RFC 3463, RFC 7505 section 4.2).
+    pub fn final_reply(&self) -> Option<String> {
+        match self {
+            Self::NoSession(NoSession::NoDomain(_)) => Some(format!("5.1.2 {self}")),
+            Self::NoSession(NoSession::NullMx(_)) => Some(format!("5.1.10 {self}")),
+            Self::NoSession(NoSession::NoServer(_)) => Some(format!("5.4.4 {self}")),
+            _ => None,
+        }
+    }
+
+    /// Waiting does not help: an operator has to change the domain's record.
+    pub fn needs_an_operator(&self) -> bool {
+        match self {
+            Self::NoPrimary => true,
+            Self::NotSignedIn | Self::State(_) => false,
+            Self::NoSession(why) => why.needs_an_operator(),
+        }
+    }
+
+    /// The reason is not this node's connection, so other nodes would fail too.
+    pub fn is_same_for_all_nodes(&self) -> bool {
+        self.needs_an_operator() || matches!(self, Self::NotSignedIn | Self::State(_))
+    }
+
+    /// The host that was tried last.
+    pub fn host(&self) -> Option<IpAddr> {
+        match self {
+            Self::NoSession(NoSession::Unavailable(why)) => Some(why.address().ip()),
+            _ => None,
+        }
+    }
+
+    /// The attempt has kept a session of the primary busy: no answer came in time, or it broke after the greeting.
+    pub fn is_costly(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_costly())
+    }
+
+    /// Why the host has sent the connection away, if it may have too many.
+    pub fn turned_away(&self) -> Option<&NoSession> {
+        match self {
+            Self::NoSession(why) if why.is_turned_away() => Some(why),
+            _ => None,
+        }
+    }
+
+    /// The primary is up, and limits the rate of this cluster's mail.
+    pub fn is_too_much(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_too_much())
+    }
+
+    /// The primary refuses this cluster, and may ban an address that tries too often.
+    pub fn is_about_us(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_about_us())
+    }
+}
+
+/// Where mail goes now, and how.
+#[derive(PartialEq)]
+pub struct CurrentWay(Endpoint, Route);
+
+impl CurrentWay {
+    /// Whether the primary is to know the client of each message.
+    pub fn names_clients(&self) -> bool {
+        let is_reversed = matches!(self.0, Endpoint::Reversed | Endpoint::ReversedElsewhere);
+        self.1.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
+    }
+
+    pub fn is_tls_optional(&self) -> bool {
+        self.1.tls == RouteTls::Opportunistic
+    }
+}
+
+/// Where mail goes now.
+#[derive(PartialEq)]
+enum Endpoint {
+    Host(String, u16),
+    /// The address from which the customer is signed in.
+    SignedIn(SocketAddr),
+    /// The hosts in the domain's MX records.
+    Exchangers,
+    /// The machine that has the domain's name.
+    Machine,
+    Relay(Arc<Relay>),
+    /// A connection that the customer made to this node (ATRN).
+    Reversed,
+    /// A connection that the customer made to another node.
+    ReversedElsewhere,
+    /// This node's substitute for a primary, in a drill.
+    Sink(SocketAddr),
+}
+
+impl Destination {
+    /// A session that carries no client's mail.
+    pub async fn open(&self, opening_wait_max: Duration) -> Result<Connection, Unreachable> {
+        self.open_for(Purpose::own(opening_wait_max)).await
+    }
+
+    pub async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
+        let CurrentWay(endpoint, route) = self.current_way()?;
+        match endpoint {
+            Endpoint::Reversed => self
+                .reversed
+                .take(&self.domain)
+                .ok_or(Unreachable::NotSignedIn),
+            endpoint => self.open_at(endpoint, route, purpose).await,
+        }
+    }
+
+    /// The same for a domain that belongs to no customer, also if no mail is queued for it.
+    pub async fn open_external(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
+        self.open_at(self.external(), Route::default(), purpose)
+            .await
+    }
+
+    /// The hosts that mail goes to now. There are none if the customer makes the connection.
+    pub async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
+        let CurrentWay(endpoint, route) = self.current_way()?;
+        self.hosts_at(&endpoint, &route).await
+    }
+
+    async fn hosts_at(&self, endpoint: &Endpoint, route: &Route) -> Result<Way<'_>, Unreachable> {
+        let (cluster, resolver, domain) = (&self.cluster, &*self.resolver, &self.domain);
+        let by_mx = |hosts| Way {
+            domain,
+            hosts,
+            port: PORT,
+            private: route.private,
+            is_by_mx: true,
+        };
+        // A configured address is allowed, private or not. The address from which a customer signed in may be a proxy
+        // in front of this node, or a machine in the same network.
+        let (host, port, private) = match endpoint {
+            Endpoint::SignedIn(to) => (to.ip().to_string(), to.port(), route.private),
+            Endpoint::Host(host, port) => (
+                host.clone(),
+                *port,
+                route.private || literal(host).is_some(),
+            ),
+            Endpoint::Relay(relay) => (relay.host.clone(), relay.port, true),
+            Endpoint::Sink(to) => (to.ip().to_string(), to.port(), true),
+            Endpoint::Reversed | Endpoint::ReversedElsewhere => {
+                return Err(Unreachable::NotSignedIn);
+            }
+            Endpoint::Machine => {
+                return Ok(by_mx(
+                    hosts::machine(cluster, resolver, domain, random_id() as u32).await?,
+                ));
+            }
+            Endpoint::Exchangers => {
+                return Ok(by_mx(
+                    hosts::exchangers(cluster, resolver, domain, random_id() as u32).await?,
+                ));
+            }
+        };
+        Ok(Way {
+            domain,
+            hosts: vec![Host::named(resolver, &host).await],
+            port,
+            private,
+            is_by_mx: false,
+        })
+    }
+
+    async fn open_at(
+        &self,
+        endpoint: Endpoint,
+        route: Route,
+        purpose: Purpose<'_>,
+    ) -> Result<Connection, Unreachable> {
+        let route = match &endpoint {
+            Endpoint::Relay(relay) => relay.route().await?,
+            _ => route,
+        };
+        let (cluster, resolver) = (&self.cluster, &self.resolver);
+        let way = self.hosts_at(&endpoint, &route).await?;
+        let client_info = self.client_info(&route, purpose.client).await;
+        let identity = cluster.certificate().filter(|_| route.certificate);
+        let dialing = Dialing {
+            security: security(&route, purpose.avoid_tls),
+            protocol: if route.lmtp {
+                Protocol::Lmtp
+            } else {
+                Protocol::Smtp
+            },
+            login: route.login.map(|(user, secret)| Login { user, secret }),
+            client_info,
+            identity,
+            ..Dialing::new(
+                &cluster.me().smtp_name,
+                CONNECT_TIMEOUT,
+                purpose.opening_wait_max,
+            )
+        };
+        Ok(dial::dial(cluster, resolver, &dialing, &way, purpose.tried).await?)
+    }
+
+    /// What the primary is told of the client, as the route says.
+    async fn client_info(&self, route: &Route, client: Option<&OriginalClient>) -> ClientInfo {
+        use holdfast_ledger::ClientInfo as Wanted;
+        let client = client.filter(|client| original_client::may_be_named(client));
+        match (route.client_info, client) {
+            (Wanted::None, _) => ClientInfo::None,
+            (Wanted::Proxy, client) => ClientInfo::Proxy(client.cloned()),
+            (Wanted::Xclient, None) => ClientInfo::Xclient(None),
+            (Wanted::Xclient, Some(client)) => ClientInfo::Xclient(Some(Xclient {
+                names: original_client::names(&self.resolver, client.address, NAMES_TIME_MAX).await,
+                client: client.clone(),
+            })),
+        }
+    }
+
+    /// Both come from one state, so that no server gets the login that is meant for another one.
+    fn current_way(&self) -> Result<CurrentWay, Unreachable> {
+        let view = self.cluster.view();
+        Ok(CurrentWay(self.endpoint(&view)?, self.route(&view)?))
+    }
+
+    /// The route of the domain. A host below a domain has the domain's route, but not its login. It also has no
+    /// protocol that is only configured on the domain's own server (RFC 2033 section 5).
+    fn route(&self, view: &dyn KvRead) -> Result<Route, Unreachable> {
+        Ok(match query::parent_domain(view, &self.domain)? {
+            Some(parent) => Route {
+                login: None,
+                lmtp: false,
+                client_info: holdfast_ledger::ClientInfo::None,
+                ..query::route(view, &parent)?
+            },
+            None => query::route(view, &self.domain)?,
+        })
+    }
+
+    fn endpoint(&self, view: &dyn KvRead) -> Result<Endpoint, Unreachable> {
+        if self.domain.as_str() == DRILL_DOMAIN {
+            let faults = self.cluster.fault_injector();
+            let sink = faults.sink().filter(|_| !faults.primary_is_down());
+            let down = || NoSession::NotNow("a drill simulates that the server is down".to_owned());
+            return Ok(Endpoint::Sink(sink.ok_or_else(down)?));
+        }
+        let Some(record) = query::domain(view, &self.domain)? else {
+            if query::parent_domain(view, &self.domain)?.is_some() {
+                let signed_in_only = query::policy(view, &self.domain)?.signed_in_only;
+                return if signed_in_only {
+                    Err(Unreachable::NotSignedIn)
+                } else {
+                    Ok(Endpoint::Machine)
+                };
+            }
+            // Mail that a customer sends to an external domain.
+            let is_passing = query::counts(view, &self.domain)?.messages > 0;
+            return is_passing
+                .then(|| self.external())
+                .ok_or(Unreachable::NoPrimary);
+        };
+        let session = query::receive_session(view, &self.domain)?;
+        let session = session.filter(|session| self.cluster.time() < session.until);
+        match session.as_ref().and_then(|session| session.over) {
+            Some(node) if node == self.cluster.me().id => return Ok(Endpoint::Reversed),
+            Some(_) => return Ok(Endpoint::ReversedElsewhere),
+            None => {}
+        }
+        let policy = query::policy(view, &self.domain)?;
+        if policy.signed_in_only {
+            let to = session.ok_or(Unreachable::NotSignedIn)?.to;
+            if !policy.at_host {
+                return Ok(Endpoint::SignedIn(to));
+            }
+        }
+        if query::route(view, &self.domain)?.by_mx {
+            return Ok(Endpoint::Exchangers);
+        }
+        // The record may have U-labels, which the DNS and certificates do not have.
+        let host = match Domain::parse(&record.primary.host) {
+            Ok(name) => name.to_string(),
+            Err(_) => record.primary.host,
+        };
+        Ok(Endpoint::Host(host, record.primary.port))
+    }
+
+    fn external(&self) -> Endpoint {
+        self.relay
+            .clone()
+            .map_or(Endpoint::Exchangers, Endpoint::Relay)
+    }
+
+    /// Whether the domain belongs to no customer. A customer has sent mail to it, which goes by its MX records.
+    pub fn is_external(&self) -> Result<bool, KvError> {
+        let view = self.cluster.view();
+        Ok(self.domain.as_str() != DRILL_DOMAIN && query::is_external(&view, &self.domain)?)
+    }
+
+    /// How mail goes now, as the cluster's state says. `None`: it cannot go.
+    pub fn way(&self) -> Option<CurrentWay> {
+        self.current_way().ok()
+    }
+
+    /// Whether mail still goes that way, so that a connection that was opened then may carry another message. The
+    /// customer may have signed out since, or the route may require TLS now.
+    pub fn is_way(&self, way: &Option<CurrentWay>) -> bool {
+        way.is_some() && self.way() == *way
+    }
+
+    /// Whether mail goes over a connection to another node now. Only that node can deliver.
+    pub fn is_elsewhere(&self) -> bool {
+        let endpoint = self.endpoint(&self.cluster.view());
+        matches!(endpoint, Ok(Endpoint::ReversedElsewhere))
+    }
+}
+
+fn security(route: &Route, avoid_tls: bool) -> Security {
+    match (route.tls, route.key) {
+        (RouteTls::Opportunistic, _) if avoid_tls => Security::ClearText,
+        (RouteTls::Opportunistic, _) => Security::Opportunistic,
+        (_, Some(key)) => Security::Required(Trust::Key(key)),
+        (RouteTls::Required, None) => Security::Required(Trust::Anyone),
+        (RouteTls::Verified, None) => Security::Required(Trust::Roots),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mail_goes_in_clear_text_only_where_tls_is_optional() {
+        let route = |tls| Route {
+            tls,
+            ..Route::default()
+        };
+        for (tls, security_then) in [
+            (RouteTls::Opportunistic, Security::ClearText),
+            (RouteTls::Required, Security::Required(Trust::Anyone)),
+            (RouteTls::Verified, Security::Required(Trust::Roots)),
+        ] {
+            assert_eq!(security(&route(tls), true), security_then);
+        }
+        assert_eq!(security(&Route::default(), false), Security::Opportunistic);
+    }
+}

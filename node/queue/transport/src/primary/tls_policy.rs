@@ -1,0 +1,104 @@
+//! The TLS that a domain's mail exchangers ask for, by MTA-STS (RFC 8461) and DANE (RFC 7672).
+//!
+//! Each policy only adds demands. If a domain has both, a certificate must satisfy both, so that one cannot be forged to
+//! get past the other.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use holdfast_mail::Domain;
+use holdfast_mail::routing::sts;
+use holdfast_net::dns::Resolver;
+use holdfast_net::tls::{Dane, Trust};
+
+use super::dial::{NoSession, literal};
+use super::mta_sts::Policies;
+use crate::smtp_io::client::Security;
+use holdfast_context::Cluster;
+
+pub(super) struct TlsPolicy<'a> {
+    resolver: &'a Resolver,
+    domain: &'a Domain,
+    /// Only a policy that is to be enforced.
+    sts: Option<Arc<sts::Policy>>,
+}
+
+/// What the policies demand of one host.
+pub(super) struct Demand {
+    pub(super) security: Security,
+    /// Who demands it, as the beginning of a sentence.
+    pub(super) by: String,
+}
+
+impl<'a> TlsPolicy<'a> {
+    /// `private`: the host with the MTA-STS policy may have a private address.
+    pub(super) async fn of(
+        cluster: &Cluster,
+        resolver: &'a Resolver,
+        domain: &'a Domain,
+        private: bool,
+    ) -> Self {
+        let policies = cluster.cache::<Policies>();
+        Self {
+            resolver,
+            domain,
+            sts: policies.enforced(resolver, domain, private).await,
+        }
+    }
+
+    /// `own` is what the route demands. `None`: no policy adds to that.
+    ///
+    /// # Errors
+    /// No mail may go to the host.
+    pub(super) async fn demand(
+        &self,
+        host: &str,
+        address: SocketAddr,
+        own: &Security,
+    ) -> Result<Option<Demand>, NoSession> {
+        let domain = self.domain;
+        let (mut trusts, mut by) = (Vec::new(), Vec::new());
+        if let Some(sts) = &self.sts {
+            let policy = format!("the MTA-STS policy of {domain}");
+            if !sts.names(host) {
+                return Err(NoSession::Policy(format!(
+                    "{policy} does not name {host}; mail is kept"
+                )));
+            }
+            trusts.push(Trust::Roots);
+            by.push(policy);
+        }
+        let dane = match literal(host) {
+            Some(_) => Ok(None),
+            None => self.dane(host, address).await,
+        };
+        let dane = dane.map_err(|why| {
+            NoSession::Policy(format!(
+                "the DNS does not say whether {host} has TLSA records (DANE), or its signatures are wrong: {why}; mail is kept"
+            ))
+        })?;
+        if let Some(mut dane) = dane {
+            // RFC 7672 section 3.2.2: the certificate may be for any name on the way to the records.
+            dane.names.extend([host.to_owned(), domain.to_string()]);
+            trusts.push(Trust::Dane(dane));
+            by.push(format!("the TLSA records of {host} (DANE)"));
+        }
+        if trusts.is_empty() {
+            return Ok(None);
+        }
+        if let Security::Required(trust) = own {
+            trusts.push(trust.clone());
+        }
+        Ok(Some(Demand {
+            security: Security::Required(Trust::All(trusts)),
+            by: by.join(" and "),
+        }))
+    }
+
+    async fn dane(&self, host: &str, address: SocketAddr) -> io::Result<Option<Dane>> {
+        let confirmed = self.resolver.confirm_exchanger(self.domain.as_str(), host);
+        let ((), dane) = tokio::try_join!(confirmed, self.resolver.dane(host, address))?;
+        Ok(dane)
+    }
+}

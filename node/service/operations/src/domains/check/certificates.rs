@@ -1,0 +1,102 @@
+//! Whether senders that heed MTA-STS or DANE accept the certificates of the nodes in a domain's MX records.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{CertificateReply, CertificateRequest, Envelope};
+use holdfast_context::Cluster;
+use holdfast_mail::NodeId;
+use holdfast_mail::checkup::{Evidence, Sts};
+use holdfast_mail::routing::sts::Mode;
+use holdfast_net::dns::{Resolver, ascii};
+use holdfast_net::tls::Trust;
+use holdfast_smtp::PORT;
+
+/// Asks a node for the certificate that senders get.
+struct ShowCertificate;
+
+impl PeerRequest for ShowCertificate {
+    type Message = CertificateRequest;
+    type Reply = CertificateReply;
+    const METHOD: &'static str = "Certificate";
+    const TIME_MAX: Duration = Duration::from_secs(2);
+
+    fn envelope(message: &mut Self::Message) -> &mut Option<Envelope> {
+        &mut message.envelope
+    }
+}
+
+pub(super) fn answer_others(cluster: &Cluster) {
+    cluster.answer::<ShowCertificate, _>(|cluster, _: NodeId, _| async move {
+        Ok(CertificateReply {
+            chain: own_chain(&cluster),
+        })
+    });
+}
+
+fn own_chain(cluster: &Cluster) -> Vec<Bytes> {
+    let own = cluster.certificate();
+    own.iter()
+        .flat_map(|it| it.chain())
+        .map(Bytes::copy_from_slice)
+        .collect()
+}
+
+/// Adds to the evidence which MX hosts such senders skip.
+pub(super) async fn check(cluster: &Cluster, resolver: &Resolver, evidence: &mut Evidence) {
+    let (mut found, mut unverified) = (Vec::new(), Vec::new());
+    for (host, node) in evidence.named_nodes() {
+        let mut rules = Vec::new();
+        if matches!(&evidence.mta_sts, Sts::Policy(it) if it.mode == Mode::Enforce && it.names(host))
+        {
+            rules.push(("MTA-STS", Some(Trust::Roots)));
+        }
+        if let Some(address) = evidence.hosts.get(host).and_then(|it| it.addresses.first()) {
+            match resolver
+                .published_dane(host, SocketAddr::new(*address, PORT))
+                .await
+            {
+                Ok(Some(mut dane)) if dane.is_usable() => {
+                    dane.names
+                        .extend([host.to_owned(), evidence.domain.to_string()]);
+                    rules.push(("DANE", Some(Trust::Dane(dane))));
+                }
+                Ok(_) => {}
+                // RFC 7672 section 2.1.2: senders must not use the host then.
+                Err(_) => rules.push(("DANE, whose records cannot be read,", None)),
+            }
+        }
+        if rules.is_empty() {
+            continue;
+        }
+        let Some(chain) = chain_of(cluster, node).await else {
+            unverified.push(host.to_owned());
+            continue;
+        };
+        let admits =
+            |trust: &Option<Trust>| trust.clone().is_some_and(|it| it.accepts(host, &chain));
+        let broken = rules.iter().find(|(_, trust)| !admits(trust));
+        found.extend(broken.map(|(rule, _)| (host.to_owned(), *rule)));
+    }
+    (evidence.untrusted, evidence.unverified) = (found, unverified);
+}
+
+/// `None`: no node with this name answers.
+async fn chain_of(cluster: &Cluster, name: &str) -> Option<Vec<Bytes>> {
+    for member in cluster
+        .members()
+        .iter()
+        .filter(|it| ascii(&it.smtp_name) == name)
+    {
+        if member.id == cluster.me().id {
+            return Some(own_chain(cluster));
+        }
+        let asked = cluster.ask::<ShowCertificate>(member.id, CertificateRequest::default());
+        if let Ok(reply) = asked.await {
+            return Some(reply.chain);
+        }
+    }
+    None
+}

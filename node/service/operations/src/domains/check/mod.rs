@@ -1,0 +1,184 @@
+//! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
+
+mod all_nodes;
+mod certificates;
+pub mod zone;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdfast_context::Cluster;
+use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
+use holdfast_mail::Domain;
+use holdfast_mail::checkup::{Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
+use holdfast_net::dns::{Exchangers, Resolver, ascii};
+use holdfast_transport::primary::dial::literal;
+use holdfast_transport::primary::reversed::ReversedConnections;
+use holdfast_transport::primary::target::Destination;
+use holdfast_transport::primary::{health, mta_sts};
+
+pub use all_nodes::{has_no_address, leads_to_us};
+
+/// How long a name server may take to answer at all.
+const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Answers the requests of other nodes that check a domain.
+pub fn answer_others(cluster: &Cluster) {
+    all_nodes::answer_others(cluster);
+    certificates::answer_others(cluster);
+}
+
+/// What the DNS says about the domain, and which certificates of the nodes it admits. The primary is not asked.
+///
+/// # Errors
+/// The domain's record cannot be read, or there is none.
+pub(crate) async fn zone_evidence(
+    cluster: &Cluster,
+    resolver: &Resolver,
+    domain: &Domain,
+) -> Result<Evidence, String> {
+    let unreadable = |error: KvError| error.to_string();
+    let record = query::domain(&cluster.view(), domain).map_err(unreadable)?;
+    let record = record.ok_or("the domain is not configured here yet")?;
+    let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
+    let members = cluster.members();
+    // Names are compared with those in the DNS.
+    let ours: Vec<String> = members
+        .iter()
+        .map(|member| ascii(&member.smtp_name))
+        .collect();
+    let mail = match resolver.exchangers(domain.as_str()).await {
+        Ok(Exchangers::Mx(list)) => Mail::Exchangers(list),
+        Ok(Exchangers::Implicit) => Mail::NoRecord,
+        Ok(Exchangers::NoDomain) => Mail::NoDomain,
+        Err(error) => Mail::Unknown(error.to_string()),
+    };
+    let me = ascii(&cluster.me().smtp_name);
+    let primary = (!route.by_mx).then(|| ascii(&record.primary.host));
+    let named = primary.iter().filter(|host| literal(host).is_none());
+    // A name of the customer may lead to a node.
+    let mut names: BTreeSet<String> = ours.iter().chain(named).cloned().collect();
+    names.insert(me.clone());
+    if let Mail::Exchangers(list) = &mail {
+        names.extend(list.iter().map(|mx| mx.host.clone()));
+    }
+    let looks = names.into_iter().map(|name| async move {
+        let found = host(resolver, &name).await;
+        (name, found)
+    });
+    let hosts: BTreeMap<String, Host> = join_all(looks).await.into_iter().collect();
+    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
+    let former = query::former_names(&cluster.view()).map_err(unreadable)?;
+    let mut evidence = Evidence {
+        domain: domain.clone(),
+        is_first_mx: policy.first_mx && primary.is_some(),
+        primary,
+        leaves: health::leaves(&policy),
+        out_of_service: Vec::new(),
+        former: former.iter().map(|name| ascii(name)).collect(),
+        ours,
+        hosts_wanted: hosts_wanted(query::mx_hosts(&cluster.view(), domain).map_err(unreadable)?),
+        mail,
+        hosts,
+        greeted: Ok(()),
+        mta_sts: mta_sts::look(resolver, domain, route.private).await,
+        me,
+        my_pointers: Vec::new(),
+        untrusted: Vec::new(),
+        unverified: Vec::new(),
+    };
+    certificates::check(cluster, resolver, &mut evidence).await;
+    Ok(evidence)
+}
+
+/// What this node finds.
+///
+/// # Errors
+/// The domain's record cannot be read, or there is none.
+pub async fn findings(
+    cluster: &Cluster,
+    resolver: &Resolver,
+    domain: &Domain,
+) -> Result<Vec<Finding>, String> {
+    if !resolver.answers(RESOLVER_TIME_MAX).await {
+        return Err("its name servers do not answer: see dns.servers in its file".to_owned());
+    }
+    let mut evidence = zone_evidence(cluster, resolver, domain).await?;
+    let mine = evidence.hosts.get(&evidence.me);
+    for address in mine.map_or(&[][..], |host| &host.addresses) {
+        let names = resolver.pointers(*address).await;
+        evidence
+            .my_pointers
+            .push((*address, names.map_err(|why| why.to_string())));
+    }
+    let destination = Destination {
+        cluster: cluster.clone(),
+        resolver: Arc::new(resolver.clone()),
+        domain: domain.clone(),
+        reversed: ReversedConnections::default(),
+        relay: None,
+    };
+    let (reached, in_service) = tokio::join!(health::reached(&destination), in_service(cluster));
+    let unreadable = |error: KvError| error.to_string();
+    let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
+    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
+    let refusal = reached
+        .as_ref()
+        .ok()
+        .and_then(|it| it.client_refusal.as_ref());
+    let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
+    let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
+    evidence.out_of_service = evidence.ours.iter().filter(is_out).cloned().collect();
+    evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
+    let mut found = judge(&evidence);
+    found.extend(client_unknown);
+    if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
+        found.push(Finding {
+            weight: Weight::Warning,
+            what: "our nodes are first, but defer senders while the primary is up: all mail comes late".to_owned(),
+            fix: format!("`domain set {domain} --while-up relay`"),
+        });
+    }
+    if policy.first_mx && route.by_mx {
+        found.push(Finding {
+            weight: Weight::Warning,
+            what: "--first-mx has no effect, because the MX records name the primary".to_owned(),
+            fix: format!("`domain set {domain} --primary HOST`"),
+        });
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// The members that answer, and that take mail.
+pub async fn in_service(cluster: &Cluster) -> Vec<Member> {
+    cluster.note_reports(&cluster.reports().await)
+}
+
+/// Mail is delivered all the same, but the primary checks the cluster's address instead of the sender's.
+fn client_unknown(domain: &Domain, wanted: ClientInfo, why: &str) -> Finding {
+    let needed = match wanted {
+        ClientInfo::Proxy => "give the domain a primary with a port for the PROXY protocol",
+        _ => "allow our nodes to use XCLIENT there (Postfix: smtpd_authorized_xclient_hosts)",
+    };
+    Finding {
+        weight: Weight::Warning,
+        what: format!("the primary does not learn which client sent a message: {why}"),
+        fix: format!("{needed}, or turn it off: `domain route {domain} --tell-client none`"),
+    }
+}
+
+async fn host(resolver: &Resolver, name: &str) -> Host {
+    let (found, alias) = tokio::join!(resolver.look_up(name), resolver.alias(name));
+    let (alias_of, alias_unknown) = match alias {
+        Ok(alias_of) => (alias_of, None),
+        Err(why) => (None, Some(why.to_string())),
+    };
+    Host {
+        alias_of,
+        addresses: found.known,
+        unknown: found.missing.or(alias_unknown),
+    }
+}

@@ -1,0 +1,232 @@
+//! A domain's DNS: what it should say, and what all nodes find that it says.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{KvError, Member};
+use holdfast_mail::Domain;
+use holdfast_mail::checkup::{Finding, Preferences, Record, Zone, hosts_wanted, is_null};
+use holdfast_mail::routing::route::Exchanger;
+use holdfast_net::dns::{Exchangers, ascii};
+use holdfast_transport::primary::health;
+use tokio::time::timeout;
+
+use crate::acme::TlsaRecords;
+use crate::watch::zones;
+
+/// How long the lines for a zone wait for its present records.
+const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// The findings of all nodes, the worst first, each with the names of the nodes.
+pub struct Found {
+    pub findings: BTreeMap<Finding, Vec<String>>,
+    /// Nodes that could not check, and why.
+    pub silent: Vec<(String, String)>,
+}
+
+/// What a domain's zone should say.
+pub struct Advice {
+    /// The records that it needs.
+    pub records: Vec<Record>,
+    /// Its MX records that must go.
+    pub in_the_way: Vec<Exchanger>,
+    /// Whether its present records could be read.
+    pub is_read: bool,
+    /// The nodes are its first mail exchangers.
+    pub is_first: bool,
+    /// All of that as the lines of a zone file, with optional records in comments.
+    pub text: String,
+}
+
+/// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
+pub async fn advice(
+    cluster: &Cluster,
+    record: &DomainRecord,
+    hosts: u32,
+) -> Result<Advice, KvError> {
+    let domain = &record.name;
+    let now = present_records(cluster, domain).await;
+    let view = cluster.view();
+    let count = hosts_wanted(match hosts {
+        0 => query::mx_hosts(&view, domain)?,
+        count => count,
+    });
+    let members = cluster.members();
+    let senders: Vec<String> = members.iter().map(|it| it.smtp_name.clone()).collect();
+    let by_mx = query::route(&view, domain)?.by_mx;
+    let primary = Domain::parse(&record.primary.host).map(|host| host.to_string());
+    let primary = primary.as_deref().unwrap_or(&record.primary.host);
+    let former = query::former_names(&view)?;
+    let is_among = |names: &[String], mx: &Exchanger| {
+        (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&mx.host))
+    };
+    let (mut named, mut in_the_way, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    for mx in now.iter().flatten().cloned() {
+        if is_among(&senders, &mx) {
+            named.push(mx);
+        } else if is_null(&mx.host) || is_among(&former, &mx) && (by_mx || mx.host != primary) {
+            in_the_way.push(mx);
+        } else {
+            others.push(mx);
+        }
+    }
+    let ours = spread(domain, members, &named, count);
+    let our_best = named.iter().map(|mx| mx.preference).min();
+    let policy = query::policy(&view, domain)?;
+    let primary = (!by_mx).then_some(primary);
+    let zone = Zone {
+        domain: &domain.own_name(),
+        primary,
+        leaves: health::leaves(&policy),
+        preferences: if policy.first_mx && !by_mx {
+            Preferences::before(&others, our_best)
+        } else {
+            Preferences::behind(&others, primary, our_best)
+        },
+        ours: &ours,
+        senders: &senders,
+    };
+    let Preferences { primary, ours: at } = zone.preferences;
+    in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
+    let is_too_good = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
+    in_the_way.extend(others.into_iter().filter(is_too_good));
+    let remove = |Exchanger { preference, host }: &Exchanger| {
+        let host = host.trim_end_matches('.');
+        format!("; remove this record: {domain}. MX {preference} {host}.\n")
+    };
+    let notes: String = match now {
+        Some(_) => in_the_way.iter().map(remove).collect(),
+        None => "; the zone cannot be read now: compare the numbers with those of its MX records\n"
+            .to_owned(),
+    };
+    // The last line of the zone says that these stand in the nodes' own zones.
+    let tlsa = TlsaRecords::of(&view, &ours)?;
+    let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
+    let tlsa = tlsa.now.iter().chain(&next);
+    let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
+    Ok(Advice {
+        records: zone.records(),
+        in_the_way,
+        is_read: now.is_some(),
+        is_first: primary.is_none(),
+        text: notes + &zone.lines() + &tlsa,
+    })
+}
+
+/// The domain's MX records. `None`: the DNS does not answer.
+async fn present_records(cluster: &Cluster, domain: &Domain) -> Option<Vec<Exchanger>> {
+    let found = timeout(
+        LOOK_UP_TIME_MAX,
+        cluster.resolver().exchangers(domain.as_str()),
+    );
+    match found.await.ok()?.ok()? {
+        Exchangers::Mx(records) => Some(records),
+        Exchangers::Implicit | Exchangers::NoDomain => Some(Vec::new()),
+    }
+}
+
+/// `count` of the nodes' names: those that the zone has `named`, then some from as many regions as there are. Each domain
+/// has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice for few domains.
+fn spread(
+    domain: &Domain,
+    mut members: Vec<Member>,
+    named: &[Exchanger],
+    count: usize,
+) -> Vec<String> {
+    let is_new = |member: &Member| {
+        let name = ascii(&member.smtp_name);
+        !named.iter().any(|mx| mx.host.eq_ignore_ascii_case(&name))
+    };
+    members.sort_by_cached_key(|member| {
+        let pair = format!("{domain} {}", member.smtp_name.to_ascii_lowercase());
+        (is_new(member), *blake3::hash(pair.as_bytes()).as_bytes())
+    });
+    members.dedup_by(|a, b| a.smtp_name.eq_ignore_ascii_case(&b.smtp_name));
+    let mut ranked = Vec::new();
+    for (at, member) in members.iter().enumerate() {
+        let neighbours = members[..at].iter().filter(|it| it.region == member.region);
+        ranked.push((is_new(member), neighbours.count(), at));
+    }
+    ranked.sort_unstable();
+    let chosen = ranked.iter().take(count);
+    let mut names: Vec<String> = chosen
+        .map(|(.., at)| members[*at].smtp_name.clone())
+        .collect();
+    names.sort_unstable();
+    names
+}
+
+/// Has every node check the domain, and brings its state up to date.
+pub async fn check(cluster: &Cluster, domain: &Domain) -> Found {
+    let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
+    let mut silent = Vec::new();
+    let (all, ()) = tokio::join!(
+        super::all_nodes::check_everywhere(cluster, domain),
+        zones::check_now(cluster, domain)
+    );
+    for (node, found) in all {
+        match found {
+            Ok(found) => {
+                for finding in found {
+                    findings.entry(finding).or_default().push(node.clone());
+                }
+            }
+            Err(why) => silent.push((node, why)),
+        }
+    }
+    Found { findings, silent }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::NodeId;
+
+    use super::*;
+
+    /// Each node's region is the first letter of its name.
+    fn chosen(domain: usize, nodes: &[&str], named: &[&str], count: usize) -> Vec<String> {
+        let member = |name: &&str| Member {
+            id: NodeId(1),
+            name: String::new(),
+            region: name[..1].to_owned(),
+            cluster_address: String::new(),
+            smtp_name: (*name).to_owned(),
+            smtp_address: String::new(),
+        };
+        let record = |host: &&str| Exchanger {
+            preference: 20,
+            host: (*host).to_owned(),
+        };
+        let domain = Domain::parse(&format!("d{domain}.example")).unwrap();
+        let named: Vec<Exchanger> = named.iter().map(record).collect();
+        spread(&domain, nodes.iter().map(member).collect(), &named, count)
+    }
+
+    const NODES: [&str; 4] = ["a1", "a2", "b1", "c1"];
+
+    #[test]
+    fn our_hosts_in_a_zone_are_in_different_regions_unless_the_zone_has_others() {
+        for domain in 0..100 {
+            assert_eq!(chosen(domain, &NODES, &[], 3)[1..], ["b1", "c1"]);
+            assert_eq!(chosen(domain, &NODES, &[], 9), NODES);
+            assert_eq!(chosen(domain, &NODES, &["a2"], 3), ["a2", "b1", "c1"]);
+            assert_eq!(chosen(domain, &NODES, &["a1", "a2"], 2), ["a1", "a2"]);
+            assert_eq!(chosen(domain, &["a1", "a1"], &[], 2), ["a1"]);
+        }
+    }
+
+    #[test]
+    fn domains_with_one_host_are_spread_evenly_and_move_only_to_a_new_node() {
+        let mut domains_of = BTreeMap::<String, usize>::new();
+        for domain in 0..4_000 {
+            let host = chosen(domain, &NODES, &[], 1).remove(0);
+            let later = chosen(domain, &[&NODES[..], &["d1"]].concat(), &[], 1).remove(0);
+            assert!(later == host || later == "d1");
+            *domains_of.entry(host).or_default() += 1;
+        }
+        let is_even = |node| (900..1_100).contains(&domains_of[node]);
+        assert!(NODES.into_iter().all(is_even), "{domains_of:?}");
+    }
+}

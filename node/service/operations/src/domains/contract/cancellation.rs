@@ -1,0 +1,157 @@
+//! A customer leaves (`ledger/src/customers/cancellation/apply.rs`). The leader takes each step when it is due.
+//!
+//! No person looks at the mail. So only commands that check their own conditions end it, never a person's Dispose.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Reply, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_system::ticker::Rounds;
+use tokio::time::sleep;
+use tokio_util::sync::CancellationToken;
+
+use super::removal;
+use crate::audit::{commit, deadline};
+use crate::domains::names;
+use crate::{Error, Person};
+
+/// Who ends a cancellation, in the audit. No account has such a name.
+const ENDER: &str = "end of cancellation";
+
+const ROUND_DELAY: Duration = Duration::from_secs(5);
+
+/// Hosts below a domain have queues of their own. So many are looked for among the domains with mail.
+const SEARCHED_MAX: usize = 100_000;
+
+pub async fn begin(cluster: &Cluster, person: &Person, name: &str) -> Result<(), Error> {
+    let domain = names::parse(cluster, name)?;
+    person
+        .propose(cluster, Command::CancelDomain { domain })
+        .await
+        .map(drop)
+}
+
+/// Returns when `stop` is cancelled.
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
+    let ending = async {
+        let mut rounds = Rounds::of("cancellations");
+        loop {
+            rounds.after(sleep(ROUND_DELAY)).await;
+            if !cluster.is_acting_leader() {
+                continue;
+            }
+            let now = cluster.time();
+            let due = cluster.read_long(move |view| Due::at(view, now)).await;
+            let due = due.inspect_err(
+                |error| tracing::error!(%error, "the cancelled domains cannot be read"),
+            );
+            let due = due.unwrap_or_default();
+            for domain in due.cancelled {
+                if let Err(error) = end(&cluster, &domain).await {
+                    tracing::warn!(%error, %domain, "a cancelled domain is not removed yet");
+                }
+            }
+            for domain in due.retired {
+                if let Err(error) = end_retirement(&cluster, &domain).await {
+                    tracing::warn!(%error, %domain, "a retired domain is not deleted yet");
+                }
+            }
+        }
+    };
+    stop.run_until_cancelled(ending).await;
+}
+
+/// The domains whose time is over.
+#[derive(Default)]
+struct Due {
+    cancelled: Vec<Domain>,
+    retired: Vec<Domain>,
+}
+
+impl Due {
+    fn at(view: &dyn KvRead, now: Timestamp) -> Result<Self, KvError> {
+        let mut due = Self::default();
+        for domain in query::cancelled(view)? {
+            if query::is_cancellation_over(view, &domain, now)? {
+                due.cancelled.push(domain);
+            }
+        }
+        for domain in query::retired_domains(view)? {
+            if query::is_retirement_over(view, &domain, now)? {
+                due.retired.push(domain);
+            }
+        }
+        Ok(due)
+    }
+}
+
+/// Takes the next step.
+async fn end(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
+    let person = Person::service(ENDER, cluster);
+    let has_open_mail = query::charged(&cluster.view(), domain)?.messages > 0;
+    if cluster.level() < level::RETIREMENT {
+        // The removal would delete undelivered mail, so the domain stays cancelled until the upgrade is finalized.
+        if has_open_mail || query::has_undelivered_mail(&cluster.view(), domain)? {
+            return Ok(());
+        }
+        if query::is_cancellation_over(&cluster.view(), domain, cluster.time())? {
+            removal::purge(cluster, &person, domain).await?;
+        }
+    } else if has_open_mail {
+        let owner = domain.clone();
+        for command in cluster
+            .read_long(move |view| expiries(view, &owner))
+            .await?
+        {
+            commit(cluster, command, deadline()).await?;
+        }
+        return Ok(());
+    }
+    let domain = domain.clone();
+    person
+        .propose(cluster, Command::EndCancellation { domain })
+        .await
+        .map(drop)
+}
+
+/// The commands for the mail on hold of a domain and its hosts. Damaged mail waits for a person, and all other mail
+/// ends by itself.
+fn expiries(view: &dyn KvRead, owner: &Domain) -> Result<Vec<Command>, KvError> {
+    let mut domains = vec![owner.clone()];
+    if query::charged(view, owner)?.messages > query::counts(view, owner)?.messages {
+        for host in query::domains_with_mail(view, None, SEARCHED_MAX)? {
+            if query::parent_domain(view, &host)?.as_ref() == Some(owner) {
+                domains.push(host);
+            }
+        }
+    }
+    let mut commands = Vec::new();
+    for domain in domains {
+        let mut held = Vec::new();
+        for row in query::in_order(None, |after, limit| {
+            query::on_hold(view, &domain, after, limit)
+        }) {
+            let row = row?;
+            if row.discard_at.is_none() && !query::is_damaged(view, row.message)? {
+                held.push(row.message);
+            }
+        }
+        commands.extend(
+            held.chunks(REVIEW_MAX)
+                .map(|messages| Command::ExpireHeldMail {
+                    domain: domain.clone(),
+                    messages: messages.to_vec(),
+                }),
+        );
+    }
+    Ok(commands)
+}
+
+async fn end_retirement(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
+    let step = Command::EndRetirement {
+        domain: domain.clone(),
+    };
+    while let Reply::Swept { more: true } = commit(cluster, step.clone(), deadline()).await? {}
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! Domains that a billing system orders (`ledger/src/customers/order/mod.rs`).
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{
+    Command, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Terms, level, query,
+};
+
+use super::{proof, retired};
+use crate::domains::change::Change;
+use crate::domains::names::{checked_primary, parse};
+use crate::domains::recipient_source::change::NewSource;
+use crate::domains::recipients::Mode;
+use crate::{Error, Fix, Person};
+
+/// In the answer to an operator who adds the name of an order. The domain does not exist then.
+pub const NOT_PROVEN: &str = "the order is not proven";
+
+/// A repeated order changes nothing.
+pub async fn place(
+    cluster: &Cluster,
+    person: &Person,
+    wanted: Change,
+    reference: String,
+    source: Option<NewSource>,
+) -> Result<(), Error> {
+    check_reference(&reference)?;
+    let domain = parse(cluster, &wanted.name)?;
+    let source = source.map(NewSource::checked).transpose()?;
+    let (primary, by_mx) = checked_primary(cluster, &domain, &wanted.primary).await?;
+    let mut terms = Terms {
+        primary,
+        by_mx,
+        policy: (source.as_ref()).map_or_else(PolicyChange::default, |_| Mode::Listed.change()),
+        plan: wanted.plan.unwrap_or_default(),
+        extra_steps: wanted.extra_steps.unwrap_or(0),
+    };
+    terms.change_policy(&wanted.policy);
+    let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
+    let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
+        let code = proof::new_code();
+        return person
+            .propose(
+                cluster,
+                Command::PlaceOrder {
+                    domain,
+                    reference,
+                    code,
+                    terms,
+                    source,
+                },
+            )
+            .await
+            .map(drop);
+    };
+    // Anybody can order any name. Whoever has its DNS takes it from an order that is not proven.
+    let code = proof::claim(cluster, &domain, &reference);
+    let record = proof::record_of(&domain, &code);
+    if proof::look_up(cluster, &record).await.is_err() {
+        let fix = format!(
+            "if the name is this customer's, add this line to its zone, and order it again: {record}"
+        );
+        return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
+    }
+    retired::make_way(cluster, person, &domain).await?;
+    for command in [
+        Command::EndOrder {
+            domain: domain.clone(),
+            code: rival.code,
+        },
+        Command::PlaceOrder {
+            domain: domain.clone(),
+            reference,
+            code: code.clone(),
+            terms,
+            source,
+        },
+        Command::ProveOrder { domain, code },
+    ] {
+        person.propose(cluster, command).await?;
+    }
+    Ok(())
+}
+
+fn check_reference(reference: &str) -> Result<(), Error> {
+    if !(1..=REFERENCE_OCTETS_MAX).contains(&reference.len())
+        || reference.contains(char::is_control)
+    {
+        return Err(Error::wrong(format!(
+            "a reference is one line of 1 to {REFERENCE_OCTETS_MAX} bytes"
+        )));
+    }
+    Ok(())
+}
+
+/// Hands a domain to a billing system. `old` is empty for one that an operator has added.
+pub async fn set_reference(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    old: String,
+    new: String,
+) -> Result<(), Error> {
+    check_reference(&new)?;
+    let domain = parse(cluster, name)?;
+    person
+        .propose(cluster, Command::SetReference { domain, old, new })
+        .await
+        .map(drop)
+}
+
+/// Does to an order what [`set`](crate::domains::change::set) does to a domain.
+pub(crate) async fn change(
+    cluster: &Cluster,
+    person: &Person,
+    mut order: Order,
+    change: Change,
+) -> Result<Order, Error> {
+    if !change.must_exist {
+        let (name, reference) = (order.name, order.reference);
+        let why = format!(
+            "a billing system has ordered {name} as {reference:?}, and {NOT_PROVEN}; nothing was changed"
+        );
+        return Err(Error::exists(why).with(Fix::CancelOrder(name)));
+    }
+    let terms = &mut order.terms;
+    if !change.primary.is_empty() {
+        (terms.primary, terms.by_mx) =
+            checked_primary(cluster, &order.name, &change.primary).await?;
+    }
+    if let Some(plan) = change.plan.filter(|plan| *plan != terms.plan) {
+        (terms.plan, terms.extra_steps) = (plan, 0);
+    }
+    terms.extra_steps = change.extra_steps.unwrap_or(terms.extra_steps);
+    terms.change_policy(&change.policy);
+    if change.follow_plan {
+        terms.follow_plan(query::plan(&cluster.view(), &terms.plan)?.as_ref());
+    }
+    if !change.dry_run {
+        let (domain, code, terms) = (order.name.clone(), order.code.clone(), terms.clone());
+        person
+            .propose(
+                cluster,
+                Command::ChangeOrder {
+                    domain,
+                    code,
+                    terms,
+                },
+            )
+            .await?;
+    }
+    Ok(order)
+}
+
+/// Makes a domain of an order, if its DNS has the proof or the person trusts it. A domain stays as it is.
+pub async fn prove(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    is_trusted: bool,
+) -> Result<(), Error> {
+    let Some(order) = query::order(&cluster.view(), &parse(cluster, name)?)? else {
+        return Ok(());
+    };
+    if !is_trusted && let Err(why) = proof::check(cluster, &order).await {
+        let fix = format!("add this line to the zone: {}", proof::record(&order));
+        return Err(Error {
+            why,
+            ..Refusal::NotProven.into()
+        }
+        .with(Fix::Anywhere(fix)));
+    }
+    proof::accept(cluster, person, &order).await
+}

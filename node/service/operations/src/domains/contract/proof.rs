@@ -1,0 +1,118 @@
+//! An ordered domain proves itself with a TXT record that has the order's code.
+//!
+//! MX records prove nothing: they may be left over from a former customer, and any person can order the name.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, level, query};
+use holdfast_mail::checkup::TxtRecord;
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_net::dns::ascii;
+use tokio::time::timeout;
+use tokio_util::sync::CancellationToken;
+
+use super::retired;
+use crate::domains::awaited::{self, Awaited, CHECKER};
+use crate::{Error, Person};
+
+const CHECK_TIME_MAX: Duration = Duration::from_secs(10);
+
+pub(crate) fn new_code() -> String {
+    let random = holdfast_system::random::<16>();
+    random.iter().map(|octet| format!("{octet:02x}")).collect()
+}
+
+/// The code with which an order takes a name from another one. Only who has the DNS can publish it, so it is no secret.
+pub fn claim(cluster: &Cluster, domain: &Domain, reference: &str) -> String {
+    let whose = format!("{} {reference}", domain.own_name());
+    format!(
+        "{:.32}",
+        blake3::hash(&[&cluster.cluster_id()[..], whose.as_bytes()].concat()).to_hex()
+    )
+}
+
+pub fn record(order: &Order) -> TxtRecord {
+    record_of(&order.name, &order.code)
+}
+
+pub fn record_of(domain: &Domain, code: &str) -> TxtRecord {
+    TxtRecord {
+        name: format!("_backup-mx.{}", ascii(domain.as_str())),
+        text: format!("order={code}"),
+    }
+}
+
+/// The order is proven, and becomes a domain.
+pub async fn accept(cluster: &Cluster, person: &Person, order: &Order) -> Result<(), Error> {
+    retired::make_way(cluster, person, &order.name).await?;
+    let command = Command::ProveOrder {
+        domain: order.name.clone(),
+        code: order.code.clone(),
+    };
+    person.propose(cluster, command).await.map(drop)
+}
+
+/// Asks the DNS. The error says what is missing.
+pub async fn check(cluster: &Cluster, order: &Order) -> Result<(), String> {
+    look_up(cluster, &record(order)).await
+}
+
+pub(crate) async fn look_up(
+    cluster: &Cluster,
+    TxtRecord { name, text }: &TxtRecord,
+) -> Result<(), String> {
+    match timeout(CHECK_TIME_MAX, cluster.resolver().texts(name)).await {
+        // Some panels store the quotes.
+        Ok(Ok(found))
+            if found
+                .iter()
+                .any(|it| it.trim_matches([' ', '"']).eq_ignore_ascii_case(text)) =>
+        {
+            Ok(())
+        }
+        Ok(Ok(found)) if found.is_empty() => Err(format!("{name} has no TXT record")),
+        Ok(Ok(_)) => Err(format!("no TXT record of {name} says {text}")),
+        Ok(Err(error)) => Err(format!("the DNS does not answer about {name}: {error}")),
+        Err(_) => Err(format!("the DNS does not answer about {name} in time")),
+    }
+}
+
+/// The leader checks all orders, and ends the old ones. Returns when `stop` is cancelled.
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
+    awaited::run::<Order>(cluster, stop).await;
+}
+
+impl Awaited for Order {
+    fn all(view: &dyn KvRead) -> Result<Vec<Self>, KvError> {
+        query::orders(view, None, usize::MAX)
+    }
+
+    fn id(&self) -> String {
+        self.code.clone()
+    }
+
+    fn since(&self) -> Timestamp {
+        self.ordered_at
+    }
+
+    async fn check(self, cluster: &Cluster) {
+        let is_old = cluster.time().since(self.ordered_at) >= ORDER_TIME
+            && cluster.level() >= level::CUSTOMER_LIFE;
+        let checker = Person::service(CHECKER, cluster);
+        let recorded = match check(cluster, &self).await {
+            Ok(()) => accept(cluster, &checker, &self).await,
+            Err(_) if is_old => {
+                let command = Command::EndOrder {
+                    domain: self.name.clone(),
+                    code: self.code,
+                };
+                checker.propose(cluster, command).await.map(drop)
+            }
+            Err(_) => return,
+        };
+        if let Err(error) = recorded {
+            tracing::debug!(%error, domain = %self.name, "the check of an order was not recorded");
+        }
+    }
+}

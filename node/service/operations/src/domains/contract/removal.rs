@@ -1,0 +1,109 @@
+//! Removes a domain, and its finished mail with it.
+
+use std::time::Duration;
+
+use futures::future::try_join_all;
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, DISPOSE_MAX, Disposal, Finished, Refusal, query};
+use holdfast_mail::Domain;
+use tokio::time::Instant;
+
+use crate::audit::{deadline, done};
+use crate::domains::names;
+use crate::{Error, Fix, Person};
+
+/// Finished messages that are purged at once, in several commands. No more than these are left to `RemoveDomain`, which
+/// deletes them in one entry.
+const ROUND: usize = 4 * DISPOSE_MAX;
+
+/// How long one call purges. The command line waits 30 seconds for an answer.
+const PURGE_TIME_MAX: Duration = Duration::from_secs(10);
+
+/// Returns the number of finished messages that go with it.
+pub async fn remove(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    dry_run: bool,
+) -> Result<u64, Error> {
+    let domain = names::parse(cluster, name)?;
+    // Mail to the name of an order is that of other customers.
+    if query::order(&cluster.view(), &domain)?.is_some() {
+        if !dry_run {
+            person
+                .propose(cluster, Command::RemoveDomain { domain })
+                .await?;
+        }
+        return Ok(0);
+    }
+    let counts = query::finished_counts(&cluster.view(), &domain)?;
+    if dry_run {
+        is_removable(cluster, &domain)?;
+    } else {
+        purge(cluster, person, &domain).await?;
+        person
+            .propose(cluster, Command::RemoveDomain { domain })
+            .await?;
+    }
+    Ok(counts.delivered + counts.bounced + counts.dropped + counts.discarded)
+}
+
+fn is_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
+    let view = cluster.view();
+    if query::domain(&view, domain)?.is_none() {
+        return Err(Refusal::UnknownDomain.into());
+    }
+    if query::charged(&view, domain)?.messages > 0 {
+        return Err(Refusal::DomainHasMail.into());
+    }
+    Ok(())
+}
+
+/// Fails if a call has purged for too long.
+pub(crate) fn may_go_on(began: Instant) -> Result<(), Error> {
+    if began.elapsed() > PURGE_TIME_MAX {
+        let why = "a part of its finished mail is purged, and more is left";
+        return Err(Error::unfinished(why).with(Fix::GoOn));
+    }
+    Ok(())
+}
+
+/// Purges the oldest finished mail until little is left. Stops as soon as the domain cannot be removed.
+pub(crate) async fn purge(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+) -> Result<(), Error> {
+    let began = Instant::now();
+    let mut after = None;
+    loop {
+        let oldest = query::finished(&cluster.view(), domain, after, ROUND + 1)?;
+        if oldest.len() <= ROUND {
+            return Ok(());
+        }
+        is_removable(cluster, domain)?;
+        if after.is_none() {
+            // An entry for each command would push all others out of the audit.
+            let what = format!("finished mail of {domain} purged, to remove the domain");
+            person.notes(cluster, what).await;
+        } else {
+            may_go_on(began)?;
+        }
+        let oldest = &oldest[..ROUND];
+        let until = deadline();
+        let piece = |mail: &[Finished]| {
+            let command = Command::Dispose {
+                domain: domain.clone(),
+                how: Disposal::Purge,
+                messages: mail.iter().map(|mail| mail.message).collect(),
+                queued: false,
+                by: person.who.clone(),
+                states: Vec::new(),
+            };
+            async move { done(cluster.propose(command, until).await?) }
+        };
+        let pieces: Vec<_> = oldest.chunks(DISPOSE_MAX).map(piece).collect();
+        try_join_all(pieces).await?;
+        after = oldest.last().map(|mail| mail.seq);
+    }
+}

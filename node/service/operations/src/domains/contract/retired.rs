@@ -1,0 +1,132 @@
+//! What an operator can do with a retired domain (`ledger/src/customers/cancellation/retirement.rs`).
+//!
+//! For a billing system the domain is gone. So the HTTP API calls nothing here, and its late `DELETE` or `resume` changes
+//! nothing.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, Retired};
+use holdfast_ledger::{Command, Refusal, Reply, SWEEP_FINISHED_MAX, State};
+use holdfast_mail::Domain;
+use tokio::time::Instant;
+
+use super::removal;
+use crate::audit::{commit, deadline};
+use crate::domains::{change, names};
+use crate::{Error, Fix, Person};
+
+pub fn find(cluster: &Cluster, name: &str) -> Result<Option<Retired>, Error> {
+    Ok(query::retired(
+        &cluster.view(),
+        &names::parse(cluster, name)?,
+    )?)
+}
+
+/// Says more than "no such domain", if the domain is retired.
+pub fn explain(cluster: &Cluster, name: &str, error: Error) -> Error {
+    match find(cluster, name) {
+        Ok(Some(retired)) if error.reason == Some(Refusal::UnknownDomain) => {
+            let since = retired.since.minute();
+            let why = format!(
+                "{name} is retired: its cancellation ended at {since}. New mail is rejected, and its finished mail is still kept"
+            );
+            let fix = format!(
+                "see that mail: `holdfast mail list --domain {name} --finished`. Bring the domain back: `holdfast domain \
+                 resume {name}`. Purge it: `holdfast domain remove {name}`"
+            );
+            Error { why, ..error }.with(Fix::Operator(fix))
+        }
+        _ => error,
+    }
+}
+
+/// Brings a retired domain back. For a domain or a suspended order, it ends the suspension.
+pub async fn revive_or_resume(cluster: &Cluster, person: &Person, name: &str) -> Result<(), Error> {
+    let domain = names::parse(cluster, name)?;
+    let order = query::order(&cluster.view(), &domain)?;
+    let is_order_meant = order.is_some_and(|order| order.suspended.is_some());
+    let Some(retired) = find(cluster, name)?.filter(|_| !is_order_meant) else {
+        return change::suspend(cluster, person, name, false).await;
+    };
+    let revived = person
+        .propose(cluster, Command::ReviveDomain { domain })
+        .await;
+    revived.map(drop).map_err(|error| match error.reason {
+        Some(Refusal::NotProven) => {
+            let why =
+                format!("{name} was ordered again after its cancellation; nothing was changed");
+            Error::conflict(why).with(Fix::CancelOrder(retired.name))
+        }
+        Some(Refusal::UnknownPlan) => {
+            let plan = retired.plan;
+            let why = format!("the plan {plan} of {name} was removed; nothing was changed");
+            Error::conflict(why).with(Fix::Operator(format!(
+                "add it again: holdfast plan add {plan}"
+            )))
+        }
+        _ => error,
+    })
+}
+
+/// Purges a retired domain, or does [`removal::remove`]. If the name has an order, only the order goes.
+pub async fn purge_or_remove(
+    cluster: &Cluster,
+    person: &Person,
+    name: &str,
+    dry_run: bool,
+) -> Result<u64, Error> {
+    let order = query::order(&cluster.view(), &names::parse(cluster, name)?)?;
+    let Some(retired) = find(cluster, name)?.filter(|_| order.is_none()) else {
+        return removal::remove(cluster, person, name, dry_run).await;
+    };
+    let messages = retired.messages(&cluster.view(), &State::FINISHED)?;
+    if !dry_run {
+        purge(cluster, person, retired.name).await?;
+    }
+    Ok(messages)
+}
+
+/// An import adds whatever is missing, and may run by a schedule. So it must not purge a retired domain.
+pub(crate) fn refuse_import(cluster: &Cluster, name: &Domain) -> Result<(), Error> {
+    if query::retired(&cluster.view(), name)?.is_none() {
+        return Ok(());
+    }
+    let why = format!(
+        "{name} is retired after its cancellation, and adding it would purge its finished mail"
+    );
+    let fix = format!(
+        "leave it out. Or bring it back: `holdfast domain resume {name}`. Or purge it: `holdfast domain remove {name}`"
+    );
+    Err(Error::exists(why).with(Fix::Operator(fix)))
+}
+
+/// The name is about to get a new record. That purges a retired domain in one entry, which all other mail waits for. So
+/// one with much mail is purged here, in parts.
+pub(crate) async fn make_way(
+    cluster: &Cluster,
+    person: &Person,
+    domain: &Domain,
+) -> Result<(), Error> {
+    let Some(retired) = query::retired(&cluster.view(), domain)? else {
+        return Ok(());
+    };
+    if retired.messages(&cluster.view(), &State::FINISHED)? > SWEEP_FINISHED_MAX as u64 {
+        purge(cluster, person, retired.name).await?;
+    }
+    Ok(())
+}
+
+/// Only the first part is in the audit.
+async fn purge(cluster: &Cluster, person: &Person, domain: Domain) -> Result<(), Error> {
+    let began = Instant::now();
+    let part = Command::PurgeRetired { domain };
+    let mut reply = person.propose(cluster, part.clone()).await?;
+    while let Reply::Swept { more: true } = reply {
+        removal::may_go_on(began)?;
+        reply = match commit(cluster, part.clone(), deadline()).await {
+            // Only delivered mail was left, and the leader has deleted it.
+            Err(error) if error.reason == Some(Refusal::UnknownDomain) => break,
+            reply => reply?,
+        };
+    }
+    Ok(())
+}

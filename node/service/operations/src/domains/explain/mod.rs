@@ -1,0 +1,612 @@
+//! What becomes of a domain's mail now, and why, in sentences.
+
+use std::time::Duration;
+
+use holdfast_ledger::query::{self, Counts, DomainRecord, QueueEntry, Reach, ReceiveSession};
+use holdfast_ledger::{
+    Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
+    PolicyChange, Primary, Probation, Question, SenderCheck, Stop, WhileUp, doubt, level,
+};
+use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
+use holdfast_mail::readable::{bytes as rounded, span};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_transport::primary::health;
+
+use super::recipients::loss_sentence;
+use super::state::Audience;
+use super::state::quota::is_full;
+
+/// In the place of a primary: mail goes to the hosts that the domain's MX records name before the nodes.
+pub const BY_MX: &str = "mx";
+
+/// Messages whose last reply is read to find out what the primary demands.
+const DEMANDS_AMONG: usize = 64;
+
+/// Refused messages that are counted.
+pub const REFUSED_MAX: usize = 10_000;
+
+/// What becomes of a message for the domain.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn sentences(
+    view: &dyn KvRead,
+    record: &DomainRecord,
+    audience: Audience,
+) -> Result<Vec<String>, KvError> {
+    let domain = &record.name;
+    let now = query::now(view)?;
+    // The ledger's time stands still without commands, and a session whose node has died sends none.
+    let is_open = |session: &ReceiveSession| now.max(holdfast_cluster::now()) < session.until;
+    let session = query::receive_session(view, domain)?.filter(is_open);
+    let hosts = hosts(view, domain, audience)?;
+    let mut says = explain(&Facts {
+        audience,
+        domain,
+        primary: &destination(view, record)?,
+        policy: &query::policy(view, domain)?,
+        own: &query::own_policy(view, domain)?,
+        plan: query::subscription(view, domain)?.as_ref(),
+        health: &query::health(view, domain)?,
+        stored: query::quota_used(view, domain)?,
+        lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
+        level: query::level(view)?,
+        listed: query::recipients(view, domain, None, 1)?.len(),
+        takes_anyone: query::cached_answer(view, domain, "")?.is_some_and(|known| known.takes),
+        pickup_acl: &query::pickup_acl(view, domain)?,
+        refused: query::refused(view, domain, REFUSED_MAX)?.len(),
+        session: session.as_ref(),
+        reach: query::reach(view, domain)?.as_ref(),
+        now,
+        clock: holdfast_cluster::now(),
+    });
+    says.extend(hosts);
+    says.extend(demand(view, domain)?.map(|(demand, reply)| {
+        let (meaning, fix) = (demand.meaning(), demand.fix());
+        format!("Mail is queued because the primary {meaning}. To have it delivered, {fix}. The primary's reply: {reply}")
+    }));
+    Ok(says)
+}
+
+/// What the primary demands of the nodes before it takes queued mail, and its reply. The oldest mail counts first.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
+    let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
+    let has_login = query::route(view, domain)?.login.is_some();
+    let mut guess = None;
+    for QueueEntry {
+        message,
+        last_reply,
+        ..
+    } in oldest
+    {
+        let demand = match Subject::of_recorded(&last_reply, has_login) {
+            Some(Subject::Us(demand)) => demand,
+            Some(_)
+                if last_reply.starts_with('5')
+                    && is_about_the_sender(&last_reply)
+                    && query::envelope(view, message)?.is_some_and(|it| it.is_submitted()) =>
+            {
+                Demand::OwnSender
+            }
+            _ => continue,
+        };
+        if is_firm(demand, &last_reply) {
+            return Ok(Some((demand, last_reply)));
+        }
+        guess.get_or_insert((demand, last_reply));
+    }
+    Ok(guess)
+}
+
+/// Whether the reply shows that the primary's owner must act. Otherwise it may be about one message.
+pub(super) fn is_firm(demand: Demand, reply: &str) -> bool {
+    match demand {
+        Demand::Unclear => false,
+        // A server defers a sender whose DNS does not answer.
+        Demand::SenderPolicy => reply.starts_with('5'),
+        _ => true,
+    }
+}
+
+/// What becomes of mail for hosts below the domain. `None`: they have no mail and get none.
+fn hosts(
+    view: &dyn KvRead,
+    domain: &Domain,
+    audience: Audience,
+) -> Result<Option<String>, KvError> {
+    let (stored, hosts) = query::subdomain_counts(view, domain)?;
+    let takes = query::route(view, domain)?.direct;
+    let signed_in_only = query::policy(view, domain)?.signed_in_only;
+    let rule = match (takes, signed_in_only) {
+        (false, _) if hosts == 0 => return Ok(None),
+        (false, _) => "rejected. Queued mail still goes to its host".to_owned(),
+        (true, true) => {
+            "rejected, because the domain's mail is delivered only while a customer is signed in"
+                .to_owned()
+        }
+        (true, false) => format!(
+            "accepted, counts against the domain's quota, and goes to that host. At most {HOSTS_MAX} hosts can have \
+             queued mail"
+        ),
+    };
+    let now = match hosts {
+        0 => String::new(),
+        _ => format!(
+            "; now: {} messages, {} for {hosts} of them",
+            stored.messages,
+            size(stored.bytes, audience)
+        ),
+    };
+    let domain = domain.to_unicode();
+    Ok(Some(format!(
+        "Mail for hosts below the domain (user@pc.{domain}) is {rule}{now}."
+    )))
+}
+
+/// Where the domain's mail goes, in words.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn destination(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
+    Ok(if query::route(view, &record.name)?.by_mx {
+        "the hosts that its MX records name before the nodes".to_owned()
+    } else {
+        primary_text(&record.primary)
+    })
+}
+
+/// The domain's primary as operators type it: `mx`, or `host:port`.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn primary_of(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
+    Ok(if query::route(view, &record.name)?.by_mx {
+        BY_MX.to_owned()
+    } else {
+        primary_text(&record.primary)
+    })
+}
+
+/// `host:port`; an IPv6 address stands in brackets.
+#[must_use]
+pub fn primary_text(primary: &Primary) -> String {
+    if primary.host.contains(':') {
+        format!("[{}]:{}", primary.host, primary.port)
+    } else {
+        format!("{}:{}", primary.host, primary.port)
+    }
+}
+
+/// Everything that a domain's mail depends on.
+struct Facts<'a> {
+    audience: Audience,
+    domain: &'a Domain,
+    primary: &'a str,
+    policy: &'a Policy,
+    /// The settings of the domain itself. They go before the plan's.
+    own: &'a PolicyChange,
+    /// The plan, with its extra steps.
+    plan: Option<&'a (String, u32)>,
+    health: &'a Health,
+    /// What counts against the quota.
+    stored: Counts,
+    /// Names that the list has lost, and that are still accepted.
+    lost: u64,
+    /// The cluster's feature level.
+    level: u32,
+    refused: usize,
+    pickup_acl: &'a PickupAcl,
+    /// One if the list of recipients has a name, zero if it is empty.
+    listed: usize,
+    /// The primary accepts mail for invented names.
+    takes_anyone: bool,
+    /// The customer who is signed in to receive mail.
+    session: Option<&'a ReceiveSession>,
+    /// Whether the primary can be reached. `None`: it was not checked yet.
+    reach: Option<&'a Reach>,
+    /// The ledger's time. It stands still while there are no commands.
+    now: Timestamp,
+    /// This node's time. Its answers to senders depend on it.
+    clock: Timestamp,
+}
+
+fn explain(facts: &Facts<'_>) -> Vec<String> {
+    if facts.policy.suspended.is_some() {
+        let suspended = "The domain is suspended, so senders are asked to try again later. Queued mail is still \
+                         delivered, and does not expire.";
+        let suspended = match facts.policy.stop {
+            _ if facts.policy.cancelled.is_some() => {
+                "The domain is cancelled, so senders are asked to try again later. Queued mail has a day from then."
+            }
+            Some(Stop::Paused(_)) => {
+                "The domain is suspended, and delivery is paused. Queued mail does not expire."
+            }
+            None => suspended,
+        };
+        return vec![
+            suspended.to_owned(),
+            primary(facts),
+            kept(facts),
+            refusal(facts),
+        ];
+    }
+    let mut says = vec![match facts.policy.stop {
+        Some(Stop::Paused(pause)) => format!(
+            "Delivery is paused until {}. Mail is accepted and queued, also while the mail server is up, and none expires.",
+            pause.until.minute()
+        ),
+        None => arrival(facts),
+    }];
+    says.extend(quota(facts));
+    says.extend([primary(facts), recipients(facts)]);
+    says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));
+    says.extend([
+        hold(facts),
+        kept(facts),
+        refusal(facts),
+        delay(facts),
+        asking(facts),
+        senders(facts.policy.sender_check).to_owned(),
+    ]);
+    says.extend(filters(facts.policy));
+    says.extend(facts.policy.connections.map(connections));
+    says.extend(plan(facts));
+    says
+}
+
+/// Operators get the exact number.
+fn size(bytes: u64, audience: Audience) -> String {
+    match audience {
+        Audience::Operator => format!("{bytes} bytes"),
+        Audience::Customer => rounded(bytes),
+    }
+}
+
+fn connections(most: u64) -> String {
+    match most {
+        1 => "Queued mail is delivered over one connection at a time.".to_owned(),
+        _ => format!("Queued mail is delivered over at most {most} connections at a time."),
+    }
+}
+
+/// Which settings are the plan's, and which are the domain's own.
+fn plan(facts: &Facts<'_>) -> Option<String> {
+    let (name, extra_steps) = facts.plan?;
+    let steps = match extra_steps {
+        0 => String::new(),
+        1 => " with one extra step".to_owned(),
+        number => format!(" with {number} extra steps"),
+    };
+    let own = facts.own;
+    let own = [
+        own.quota_bytes.map(|_| "the quota of bytes"),
+        own.quota_messages.map(|_| "the quota of messages"),
+        own.hold_ms.map(|_| "how long mail is queued"),
+        own.keep_finished_ms
+            .map(|_| "how long finished mail is kept"),
+        own.full_for_good
+            .map(|_| "the answer to senders when the quota is full"),
+        own.probe_ms.map(|_| "how often the primary is checked"),
+        own.ping.map(|_| "whether the primary is pinged"),
+        own.send_recipients
+            .map(|_| "how many recipients an account may send to"),
+    ];
+    let own: Vec<_> = own.into_iter().flatten().collect();
+    let rule = if own.is_empty() {
+        "The plan sets the quota, how long mail is queued and kept, and how the primary is checked"
+            .to_owned()
+    } else {
+        format!(
+            "Set for the domain itself, and not by the plan: {}",
+            own.join(", ")
+        )
+    };
+    Some(format!("The domain is on the plan {name}{steps}. {rule}."))
+}
+
+fn arrival(facts: &Facts<'_>) -> String {
+    let Facts {
+        domain,
+        primary,
+        policy,
+        stored,
+        ..
+    } = facts;
+    let domain = domain.to_unicode();
+    let room = match (policy.quota_messages, policy.quota_bytes) {
+        (None, None) => "there is no quota".to_owned(),
+        (messages, bytes) => {
+            let parts = [
+                messages.map(|quota| format!("{} of {quota} messages", stored.messages)),
+                bytes.map(|quota| match facts.audience {
+                    Audience::Operator => format!("{} of {quota} bytes", stored.bytes),
+                    Audience::Customer => {
+                        format!("{} of {}", rounded(stored.bytes), rounded(quota))
+                    }
+                }),
+            ];
+            let parts: Vec<_> = parts.into_iter().flatten().collect();
+            format!("{} are used", parts.join(" and "))
+        }
+    };
+    if is_full(policy, *stored) {
+        return if policy.full_for_good {
+            format!("A message for {domain} gets 552 now, and its sender gets it back; {room}.")
+        } else {
+            format!("A message for {domain} gets 452 now, and its sender tries again; {room}.")
+        };
+    }
+    let to = if policy.verify && !facts.takes_anyone {
+        format!("a recipient that the primary of {domain} has")
+    } else if !policy.verify && policy.listed_only && facts.listed > 0 {
+        format!("a listed recipient of {domain}")
+    } else {
+        domain.to_string()
+    };
+    let reach = facts.reach;
+    if reach.is_some_and(|reach| health::puts_off(policy, reach, facts.clock)) {
+        return format!(
+            "A message for {to} gets 451 now, because the primary is up and the sender can reach it; {room}."
+        );
+    }
+    if reach.is_some_and(|reach| health::passes_through(policy, reach, facts.clock)) {
+        return format!(
+            "A message for {to} goes to {primary} now while its sender waits, and the sender gets that server's answer; \
+             {room}."
+        );
+    }
+    let is_down = reach.is_some_and(|reach| reach.down.is_some());
+    let then = match facts.session {
+        _ if !policy.signed_in_only && is_down && policy.atrn => {
+            format!("queued until {primary} can be reached, or a client fetches it (ATRN)")
+        }
+        _ if !policy.signed_in_only && is_down => format!("queued until {primary} can be reached"),
+        _ if !policy.signed_in_only => format!("delivered to {primary}"),
+        None => "queued until a customer signs in to receive it".to_owned(),
+        Some(session) if policy.at_host => format!(
+            "delivered to {primary}, while {} is signed in",
+            session.account
+        ),
+        Some(session) => format!(
+            "delivered to {}, where {} is signed in",
+            session.to, session.account
+        ),
+    };
+    format!("A message for {to} is accepted now and {then}; {room}.")
+}
+
+/// What counts against the quota. Nothing is said where there is none.
+fn quota(facts: &Facts<'_>) -> Option<String> {
+    facts.policy.quota_bytes.or(facts.policy.quota_messages)?;
+    let open = "The quota counts mail that is queued, refused, on hold or deleted";
+    let rest = match facts.policy.quota_bytes {
+        Some(quota) if facts.stored.bytes > 0 && !is_full(facts.policy, facts.stored) => {
+            let rest = size(quota.saturating_sub(facts.stored.bytes), facts.audience);
+            format!(" A message of more than {rest} does not fit now.")
+        }
+        _ => String::new(),
+    };
+    Some(if facts.level < level::FATES {
+        format!("{open}.{rest}")
+    } else {
+        format!(
+            "{open}, with each envelope above {} KiB. Finished mail does not count.{rest}",
+            FREE_ENVELOPE_BYTES / 1024
+        )
+    })
+}
+
+fn primary(facts: &Facts<'_>) -> String {
+    let Facts { policy, clock, .. } = facts;
+    if policy.signed_in_only && policy.at_host {
+        return format!(
+            "Mail goes to {} only while a customer is signed in.",
+            facts.primary
+        );
+    }
+    if policy.signed_in_only {
+        return "Mail goes only to the address that a customer is signed in from.".to_owned();
+    }
+    let state = match facts.reach {
+        None => "The primary was not checked yet".to_owned(),
+        Some(Reach {
+            down: None, since, ..
+        }) => format!("The primary has been up for {}", span(clock.since(*since))),
+        Some(Reach {
+            down: Some(why),
+            since,
+            ..
+        }) => format!(
+            "The primary has been down for {} ({})",
+            span(clock.since(*since)),
+            why.trim_end_matches("; mail is kept")
+        ),
+    };
+    let then = match policy.while_up {
+        WhileUp::Relay => "While it is up, new mail is passed on at once",
+        WhileUp::Defer => {
+            "While it is up, senders get 451 and go there; a sender that cannot reach it comes back, and is accepted"
+        }
+        WhileUp::Pass => {
+            "While it is up, senders get its own answers, and mail is queued if it gives none"
+        }
+    };
+    format!(
+        "{state}. It is checked every {}, and every few seconds while mail is queued and it is down. {then}.",
+        span(policy.probe)
+    )
+}
+
+fn recipients(facts: &Facts<'_>) -> String {
+    if facts.policy.verify {
+        let anyone = if facts.takes_anyone {
+            " It accepts invented names too, so mail for any recipient is accepted."
+        } else {
+            ""
+        };
+        return format!(
+            "The primary is asked whether it has a recipient. Its yes counts for {}, its no for {}. Mail for a recipient \
+             that it does not have is rejected with 550. While it is down, mail for the recipients that it had is \
+             accepted, and mail for unknown ones gets 451.{anyone}",
+            span(facts.policy.yes),
+            span(facts.policy.no),
+        );
+    }
+    match (facts.policy.listed_only, facts.listed) {
+        (false, _) => "Mail for any recipient is accepted.",
+        (true, 0) => "Mail for any recipient is accepted, because the list of recipients is empty.",
+        (true, _) => "Mail for a recipient who is not listed is rejected with 550.",
+    }
+    .to_owned()
+}
+
+fn hold(facts: &Facts<'_>) -> String {
+    match facts.policy.hold {
+        Some(hold) => format!(
+            "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
+            span(hold),
+            bounces(facts)
+        ),
+        None => "Mail that cannot be delivered is tried again without end.".to_owned(),
+    }
+}
+
+fn bounces(facts: &Facts<'_>) -> &'static str {
+    match facts.policy.sender_check {
+        SenderCheck::Off => "bounces",
+        _ if facts.level < level::FATES => "bounces if its sender is proven",
+        _ => "bounces unless its sender looks forged",
+    }
+}
+
+/// How long finished mail can be delivered again.
+fn kept(facts: &Facts<'_>) -> String {
+    if facts.level < level::FATES {
+        return "Finished mail is not kept until the upgrade of the cluster is finalized."
+            .to_owned();
+    }
+    let kept = |time: Duration| match time {
+        Duration::ZERO => "is not kept".to_owned(),
+        time => format!("is kept for {}, and can be redelivered", span(time)),
+    };
+    format!(
+        "Mail that ends undelivered {}. Delivered mail {}.",
+        kept(facts.policy.keep_finished),
+        kept(facts.policy.delivered_kept_for())
+    )
+}
+
+fn asking(facts: &Facts<'_>) -> String {
+    let who = match facts.pickup_acl {
+        PickupAcl::Anybody => "Any client".to_owned(),
+        PickupAcl::Networks(networks) if networks.is_empty() => {
+            return "Only operators and the domain's accounts can start delivery.".to_owned();
+        }
+        PickupAcl::Networks(networks) => {
+            let list: Vec<_> = networks.iter().map(ToString::to_string).collect();
+            format!("Clients in {}", list.join(", "))
+        }
+    };
+    let call = if facts.policy.atrn {
+        " A client that logs in can fetch it over the same connection (ATRN)."
+    } else {
+        ""
+    };
+    format!(
+        "{who} may ask for delivery (ETRN, finger). The mail goes to {} in any case.{call}",
+        facts.primary
+    )
+}
+
+fn refusal(facts: &Facts<'_>) -> String {
+    let Facts {
+        policy,
+        health,
+        now,
+        ..
+    } = facts;
+    let kept = match facts.refused {
+        0 => String::new(),
+        1 => " One refused message is kept.".to_owned(),
+        number => format!(" {number} refused messages are kept."),
+    };
+    let Some(doubt) = doubt(policy.probation, health, Question::first_delivery(), *now) else {
+        let why = match policy.probation {
+            Probation::For(Duration::ZERO) => "there is no probation".to_owned(),
+            _ => format!(
+                "the primary has accepted mail for {}",
+                span(now.since(health.since))
+            ),
+        };
+        return format!(
+            "Mail that the primary refuses (5xx) ends at once, because {why}. It {}.{kept}",
+            bounces(facts)
+        );
+    };
+    let why = match doubt {
+        Doubt::Endless => "the probation has no end".to_owned(),
+        Doubt::TakesNoMail => "the primary accepted none in the last half hour".to_owned(),
+        Doubt::RefusesMore => format!(
+            "the primary refused {} recipients and accepted mail for {}",
+            health.refused, health.taken
+        ),
+        Doubt::RefusesAll => {
+            "the primary refuses everything, also mail like that which it used to accept".to_owned()
+        }
+        Doubt::TooNew => format!(
+            "the primary has accepted mail for only {}",
+            span(now.since(health.since))
+        ),
+    };
+    let then = match policy.probation {
+        Probation::Endless => "until you decide".to_owned(),
+        Probation::For(probation) => format!("and tried again after {}", span(probation)),
+    };
+    format!("Mail that the primary refuses (5xx) is kept now {then}, because {why}.{kept}")
+}
+
+fn delay(facts: &Facts<'_>) -> String {
+    match facts.policy.delay {
+        Some(delay) => format!(
+            "Senders are told after {} that their mail is late.",
+            span(delay)
+        ),
+        None => "Senders are not told that their mail is late.".to_owned(),
+    }
+}
+
+fn senders(check: SenderCheck) -> &'static str {
+    match check {
+        SenderCheck::Off => "Senders are not checked (SPF, DKIM, DMARC).",
+        SenderCheck::Mark => "Senders are checked by SPF, DKIM and DMARC.",
+        SenderCheck::Refuse => {
+            "Senders are checked by SPF, DKIM and DMARC. A forged message is rejected with 550 \
+             if the owner of the From domain asks for that."
+        }
+    }
+}
+
+/// What becomes of spam. Nothing is said where no filter is asked.
+fn filters(policy: &Policy) -> Option<String> {
+    let fate = match policy.filter {
+        Filter::Off => return None,
+        Filter::Mark => "accepted with the filters' results",
+        Filter::Refuse => "rejected with 554",
+    };
+    if policy.signed_in_only {
+        return Some(format!("Mail that the nodes' filters suspect is {fate}."));
+    }
+    let while_up = match policy.while_up {
+        WhileUp::Relay | WhileUp::Defer => "it gets 451",
+        WhileUp::Pass => "the primary judges it",
+    };
+    Some(format!(
+        "Mail that the nodes' filters suspect is {fate} while the primary is down. While the primary is up, {while_up}."
+    ))
+}
+
+#[cfg(test)]
+mod tests;

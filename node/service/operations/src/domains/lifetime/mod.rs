@@ -1,0 +1,320 @@
+//! What a shorter queue lifetime does to the mail that is queued already, in numbers and in words.
+//!
+//! The ledger gives the grace (`ledger/src/mail/grace/mod.rs`). Each door asks [`foresee`] before it proposes a change, so that
+//! a change and its dry run say the same, and so that no mail ends by a slip where the ledger gives no grace yet.
+
+pub(crate) mod dry_run;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, QueueEntry};
+use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
+use holdfast_mail::readable::{count, span};
+use holdfast_mail::{Domain, Timestamp};
+
+use crate::{Error, Fix, Person};
+use dry_run::Trial;
+
+/// Rows that are read at once.
+const PAGE: usize = 1_024;
+
+/// Whose queue lifetime changes.
+#[derive(Clone, Debug)]
+pub enum Scope {
+    /// With its hosts.
+    Domain(Domain),
+    /// The domains that have their lifetime from this plan.
+    Plan(String),
+}
+
+/// The queued and refused mail that came under a longer lifetime.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Shortened {
+    pub messages: u64,
+    pub domains: u64,
+    /// The messages that only the grace keeps.
+    pub in_grace: u64,
+    /// The messages that the change makes expire within a day, because no grace keeps them.
+    pub ending: u64,
+    pub lifetime: Duration,
+    /// The lifetime before. `None`: no end.
+    pub before: Option<Duration>,
+    /// When the first message expires. `None`: at once.
+    pub first: Option<Timestamp>,
+    pub grace_until: Option<Timestamp>,
+    is_of_plan: bool,
+    is_finalized: bool,
+}
+
+/// What the commands would do to the lifetime of queued mail. It includes a grace that is running already.
+///
+/// # Errors
+/// The state cannot be read.
+pub async fn foresee(
+    cluster: &Cluster,
+    scope: Scope,
+    commands: Vec<Command>,
+) -> Result<Option<Shortened>, KvError> {
+    if let Scope::Domain(domain) = &scope
+        && query::charged(&cluster.view(), domain)?.messages == 0
+    {
+        return Ok(None);
+    }
+    let now = holdfast_cluster::now();
+    let read = move |view: &dyn KvRead| Shortened::by(view, &scope, &commands, now);
+    cluster.read_long(read).await
+}
+
+/// The command that ends a grace now. `None`: the cluster gives no grace yet.
+#[must_use]
+pub fn end_grace(cluster: &Cluster, scope: &Scope) -> Option<Command> {
+    (cluster.level() >= level::GRACE).then(|| match scope.clone() {
+        Scope::Domain(domain) => Command::EndGrace { domain },
+        Scope::Plan(name) => Command::EndPlanGrace { name },
+    })
+}
+
+impl Shortened {
+    /// The mail of a domain whose grace is running.
+    ///
+    /// # Errors
+    /// The state cannot be read.
+    pub fn running(
+        view: &dyn KvRead,
+        domain: &Domain,
+        now: Timestamp,
+    ) -> Result<Option<Self>, KvError> {
+        if query::grace(view, domain, now)?.is_none() {
+            return Ok(None);
+        }
+        Self::by(view, &Scope::Domain(domain.clone()), &[], now)
+    }
+
+    fn by(
+        view: &dyn KvRead,
+        scope: &Scope,
+        commands: &[Command],
+        now: Timestamp,
+    ) -> Result<Option<Self>, KvError> {
+        let now = now.max(query::now(view)?);
+        let after = Trial::of(view, commands, now)?;
+        let mut found = Self {
+            before: Some(Duration::ZERO),
+            first: Some(Timestamp(u64::MAX)),
+            is_of_plan: matches!(scope, Scope::Plan(_)),
+            is_finalized: query::level(view)? >= level::GRACE,
+            ..Self::default()
+        };
+        let mut owners = BTreeSet::new();
+        for (queue, owner) in queues(view, scope)? {
+            let (old, new) = (query::policy(view, &queue)?, query::policy(&after, &queue)?);
+            let counted = found.messages;
+            found.add(view, &queue, (&old, &new), now)?;
+            owners.extend((found.messages > counted).then_some(owner));
+        }
+        found.domains = owners.len() as u64;
+        found.first = found.first.filter(|first| *first > now);
+        Ok((found.messages > 0).then_some(found))
+    }
+
+    /// Adds the mail of one domain or host, if its lifetime is shorter than it was.
+    fn add(
+        &mut self,
+        view: &dyn KvRead,
+        queue: &Domain,
+        (old, new): (&Policy, &Policy),
+        now: Timestamp,
+    ) -> Result<(), KvError> {
+        let running = old.grace.filter(|grace| grace.until() > now);
+        let before = running.map_or(old.hold, |grace| longer(grace.hold, old.hold));
+        let is_below = |other: Option<Duration>| new.hold != longer(new.hold, other);
+        let Some(lifetime) = new.hold.filter(|_| is_below(before)) else {
+            return Ok(());
+        };
+        let earlier = running.filter(|_| !is_below(old.hold));
+        let since = earlier.map_or(now, |grace| grace.since);
+        let grace = new.grace.filter(|grace| grace.until() > now);
+        let without_grace = Policy {
+            grace: None,
+            ..*new
+        };
+        waiting(view, queue, |row| {
+            // The id has the time at which the content began. So no envelope has to be read.
+            let received_at = row.message.at();
+            if received_at > since {
+                return;
+            }
+            let [former_end, end, bare_end] = [old, new, &without_grace]
+                .map(|policy| row.expires_at(policy, received_at))
+                .map(|end| end.unwrap_or(Timestamp(u64::MAX)));
+            self.messages += 1;
+            self.in_grace += u64::from(end > bare_end);
+            self.ending += u64::from(end < former_end.min(now.plus(GRACE_TIME)));
+            self.lifetime = lifetime;
+            self.before = longer(self.before, before);
+            self.first = self.first.min(Some(end));
+            self.grace_until = self.grace_until.max(grace.map(|grace| grace.until()));
+        })
+    }
+
+    /// For operators and customers, before and after the change.
+    #[must_use]
+    pub fn sentences(&self) -> Vec<String> {
+        let of_domains = if self.is_of_plan {
+            format!(" of {}", count(self.domains, "domain"))
+        } else {
+            String::new()
+        };
+        let messages = count(self.messages, "queued message");
+        let mut says = vec![format!(
+            "A {} affects {messages}{of_domains}.",
+            self.change()
+        )];
+        if let Some(until) = self.grace_until.filter(|_| self.in_grace > 0) {
+            says.push(format!(
+                "A day of grace keeps {} from expiring, until {} at the latest.",
+                count(self.in_grace, "message"),
+                until.minute()
+            ));
+        }
+        let first = match self.first {
+            Some(first) => format!("at {}", first.minute()),
+            None => "at once".to_owned(),
+        };
+        if self.ending > 0 {
+            says.push(format!(
+                "Without a grace, it ends {} within a day. The first expires {first}.",
+                count(self.ending, "message")
+            ));
+        } else if self.in_grace == 0 {
+            says.push(format!("The first expires {first}."));
+        }
+        says
+    }
+
+    /// Why the change is not made, unless a person asks that the mail expires now.
+    #[must_use]
+    pub fn refusal(&self) -> Option<String> {
+        let why = if self.is_finalized {
+            "this change gives no grace"
+        } else {
+            "the cluster gives no grace until its upgrade is finalized"
+        };
+        (self.ending > 0).then(|| {
+            format!(
+                "a {} would make {} expire at once or within a day, and {why}; nothing was changed",
+                self.change(),
+                count(self.ending, "queued message")
+            )
+        })
+    }
+
+    fn change(&self) -> String {
+        let before = self
+            .before
+            .map_or_else(|| "one without end".to_owned(), span);
+        format!(
+            "queue lifetime of {} instead of {before}",
+            span(self.lifetime)
+        )
+    }
+}
+
+/// `None` is a lifetime without end.
+fn longer(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
+    Some(a?.max(b?))
+}
+
+/// The domains and hosts in the scope that may have mail, each with the domain that it belongs to.
+fn queues(view: &dyn KvRead, scope: &Scope) -> Result<Vec<(Domain, Domain)>, KvError> {
+    if let Scope::Domain(domain) = scope
+        && query::subdomain_counts(view, domain)?.1 == 0
+    {
+        return Ok(vec![(domain.clone(), domain.clone())]);
+    }
+    let mut found = Vec::new();
+    for queue in query::domains_with_mail(view, None, usize::MAX)? {
+        if matches!(scope, Scope::Domain(domain) if !queue.as_str().ends_with(domain.as_str())) {
+            continue;
+        }
+        let owner = query::parent_domain(view, &queue)?.unwrap_or_else(|| queue.clone());
+        let is_meant = match scope {
+            Scope::Domain(domain) => owner == *domain,
+            Scope::Plan(name) => {
+                query::subscription(view, &owner)?.is_some_and(|(plan, _)| plan == *name)
+                    && query::own_policy(view, &owner)?.hold_ms.is_none()
+            }
+        };
+        found.extend(is_meant.then_some((queue, owner)));
+    }
+    Ok(found)
+}
+
+/// Visits each message that can expire once, also if it is queued for one recipient and refused for another.
+fn waiting(
+    view: &dyn KvRead,
+    queue: &Domain,
+    mut visit: impl FnMut(&QueueEntry),
+) -> Result<(), KvError> {
+    let mut seen = BTreeSet::new();
+    for read in [query::queued, query::refused_after] {
+        let mut after = None;
+        loop {
+            let page = read(view, queue, after, PAGE)?;
+            let unseen = page.iter().filter(|row| seen.insert(row.seq));
+            unseen.for_each(&mut visit);
+            after = page.get(PAGE - 1).map(|row| row.seq);
+            if after.is_none() {
+                break;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The way of every change of a domain or a plan, because each can shorten the lifetime of queued mail.
+pub struct Change {
+    pub scope: Scope,
+    /// The commands of each entry of the log.
+    pub entries: Vec<Vec<Command>>,
+    /// A shorter lifetime applies to queued mail without a grace.
+    pub expire_now: bool,
+    pub dry_run: bool,
+}
+
+impl Change {
+    /// Proposes the entries one after the other, and says what they do to queued mail.
+    pub async fn make(
+        mut self,
+        cluster: &Cluster,
+        person: &Person,
+    ) -> Result<Option<Shortened>, Error> {
+        // The ledger would refuse it too, but after the commands before it.
+        if self
+            .entries
+            .iter()
+            .flatten()
+            .any(|it| it.level() > cluster.level())
+        {
+            return Err(holdfast_ledger::Refusal::NotFinalized.into());
+        }
+        if self.expire_now {
+            self.entries
+                .extend(end_grace(cluster, &self.scope).map(|it| vec![it]));
+        }
+        let shortened = foresee(cluster, self.scope, self.entries.concat()).await?;
+        let refusal = shortened.as_ref().and_then(Shortened::refusal);
+        if let Some(why) = refusal.filter(|_| !self.expire_now) {
+            return Err(Error::conflict(why).with(Fix::ExpireNow));
+        }
+        for commands in self.entries.into_iter().filter(|_| !self.dry_run) {
+            person.propose_together(cluster, commands).await?;
+        }
+        Ok(shortened)
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,254 @@
+//! The recipients in a directory: every address of the domain that an entry has, be it a person, a group or an alias.
+//!
+//! The source is an LDAP URL (RFC 4516). Results come in pages (RFC 2696), because Active Directory sends no more than
+//! 1,000 at once. References to other servers are not followed, but named.
+
+mod request;
+
+use std::time::Duration;
+
+use holdfast_decoder::lists::{Directory, Part};
+use holdfast_ledger::Source;
+use holdfast_mail::Domain;
+use holdfast_net::dns::Resolver;
+use holdfast_net::tls;
+use holdfast_recipient_files::directory;
+use holdfast_recipient_files::paging::{Gap, List};
+use holdfast_transport::http_client::{Addresses, Scope};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use super::budget::{ANSWER_TIME_MAX, Budget};
+use super::{ENTRIES_MAX, check_host, check_length, identity, trust};
+use request::Search;
+
+const LATE: &str = "the directory does not answer in time";
+
+/// For TLS and the login at one address. The next address may answer.
+const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
+
+/// Messages go to a worker when they are so long together, octets.
+const BATCH_OCTETS: usize = 256 << 10;
+
+pub(super) fn check(source: &Source) -> Result<(), String> {
+    let search = Search::of(&source.url)?;
+    let needs_tls = !source.key.is_empty()
+        || !source.authority.is_empty()
+        || !source.client_certificate.is_empty();
+    if source.plain && (!source.private || search.is_ldaps || needs_tls) {
+        return Err(
+            "only an ldap:// source in a private network, without a key or a certificate, can go without TLS"
+                .to_owned(),
+        );
+    }
+    if !source.private && !matches!(search.port, 389 | 636 | 1024..) {
+        return Err(format!(
+            "port {} is not for LDAP; use 389, 636, or one from 1024 on",
+            search.port
+        ));
+    }
+    check_host(source, &search.host)
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
+
+pub(super) async fn fetch(
+    resolver: &Resolver,
+    scope: Scope<'_>,
+    source: &Source,
+    domain: &Domain,
+    budget: &mut Budget,
+) -> Result<List, String> {
+    let (mut list, deadline) = (List::default(), budget.deadline);
+    let searching = search_host(resolver, scope, source, domain, budget, &mut list);
+    match deadline.limit(searching).await {
+        Ok(searched) => searched?,
+        Err(too_slow) => list.gap = Some(too_slow),
+    }
+    Ok(list)
+}
+
+/// Asks one address of the host after the other. The error is that of the first one that was reached.
+async fn search_host(
+    resolver: &Resolver,
+    scope: Scope<'_>,
+    source: &Source,
+    domain: &Domain,
+    budget: &mut Budget,
+    list: &mut List,
+) -> Result<(), String> {
+    let search = Search::of(&source.url)?;
+    let addresses = Addresses::of(resolver, scope, &search.host, search.port).await;
+    let (mut addresses, mut first_error) = (addresses.map_err(|error| error.to_string())?, None);
+    loop {
+        let (address, stream) = match addresses.connect_next().await {
+            Ok(connected) => connected,
+            Err(error) => return Err(first_error.unwrap_or_else(|| error.to_string())),
+        };
+        let found = match timeout(GREETING_TIME_MAX, sign_in(stream, source, &search, domain)).await
+        {
+            Ok(Ok(stream)) => names(stream, &search, domain, budget, list).await,
+            Ok(Err(why)) => Err(why),
+            Err(_) => Err(LATE.to_owned()),
+        };
+        match found {
+            Ok(()) => return Ok(()),
+            Err(why) => first_error = first_error.or(Some(format!("{address}: {why}"))),
+        }
+    }
+}
+
+async fn sign_in(
+    mut stream: TcpStream,
+    source: &Source,
+    search: &Search,
+    domain: &Domain,
+) -> Result<Box<dyn Stream>, String> {
+    let mut stream: Box<dyn Stream> = if source.plain {
+        Box::new(BufReader::new(stream))
+    } else {
+        if !search.is_ldaps {
+            // Without a buffer, so that nothing that came before TLS is read after it.
+            ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
+        }
+        let secured = tls::client_as(
+            identity(source)?.as_ref(),
+            stream,
+            &search.host,
+            trust(source),
+        )
+        .await;
+        Box::new(BufReader::new(secured.map_err(|error| error.to_string())?))
+    };
+    ask(
+        &mut stream,
+        request::bind(2, &source.user, &source.secret),
+        domain,
+        "the login",
+    )
+    .await?;
+    Ok(stream)
+}
+
+/// One request that has only a result.
+async fn ask(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    request: Vec<u8>,
+    domain: &Domain,
+    what: &str,
+) -> Result<(), String> {
+    send(stream, &request).await?;
+    let mut message = Vec::new();
+    read_message(stream, &mut message).await?;
+    let end = decode(&message, domain, what).await?.end;
+    end.map(drop).ok_or_else(|| directory::MALFORMED.to_owned())
+}
+
+async fn send(stream: &mut (impl AsyncWrite + Unpin), request: &[u8]) -> Result<(), String> {
+    stream.write_all(request).await.map_err(broken)?;
+    stream.flush().await.map_err(broken)
+}
+
+fn broken(error: std::io::Error) -> String {
+    format!("the connection to the directory ended: {error}")
+}
+
+/// Adds the next message to `batch`. Returns whether more follow it.
+async fn read_message(
+    stream: &mut (impl AsyncRead + Unpin),
+    batch: &mut Vec<u8>,
+) -> Result<bool, String> {
+    let mut first = [0; 2];
+    stream.read_exact(&mut first).await.map_err(broken)?;
+    let mut head = first.to_vec();
+    head.resize(
+        2 + directory::rest_of_head(first).ok_or(directory::MALFORMED)?,
+        0,
+    );
+    stream.read_exact(&mut head[2..]).await.map_err(broken)?;
+    let length = directory::content_length(&head)?;
+    batch.append(&mut head);
+    let content = batch.len();
+    batch.resize(content + length, 0);
+    stream
+        .read_exact(&mut batch[content..])
+        .await
+        .map_err(broken)?;
+    Ok(directory::goes_on(&batch[content..]))
+}
+
+async fn decode(batch: &[u8], domain: &Domain, what: &str) -> Result<Part, String> {
+    let job = Directory {
+        domain: domain.to_string(),
+        what: what.to_owned(),
+    };
+    let done = holdfast_decoder::run(domain.as_str(), job, &[batch]).await;
+    done.map_err(|why| format!("the directory's answer was not read: {why}"))?
+        .answer
+}
+
+async fn names(
+    mut stream: impl Stream,
+    search: &Search,
+    domain: &Domain,
+    budget: &mut Budget,
+    list: &mut List,
+) -> Result<(), String> {
+    *list = List::default();
+    let (mut id, mut batch) = (3, Vec::new());
+    send(&mut stream, &search.page(id, &[])).await?;
+    for _ in 0..ENTRIES_MAX {
+        tokio::task::consume_budget().await;
+        let goes_on = timeout(ANSWER_TIME_MAX, read_message(&mut stream, &mut batch)).await;
+        if goes_on.map_err(|_| LATE)?? && batch.len() < BATCH_OCTETS {
+            continue;
+        }
+        let part = decode(&std::mem::take(&mut batch), domain, "the search").await?;
+        list.names.extend(part.names);
+        list.gap = list
+            .gap
+            .take()
+            .or(part.elsewhere.map(|url| Gap::Referral { url }));
+        check_length(list.names.len(), domain)?;
+        budget.hold_entries(list.names.len()).await;
+        let Some(cookie) = part.end else {
+            continue;
+        };
+        if !cookie.is_empty() {
+            id += 1;
+            send(&mut stream, &search.page(id, &cookie)).await?;
+        } else if list.names.is_empty() && list.gap.is_none() {
+            return Err(format!(
+                "the directory shows no address of {domain}; check the base DN and the login"
+            ));
+        } else {
+            return Ok(());
+        }
+    }
+    Err(format!(
+        "the directory has more than {ENTRIES_MAX} entries; add a filter to the URL"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_long_message_is_refused_before_it_is_read() {
+        let read = async |mut octets: &[u8]| {
+            read_message(&mut octets, &mut Vec::new())
+                .await
+                .unwrap_err()
+        };
+        assert!(
+            read(&[0x30, 0x84, 0x7f, 0, 0, 0])
+                .await
+                .contains("larger than")
+        );
+        assert_eq!(read(b"220 mail.a.example").await, directory::MALFORMED);
+    }
+}

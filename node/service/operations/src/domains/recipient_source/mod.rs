@@ -1,0 +1,363 @@
+//! Lists of recipients that keep themselves: the leader fetches each from a URL (`https.rs`) or a directory (`ldap/`).
+//!
+//! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing. One
+//! that lacks a part removes no name. In all these cases, mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
+//! address rules of primaries, and all that it sends has a limit.
+
+mod budget;
+pub mod change;
+mod follow;
+mod https;
+mod ldap;
+mod schedule;
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use axum::http::uri::Authority;
+use holdfast_context::Cluster;
+use holdfast_ledger::{Command, RECIPIENTS_MAX, Reply, Source, SourceRecord, query};
+use holdfast_mail::Domain;
+use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_net::tls::{Authorities, Identity, Trust};
+use holdfast_recipient_files::paging::{Gap, List};
+use holdfast_transport::http_client::Scope;
+use holdfast_transport::primary::dial::literal;
+use holdfast_transport::primary::own_nodes::OwnNodes;
+use tokio::time::Instant;
+use url::Url;
+
+use crate::domains::recipients::{self, Change, Changed};
+use crate::{Error, Person};
+use budget::Budget;
+pub use schedule::run;
+
+pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
+
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
+
+/// The records of all pages, or the entries of a directory. Many may be of other domains, or have no mail.
+const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
+
+/// Why a node would never fetch from this source.
+pub fn check(source: &Source) -> Result<(), String> {
+    if !source.user.is_empty() && source.secret.is_empty() {
+        return Err("a login needs its secret".to_owned());
+    }
+    if !source.authority.is_empty() {
+        if !source.key.is_empty() {
+            return Err("name either an authority or a key to pin".to_owned());
+        }
+        Authorities::parse(&source.authority).map_err(|why| format!("the authority: {why}"))?;
+    }
+    identity(source)?;
+    let check = if is_directory(source) {
+        ldap::check
+    } else {
+        https::check
+    };
+    servers(source)?.iter().try_for_each(check)
+}
+
+/// The source at each of its servers.
+fn servers(source: &Source) -> Result<Vec<Source>, String> {
+    let at = |server: &String| {
+        let parsed = server
+            .parse::<Authority>()
+            .ok()
+            .filter(|_| !server.contains('@'));
+        let (authority, mut url) = (parsed?, Url::parse(&source.url).ok()?);
+        url.set_host(Some(authority.host())).ok()?;
+        url.set_port(authority.port_u16().or(url.port())).ok()?;
+        Some(Source {
+            url: url.into(),
+            ..source.clone()
+        })
+    };
+    let next = source
+        .next_servers
+        .iter()
+        .map(|it| at(it).ok_or(format!("{it:?} is not a server such as dc2.example.org")));
+    [Ok(source.clone())].into_iter().chain(next).collect()
+}
+
+fn identity(source: &Source) -> Result<Option<Identity>, String> {
+    let pem = Some(&source.client_certificate).filter(|it| !it.is_empty());
+    let identity = pem.map(|pem| Identity::parse(pem, pem)).transpose();
+    identity.map_err(|why| {
+        format!("the client certificate needs its key, without a password, in the same text: {why}")
+    })
+}
+
+fn check_length(names: usize, domain: &Domain) -> Result<(), String> {
+    if names > RECIPIENTS_MAX {
+        return Err(format!(
+            "the source has more than {RECIPIENTS_MAX} addresses of {domain}"
+        ));
+    }
+    Ok(())
+}
+
+/// The URL for people. Its path or query may be a password.
+pub fn shown_url(source: &Source) -> String {
+    let end = source
+        .url
+        .match_indices(['/', '?'])
+        .nth(2)
+        .map(|(at, _)| at);
+    match end {
+        Some(end) if !is_directory(source) => format!("{}/…", &source.url[..end]),
+        _ => source.url.clone(),
+    }
+}
+
+fn is_directory(source: &Source) -> bool {
+    source
+        .url
+        .get(..4)
+        .is_some_and(|scheme| scheme.eq_ignore_ascii_case("ldap"))
+}
+
+/// A name that leads to a private address is refused when a node connects.
+fn check_host(source: &Source, host: &str) -> Result<(), String> {
+    match literal(host) {
+        Some(address) if !source.private && !is_public(address) => {
+            Err(format!("{address} is a private address"))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Adds what to do about the faults that new sources often have.
+fn with_advice(why: String) -> String {
+    match why {
+        why if why.contains("invalid peer certificate") => {
+            format!(
+                "the server's certificate is not trusted; if it is the company's own, name its authority, or pin its key ({why})"
+            )
+        }
+        why => why,
+    }
+}
+
+fn trust(source: &Source) -> Trust {
+    if !source.authority.is_empty() {
+        return Trust::SignedBy(source.authority.clone());
+    }
+    source.key[..].try_into().map_or(Trust::Roots, Trust::Key)
+}
+
+/// Changes the list by what was fetched, and records how that went. `is_confirmed`: it may lose most of its names.
+async fn store(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    fetched: Result<List, String>,
+    is_confirmed: bool,
+) -> Result<Changed, Error> {
+    let outcome = match fetched {
+        Ok(List { names, gap: None }) => {
+            replace(cluster, person, record, names, is_confirmed).await
+        }
+        Ok(List {
+            names,
+            gap: Some(gap),
+        }) => add(cluster, person, record, names, &gap).await,
+        // A server chooses its words.
+        Err(why) => Err(Error::conflict(
+            with_advice(why).replace(char::is_control, " "),
+        )),
+    };
+    let error = outcome
+        .as_ref()
+        .err()
+        .map(|it| it.why.replace(char::is_control, " "));
+    if let Some(why) = &error {
+        tracing::warn!(domain = %record.domain, why, "a list of recipients was not fetched");
+    }
+    let command = Command::RecordFetch {
+        domain: record.domain.clone(),
+        version: record.version,
+        error: error.unwrap_or_default(),
+    };
+    match cluster
+        .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
+        .await
+    {
+        Ok(Reply::Done) => drop(cluster.read_barrier().await),
+        other => {
+            tracing::debug!(domain = %record.domain, ?other, "a fetch of recipients was not recorded")
+        }
+    }
+    outcome
+}
+
+/// From the first server that answers to the end, or else from the first that sent a part. The error says why each of
+/// them has no answer.
+async fn fetch(
+    cluster: &Cluster,
+    record: &SourceRecord,
+    budget: &mut Budget,
+) -> Result<List, String> {
+    let (domain, resolver) = (&record.domain, cluster.resolver());
+    let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
+    let scope = if record.source.private {
+        Scope::Any
+    } else {
+        Scope::PublicExcept(&nodes)
+    };
+    let (mut errors, mut broken_off) = (Vec::new(), None);
+    for source in servers(&record.source)? {
+        let fetched = if is_directory(&source) {
+            ldap::fetch(resolver, scope, &source, domain, budget).await
+        } else {
+            https::fetch(resolver, scope, &source, domain, budget).await
+        };
+        match fetched {
+            Ok(list) if list.gap.as_ref().is_some_and(Gap::is_failure) => {
+                broken_off = broken_off.or(Some(list))
+            }
+            Ok(list) if source.whole => return Ok(list.declared_whole()),
+            Ok(list) => return Ok(list),
+            Err(why) => errors.push(why),
+        }
+    }
+    errors.dedup();
+    broken_off.ok_or_else(|| errors.join("; next server: "))
+}
+
+/// The name may have another owner by now.
+async fn is_still_wanted(cluster: &Cluster, record: &SourceRecord) -> Result<(), Error> {
+    cluster.read_barrier().await;
+    match query::source(&cluster.view(), &record.domain)? {
+        Some(current) if current.version == record.version => Ok(()),
+        _ => Err(Error::conflict("the source was changed meanwhile")),
+    }
+}
+
+/// The names of a list that is not whole are recipients. It says nothing about other names, so this is a failure.
+async fn add(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    names: BTreeSet<String>,
+    gap: &Gap,
+) -> Result<Changed, Error> {
+    let change = Change {
+        add: Vec::from_iter(names),
+        remove: Vec::new(),
+        clear: false,
+        is_confirmed: false,
+    };
+    let is_news = !change.add.is_empty()
+        && recipients::preview(cluster, &record.domain, &change)
+            .await?
+            .added
+            > 0;
+    is_still_wanted(cluster, record).await?;
+    if is_news {
+        recipients::change(cluster, person, &record.domain, change).await?;
+    }
+    Err(Error::conflict(format!(
+        "the list is not whole, so names were only added: {}",
+        gap.to_string().replace(char::is_control, " ")
+    )))
+}
+
+async fn replace(
+    cluster: &Cluster,
+    person: &Person,
+    record: &SourceRecord,
+    names: BTreeSet<String>,
+    is_confirmed: bool,
+) -> Result<Changed, Error> {
+    let domain = &record.domain;
+    let change = Change {
+        add: Vec::from_iter(names),
+        remove: Vec::new(),
+        clear: true,
+        is_confirmed,
+    };
+    cluster.read_barrier().await;
+    let foreseen = recipients::preview(cluster, domain, &change).await?;
+    is_still_wanted(cluster, record).await?;
+    let Changed {
+        added,
+        removed,
+        kept,
+        ..
+    } = foreseen;
+    // No person looks at this change, so a short list is guarded too.
+    if removed > kept && !is_confirmed {
+        return Err(Error::conflict(format!(
+            "the source lacks {removed} of the list's {} names; if they have really gone, their removal must be confirmed",
+            removed + kept
+        )));
+    }
+    if added + removed + foreseen.confirmed == 0 {
+        return Ok(foreseen);
+    }
+    recipients::change(cluster, person, domain, change).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn source(url: &str) -> Source {
+        Source {
+            url: url.to_owned(),
+            ..Source::default()
+        }
+    }
+
+    #[test]
+    fn a_source_that_cannot_work_or_would_show_its_secret_is_refused() {
+        for url in [
+            "https://a.example/list.csv?key=1",
+            "ldap://dc.a.example/dc=a,dc=example",
+            "LDAPS://[2a00::1]:3269/ou=Our People,dc=a??sub?(mail=*)",
+        ] {
+            assert_eq!(check(&source(url)), Ok(()), "{url}");
+        }
+        for url in [
+            "",
+            "a.example/list",
+            "http://a.example/list",
+            "https://ann:secret@a.example/",
+            "https://a.example:25/",
+            "https://127.0.0.1/",
+            "ldap://[::1]/dc=a",
+            "file:///etc/passwd",
+            "ldapi:///",
+            "ldap:///dc=a",
+            "ldap://ann:secret@a.example/dc=a",
+            "ldap://a.example/dc=a???(mail=*",
+            "ldap://a.example/dc=a????x-bindpw=secret",
+            &format!(
+                "ldap://a.example/dc=a???{}(a=b){}",
+                "(!".repeat(500),
+                ")".repeat(500)
+            ),
+        ] {
+            assert!(check(&source(url)).is_err(), "{url}");
+        }
+        let plain = |private| Source {
+            plain: true,
+            private,
+            ..source("ldap://a.example/dc=a")
+        };
+        assert!(check(&plain(false)).is_err() && check(&plain(true)).is_ok());
+    }
+
+    #[test]
+    fn people_do_not_see_the_path_of_a_url() {
+        for url in ["https://a.example/secret", "https://a.example?secret"] {
+            assert_eq!(shown_url(&source(url)), "https://a.example/…");
+        }
+        assert_eq!(
+            shown_url(&source("ldap://a.example/dc=a")),
+            "ldap://a.example/dc=a"
+        );
+    }
+}

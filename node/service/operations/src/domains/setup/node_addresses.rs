@@ -1,0 +1,332 @@
+//! The addresses that the nodes deliver mail from, and the name under which they are published.
+//!
+//! Customers' servers know the nodes by these addresses. One SPF record has them all, so that a customer can name the
+//! record instead of each address. A node's addresses are those that its name has in the DNS.
+//!
+//! When a node comes or goes, these records and servers have to change. The cluster cannot know every such server. It
+//! names those that it does know: Microsoft's and Google's, and those that learn which client sent a message.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use futures::future::join_all;
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{ClientInfo, KvError, KvRead};
+use holdfast_mail::checkup::{TxtRecord, spf_records};
+use holdfast_net::dns::{Addresses, Resolver, ascii};
+use tokio::time::timeout;
+
+use super::Product;
+
+/// The first label of the published name.
+const LABEL: &str = "nodes";
+
+/// How long the DNS may take for one question.
+const DNS_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// Domains read at once.
+const PAGE: usize = 256;
+
+/// Dependent domains that are listed, and those that a sentence names. The rest is a number.
+const LISTED_MAX: usize = 1_000;
+const NAMED_MAX: usize = 10;
+
+/// A node as customers' servers see it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NodeAddresses {
+    /// The name in its greeting.
+    pub host: String,
+    pub addresses: Vec<IpAddr>,
+    /// Why addresses may be missing.
+    pub missing: Option<String>,
+}
+
+/// The nodes' addresses, and the records that publish them.
+#[derive(Clone, Debug)]
+pub struct Published {
+    /// The name that customers include in SPF records, and enter where a product takes a name.
+    pub name: String,
+    pub nodes: Vec<NodeAddresses>,
+    pub records: Vec<TxtRecord>,
+}
+
+impl Published {
+    /// The name alone. The DNS is not asked.
+    #[must_use]
+    pub fn name_in(cluster: &Cluster) -> String {
+        let members = cluster.members();
+        published_name(members.iter().map(|member| member.smtp_name.as_str()))
+    }
+
+    /// Asks the DNS for the addresses of all nodes.
+    pub async fn look_up(cluster: &Cluster) -> Self {
+        let resolver = cluster.resolver();
+        let members = cluster.members().into_iter();
+        let looks = members.map(|member| async move {
+            let host = ascii(&member.smtp_name);
+            let found = timeout(DNS_TIME_MAX, resolver.look_up(&host)).await;
+            let found = found.unwrap_or_else(|_| Addresses::unknown(&"the DNS does not answer"));
+            NodeAddresses::of(host, found)
+        });
+        Self::of(join_all(looks).await)
+    }
+
+    fn of(nodes: Vec<NodeAddresses>) -> Self {
+        let name = published_name(nodes.iter().map(|node| node.host.as_str()));
+        let addresses: BTreeSet<IpAddr> =
+            nodes.iter().flat_map(|it| it.addresses.clone()).collect();
+        let addresses: Vec<IpAddr> = addresses.into_iter().collect();
+        Self {
+            records: spf_records(&name, &addresses),
+            name,
+            nodes,
+        }
+    }
+
+    /// All addresses, IPv4 first.
+    #[must_use]
+    pub fn addresses(&self) -> Vec<IpAddr> {
+        let all = self.nodes.iter().flat_map(|node| &node.addresses);
+        let all: BTreeSet<IpAddr> = all.copied().collect();
+        all.into_iter().collect()
+    }
+
+    /// What keeps the addresses from being complete, one sentence for each node.
+    #[must_use]
+    pub fn gaps(&self) -> Vec<String> {
+        let gap = |node: &NodeAddresses| {
+            let why = node.missing.as_ref()?;
+            Some(format!("{}: {why}", node.host))
+        };
+        self.nodes.iter().filter_map(gap).collect()
+    }
+
+    /// What keeps the addresses from being known to all servers, one sentence each.
+    pub async fn warnings(&self, resolver: &Resolver) -> Vec<String> {
+        let mut warnings = self.gaps();
+        warnings.extend(self.unpublished(resolver).await);
+        warnings
+    }
+
+    /// What the DNS lacks of the records. `None`: they are published.
+    pub async fn unpublished(&self, resolver: &Resolver) -> Option<String> {
+        for record in &self.records {
+            let found = timeout(DNS_TIME_MAX, resolver.texts(&record.name)).await;
+            let Ok(Ok(texts)) = found else {
+                return Some(format!(
+                    "the DNS did not say whether {} is published",
+                    record.name
+                ));
+            };
+            let Some(spf) = texts.iter().find(|text| text.starts_with("v=spf1")) else {
+                return Some(format!("{} has no SPF record yet", record.name));
+            };
+            let missing = record.missing_in(spf);
+            if !missing.is_empty() {
+                return Some(format!(
+                    "the SPF record of {} lacks {}",
+                    record.name,
+                    missing.join(" ")
+                ));
+            }
+        }
+        None
+    }
+}
+
+impl NodeAddresses {
+    fn of(host: String, found: Addresses) -> Self {
+        let missing = match found.missing {
+            Some(why) => Some(format!("the DNS did not tell all addresses: {why}")),
+            None if found.known.is_empty() => Some("it has no address in the DNS".to_owned()),
+            None => None,
+        };
+        Self {
+            host,
+            addresses: found.known,
+            missing,
+        }
+    }
+}
+
+/// The name for the nodes' addresses: below the domain that the most nodes have. Of several, it is the domain of the
+/// oldest node, so that a node of another domain does not change a name that customers use already. The oldest host
+/// comes first.
+fn published_name<'a>(hosts: impl Iterator<Item = &'a str>) -> String {
+    let mut parents: Vec<(&str, usize)> = Vec::new();
+    for host in hosts {
+        let host = host.trim_end_matches('.');
+        let parent = host.split_once('.').map(|(_, parent)| parent);
+        // A name with one dot is a domain itself.
+        let parent = parent.filter(|parent| parent.contains('.')).unwrap_or(host);
+        let known = parents
+            .iter_mut()
+            .find(|(known, _)| known.eq_ignore_ascii_case(parent));
+        match known {
+            Some((_, count)) => *count += 1,
+            None => parents.push((parent, 1)),
+        }
+    }
+    // The last one of several would be chosen.
+    match parents.iter().rev().max_by_key(|(_, count)| *count) {
+        Some((parent, _)) => format!("{LABEL}.{parent}"),
+        None => LABEL.to_owned(),
+    }
+}
+
+/// Whether the domain's primary is known to know the nodes by their addresses.
+///
+/// # Errors
+/// The state cannot be read.
+pub fn are_known_to(view: &dyn KvRead, record: &DomainRecord) -> Result<bool, KvError> {
+    let route = query::route(view, &record.name)?;
+    let is_hosted = !route.by_mx && Product::of_host(&record.primary.host).is_some();
+    Ok(is_hosted || route.client_info != ClientInfo::None)
+}
+
+/// A node that comes or goes, by the name in its greeting.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeChange<'a> {
+    /// A node is invited. Its name is not known yet.
+    Invited,
+    Joined(&'a str),
+    Left(&'a str),
+}
+
+/// The domains whose primaries are known to know the nodes by their addresses.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Dependents {
+    pub names: Vec<String>,
+    /// How many more there are.
+    pub more: usize,
+}
+
+impl Dependents {
+    /// # Errors
+    /// The state cannot be read.
+    pub fn of(view: &dyn KvRead) -> Result<Self, KvError> {
+        let mut dependents = Self::default();
+        let mut after = None;
+        loop {
+            let page = query::domains(view, after.as_ref(), PAGE)?;
+            for record in &page {
+                if are_known_to(view, record)? {
+                    dependents.add(record.name.as_str());
+                }
+            }
+            if page.len() < PAGE {
+                return Ok(dependents);
+            }
+            after = page.into_iter().next_back().map(|record| record.name);
+        }
+    }
+
+    pub fn add(&mut self, domain: &str) {
+        match self.names.len() {
+            0..LISTED_MAX => self.names.push(domain.to_owned()),
+            _ => self.more += 1,
+        }
+    }
+
+    /// `a.example, b.example and 3 more`. `None`: there are none.
+    fn text(&self) -> Option<String> {
+        let named = &self.names[..self.names.len().min(NAMED_MAX)];
+        let more = self.names.len() - named.len() + self.more;
+        match (named.is_empty(), more) {
+            (true, _) => None,
+            (_, 0) => Some(named.join(", ")),
+            _ => Some(format!("{} and {more} more", named.join(", "))),
+        }
+    }
+
+    /// Which records and servers to change, in which order. `published` is the name of the nodes' SPF record. `None`:
+    /// no server is known to need it.
+    #[must_use]
+    pub fn notice(&self, change: NodeChange<'_>, published: &str) -> Option<String> {
+        let whose = self.text()?;
+        let (begin, verb, at) = match change {
+            NodeChange::Invited => (
+                "the new node will deliver mail from an address that customers' servers do not know yet".to_owned(),
+                "add it",
+                "to",
+            ),
+            NodeChange::Joined(host) => (
+                format!("{host} delivers mail from an address that customers' servers may not know"),
+                "add it",
+                "to",
+            ),
+            NodeChange::Left(host) => (
+                format!("{host} delivers no mail any more, and others may get its address"),
+                "remove it",
+                "from",
+            ),
+        };
+        Some(format!(
+            "{begin}: {verb} first {at} the SPF record of {published} (holdfast cluster dns), then {at} the settings of \
+             the servers that know the nodes by address (holdfast domain setup): {whose}"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn name(hosts: &[&str]) -> String {
+        published_name(hosts.iter().copied())
+    }
+
+    #[test]
+    fn the_addresses_are_published_below_the_domain_of_most_nodes() {
+        assert_eq!(
+            name(&["mx1.ours.example", "mx2.ours.example"]),
+            "nodes.ours.example"
+        );
+        let mixed = ["mx1.a.example", "mx1.ours.example", "mx2.ours.example."];
+        assert_eq!(name(&mixed), "nodes.ours.example");
+        assert_eq!(name(&["mx1.b.example", "mx1.a.example"]), "nodes.b.example");
+        let cases = ["mx1.b.example", "mx1.a.example", "mx2.B.example"];
+        assert_eq!(name(&cases), "nodes.b.example");
+        assert_eq!(name(&["ours.example"]), "nodes.ours.example");
+    }
+
+    #[test]
+    fn a_node_without_an_address_is_a_gap() {
+        let address: IpAddr = "192.0.2.1".parse().unwrap();
+        let known = Addresses {
+            known: vec![address],
+            missing: None,
+        };
+        let nodes = vec![
+            NodeAddresses::of("mx1.ours.example".to_owned(), known),
+            NodeAddresses::of("mx2.ours.example".to_owned(), Addresses::default()),
+        ];
+        let published = Published::of(nodes);
+        assert_eq!(published.addresses(), [address]);
+        assert_eq!(published.records[0].text, "v=spf1 ip4:192.0.2.1 -all");
+        let gaps = published.gaps();
+        assert_eq!(gaps.len(), 1);
+        assert!(gaps[0].contains("mx2.ours.example"), "{gaps:?}");
+    }
+
+    #[test]
+    fn the_record_comes_first_and_long_lists_are_cut() {
+        let mut dependents = Dependents::default();
+        let notice = |dependents: &Dependents| {
+            dependents.notice(NodeChange::Joined("mx3.ours.example"), "nodes.ours.example")
+        };
+        assert_eq!(notice(&dependents), None);
+        for number in 0..LISTED_MAX + 5 {
+            dependents.add(&format!("d{number}.example"));
+        }
+        assert_eq!((dependents.names.len(), dependents.more), (LISTED_MAX, 5));
+        let text = notice(&dependents).unwrap();
+        let record = text
+            .find("add it first to the SPF record of nodes.ours.example")
+            .unwrap();
+        assert!(record < text.find("d0.example").unwrap(), "{text}");
+        assert!(text.ends_with("d9.example and 995 more"), "{text}");
+    }
+}

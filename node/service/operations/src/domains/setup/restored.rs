@@ -1,0 +1,72 @@
+//! After a restore, zones name nodes that are not members yet. A customer who removed them would have to add them again.
+//! So the zones are not judged, and no advice is given, until the operator has had time to bring the nodes back.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_ledger::{KvError, KvRead};
+use holdfast_mail::Timestamp;
+use holdfast_mail::checkup::{Finding, Weight};
+
+use crate::domains::check::zone::{self, Advice, Found};
+
+/// Why a zone is not judged.
+pub const WHY: &str =
+    "the backup servers are being restored, so the records should stay as they are";
+
+/// Whether the domain's zone is not judged now. A domain that came after the restore needs its records as always.
+///
+/// # Errors
+/// The state cannot be read.
+pub(crate) fn leaves_zone_alone(
+    view: &dyn KvRead,
+    record: &DomainRecord,
+    now: Timestamp,
+) -> Result<bool, KvError> {
+    Ok(query::restored(view)?.is_some_and(|it| it.awaits_nodes(now) && record.created_at <= it.at))
+}
+
+/// What the domain's zone should say. `None`: it should stay as it is.
+///
+/// # Errors
+/// The state cannot be read.
+pub async fn advice(
+    cluster: &Cluster,
+    record: &DomainRecord,
+    hosts: u32,
+) -> Result<Option<Advice>, KvError> {
+    if leaves_zone_alone(&cluster.view(), record, cluster.time())? {
+        return Ok(None);
+    }
+    zone::advice(cluster, record, hosts).await.map(Some)
+}
+
+/// What all nodes find about the domain. In a rehearsal they do not look.
+///
+/// # Errors
+/// The state cannot be read.
+pub async fn check(cluster: &Cluster, record: &DomainRecord) -> Result<Found, KvError> {
+    let note = |what: String| {
+        let (weight, fix) = (Weight::Warning, String::new());
+        (
+            Finding { weight, what, fix },
+            vec![cluster.me().name.clone()],
+        )
+    };
+    if query::is_rehearsal(&cluster.view())? {
+        let what = "nothing is checked: this cluster is a rehearsal of a restore".to_owned();
+        return Ok(Found {
+            findings: [note(what)].into(),
+            silent: Vec::new(),
+        });
+    }
+    let mut found = zone::check(cluster, &record.name).await;
+    if leaves_zone_alone(&cluster.view(), record, cluster.time())? {
+        found
+            .findings
+            .retain(|it, _| it.is_ours() || it.is_about_primary());
+        found
+            .findings
+            .extend([note(format!("the zone is not checked: {WHY}"))]);
+    }
+    Ok(found)
+}

@@ -1,0 +1,146 @@
+//! A notice as a mail.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use holdfast_ledger::customers::notice::{Event, EventKind, Target};
+use holdfast_mail::{Domain, Timestamp};
+
+use super::branding::Paragraph;
+use super::text::Text;
+use super::{event_id, event_type};
+use crate::provider::brand::Letterhead;
+
+/// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
+const WORD_OCTETS_MAX: usize = 39;
+
+pub struct Letter<'a> {
+    /// Never empty.
+    pub events: &'a [Event],
+    pub owner: Option<&'a Domain>,
+    pub target: &'a Target,
+    /// The name of the node that sends it.
+    pub node: &'a str,
+    /// For the Message-ID: a name that is the same on all nodes.
+    pub cluster: &'a str,
+    pub portal: Option<&'a str>,
+    pub head: &'a Letterhead,
+}
+
+impl Letter<'_> {
+    pub fn write(&self) -> Vec<u8> {
+        let (event, target) = (&self.events[0], self.target);
+        let text = Text::of(self.events, self.portal);
+        let consent = self.portal.map(|portal| {
+            let domain = self
+                .owner
+                .map(Domain::own_name)
+                .map(|it| it.to_string())
+                .unwrap_or_default();
+            format!(
+                "{portal}/notices?domain={domain}&target={:08x}&code={}",
+                target.id, target.secret
+            )
+        });
+        let linked = |words: &str, link: Option<String>| {
+            link.map(|link| Paragraph {
+                text: words.to_owned(),
+                link: Some(link),
+            })
+        };
+        let mut paragraphs: Vec<Paragraph> =
+            text.paragraphs.into_iter().map(Paragraph::from).collect();
+        if event.kind() == EventKind::Confirm {
+            paragraphs.push(format!("Your code: {}", target.secret).into());
+            paragraphs.extend(linked("To confirm: ", consent));
+        } else {
+            paragraphs.extend(linked("", text.link));
+            paragraphs.extend(linked("To stop these notices: ", consent));
+        }
+        let id = event_id(event);
+        let header = [
+            format!(
+                "From: {} <no-reply@{}>",
+                self.head.sender("Backup mail service"),
+                self.node
+            ),
+            format!("To: <{}>", target.address),
+            format!("Subject: {}", encoded(&text.subject)),
+            format!("Date: {}", Timestamp(event.at_ms).rfc5322()),
+            format!(
+                "Message-ID: <{id}.{:08x}.{}@{}>",
+                target.id,
+                self.events.len(),
+                self.cluster
+            ),
+            format!("X-Holdfast-Event: {} {id}", event_type(event)),
+            "Auto-Submitted: auto-generated".to_owned(),
+        ];
+        [
+            (header.join("\r\n") + "\r\n").into_bytes(),
+            self.head.body(&text.subject, &paragraphs),
+        ]
+        .concat()
+    }
+}
+
+/// The value of an unstructured header field.
+pub(super) fn encoded(mut text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_owned();
+    }
+    let mut words = Vec::new();
+    while !text.is_empty() {
+        let (word, rest) = text.split_at(text.floor_char_boundary(WORD_OCTETS_MAX));
+        words.push(format!("=?utf-8?B?{}?=", STANDARD.encode(word)));
+        text = rest;
+    }
+    words.join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use mail_parser::MessageParser;
+
+    use super::*;
+
+    #[test]
+    fn a_mail_program_reads_what_was_meant_whatever_the_server_said() {
+        let event = Event {
+            id: vec![1; 16].into(),
+            kind: EventKind::ServerDown.into(),
+            domain: "xn--grn-ioa.example".to_owned(),
+            reason: "421 go away\r\n.\r\nBcc: x@y.example".to_owned(),
+            ..Event::default()
+        };
+        let target = Target {
+            id: 7,
+            address: "ann@b.example".to_owned(),
+            secret: "CODE".to_owned(),
+            ..Target::default()
+        };
+        let letter = Letter {
+            events: &[event],
+            owner: None,
+            target: &target,
+            node: "mx1.example",
+            cluster: "mx1.example",
+            portal: Some("https://portal.example"),
+            head: &Letterhead::default(),
+        };
+        let written = letter.write();
+        assert!(written.is_ascii());
+        let read = MessageParser::new().parse(&written).unwrap();
+        assert_eq!(
+            read.subject(),
+            Some("The mail server of grün.example is down")
+        );
+        let body = read.body_text(0).unwrap();
+        for part in [
+            "Reason: 421 go away  .  Bcc: x@y.example\r\n",
+            "https://portal.example/d/xn--grn-ioa.example\r\n",
+            "/notices?domain=&target=00000007&code=CODE",
+        ] {
+            assert!(body.contains(part), "{body}");
+        }
+    }
+}

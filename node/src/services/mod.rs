@@ -1,0 +1,264 @@
+//! What a node runs as a member of a cluster ([`Node::start_services`] has the list), and how it leaves.
+
+pub(crate) mod stages;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use holdfast_admin::NodeState;
+use holdfast_cluster::Stores;
+use holdfast_config::Config;
+use holdfast_context::{Cluster, Sources, history};
+use holdfast_delivery as delivery;
+use holdfast_inbound as inbound;
+use holdfast_ledger::Command;
+use holdfast_net::dns::Resolver;
+use holdfast_operations::domains::check;
+use holdfast_operations::pickup::request::PickupRequests;
+use holdfast_operations::pickup::{atrn, finger};
+use holdfast_operations::{acme, drill, watch};
+use holdfast_portal::console;
+use holdfast_transport::primary::{monitor, other_nodes};
+use tokio::time::timeout;
+
+use super::cluster_metrics::ClusterMetrics;
+use super::error::ServeError;
+use super::listeners::Listeners;
+use super::node::Node;
+use super::settings::{ClientSettings, LiveSettings};
+use stages::InRehearsal::{Rests, Runs};
+use stages::{MemberServices, Services, Stage};
+
+/// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
+/// (`membership::leave`).
+pub(super) const LEAVE_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// What a member needs to start. Whatever is missing is found before consensus starts.
+pub(super) struct Ready {
+    /// Asks the name servers each time.
+    pub(super) uncached: Resolver,
+    pub(super) resolver: Resolver,
+    pub(super) clients: ClientSettings,
+    /// The configuration that `clients` was read from.
+    pub(super) config: Config,
+}
+
+pub(super) struct RunningMember {
+    pub(super) cluster: Cluster,
+    pub(super) settings: LiveSettings,
+    /// Resolves when the node is no longer a member, or cannot leave. The error says which.
+    pub(super) ended: BoxFuture<'static, ServeError>,
+}
+
+impl Node {
+    /// Starts consensus, and then the services. Only consensus can fail here.
+    pub(super) async fn start_member(
+        &mut self,
+        stores: Stores,
+        bootstrap: Option<Command>,
+        ready: Ready,
+    ) -> Result<RunningMember, ServeError> {
+        let config = self.config.load_full();
+        let listener = self.listeners.cluster.take().ok_or_else(|| {
+            ServeError::InheritedSockets("cluster.listen names no address".into())
+        })?;
+        let sources = Sources {
+            resolver: ready.uncached,
+            history: self.history(&config.data_dir),
+            traces: self.traces.clone(),
+        };
+        let options = self.cluster_options();
+        let replica = holdfast_cluster::start(options, stores, listener, bootstrap);
+        let cluster = Cluster::new(self.consensus.run(replica).await?, sources);
+        check::answer_others(&cluster);
+        holdfast_context::fault_injector::answer_others(&cluster);
+        history::answer_others(&cluster);
+        tracing::info!(
+            node = %cluster.me().id,
+            name = config.name,
+            region = config.region,
+            "started"
+        );
+
+        // The cluster may have ordered a certificate.
+        let clients = ClientSettings::read(&ready.config, Some(&cluster));
+        let settings = LiveSettings::new(&config, &cluster, clients.unwrap_or(ready.clients));
+        let relay = settings.delivery.relay_via.clone();
+        other_nodes::answer_others(&cluster, &ready.resolver, relay);
+        let cluster_metrics = ClusterMetrics::new(
+            cluster.clone(),
+            settings.portal_tls.clone(),
+            self.admin.surveys.clone(),
+        );
+        self.metrics.register(|registry| {
+            settings.delivery.counters.register(registry);
+            registry.register_collector(Box::new(cluster_metrics));
+        });
+        let listeners = std::mem::take(&mut self.listeners);
+        self.start_services(&cluster, &settings, ready.resolver, listeners);
+        self.node_state
+            .store(Arc::new(NodeState::Member(cluster.clone())));
+        let ended = membership_ended(cluster.clone(), self.services.clone(), config);
+        Ok(RunningMember {
+            cluster,
+            settings,
+            ended: ended.boxed(),
+        })
+    }
+
+    /// Everything that a member runs beside consensus.
+    fn start_services(
+        &self,
+        cluster: &Cluster,
+        settings: &LiveSettings,
+        resolver: Resolver,
+        mut listeners: Listeners,
+    ) {
+        let config = self.config.load();
+        let services = MemberServices {
+            services: &self.services,
+            cluster,
+        };
+        let dns = Arc::new(resolver.clone());
+        let requests = Arc::new(PickupRequests::default());
+
+        services.start(Stage::Cluster, "monitor", Rests, |stop| {
+            monitor::run(cluster.clone(), dns.clone(), stop)
+        });
+        services.start(Stage::Cluster, "watch", Runs, |stop| {
+            watch::run(cluster.clone(), self.admin.surveys.clone(), stop)
+        });
+        services.start(Stage::Cluster, "erasure", Runs, |stop| {
+            holdfast_operations::erasure::run(cluster.clone(), stop)
+        });
+        // The names of a sandbox are in no public zone.
+        if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
+            services.start(Stage::Cluster, "zones", Rests, |stop| {
+                watch::zones::run(cluster.clone(), dns.clone(), stop)
+            });
+        }
+        services.start(Stage::Cluster, "orders", Rests, |stop| {
+            holdfast_operations::domains::contract::proof::run(cluster.clone(), stop)
+        });
+        services.start(Stage::Cluster, "cancellations", Rests, |stop| {
+            holdfast_operations::domains::contract::cancellation::run(cluster.clone(), stop)
+        });
+        services.start(Stage::Cluster, "signing", Rests, |stop| {
+            holdfast_operations::signing::run(cluster.clone(), stop)
+        });
+        services.start(Stage::Cluster, "recipients", Rests, |stop| {
+            holdfast_operations::domains::recipient_source::run(cluster.clone(), stop)
+        });
+        services.start(Stage::Cluster, "drill", Rests, |stop| {
+            drill::run(cluster.clone(), dns.clone(), stop)
+        });
+        services.start(Stage::Cluster, "certificate", Rests, |stop| {
+            acme::run(cluster.clone(), dns.clone(), stop)
+        });
+        services.start(Stage::Cluster, "delivery", Rests, |stop| {
+            delivery::run(settings.delivery.clone(), cluster.clone(), dns, stop)
+        });
+
+        // In a rehearsal, it sends every client to the other mail exchangers.
+        services.start(Stage::Clients, "inbound", Runs, |stop| {
+            let dependencies = inbound::Dependencies {
+                cluster: cluster.clone(),
+                release: requests.clone(),
+                resolver,
+                authenticator: self.authenticator.clone(),
+                metrics: self.metrics.clone(),
+            };
+            let (options, ports) = (settings.inbound.clone(), listeners.take_inbound());
+            let serving = inbound::run(options, dependencies, ports, stop);
+            let cluster = cluster.clone();
+            async move {
+                serving.await;
+                cluster.activity().close(true);
+            }
+        });
+        if let Some(listener) = listeners.atrn {
+            let context = atrn::OnDemand {
+                name: config.smtp.name.clone(),
+                cluster: cluster.clone(),
+                tls: settings.atrn_tls.clone(),
+                authenticator: self.authenticator.clone(),
+                reversed: settings.delivery.reversed.clone(),
+            };
+            services.start(Stage::Clients, "atrn", Rests, |stop| {
+                atrn::run(context, listener, stop)
+            });
+        }
+        if let Some(listener) = listeners.finger {
+            services.start(Stage::Clients, "finger", Rests, |stop| {
+                finger::run(cluster.clone(), requests.clone(), listener, stop)
+            });
+        }
+        if let Some(listener) = listeners.acme {
+            services.start(Stage::Clients, "acme", Rests, |stop| {
+                acme::answer(cluster.clone(), listener, stop)
+            });
+        }
+        if let Some(listener) = listeners.portal {
+            let options = holdfast_portal::Options {
+                listener,
+                tls: settings.portal_tls.clone(),
+                authenticator: self.authenticator.clone(),
+                release: requests,
+                url: config.portal_url().unwrap_or_default(),
+                inbound: settings.inbound.clone(),
+                sandbox_key: config.sandbox_key.clone(),
+            };
+            services.start(Stage::Clients, "portal", Runs, |stop| {
+                holdfast_portal::run(options, cluster.clone(), stop)
+            });
+        }
+        if let Some(listener) = listeners.console {
+            let options = console::Options {
+                listener,
+                tls: settings.portal_tls.clone(),
+                authenticator: self.authenticator.clone(),
+                surveys: self.admin.surveys.clone(),
+                sandbox_key: config.sandbox_key.clone(),
+            };
+            services.start(Stage::Clients, "console", Runs, |stop| {
+                console::run(options, cluster.clone(), stop)
+            });
+        }
+        if let Some(listener) = listeners.admin {
+            self.admin.serve_remote(listener, cluster);
+        }
+    }
+
+    /// Stops in this order: no new mail, then no deliveries, then no consensus.
+    pub(super) async fn stop_member(&self, member: RunningMember) {
+        self.services.stop(Stage::Clients).await;
+        self.services.stop(Stage::Cluster).await;
+        member.cluster.stop().await;
+    }
+}
+
+/// Resolves when this node is no longer a member, or cannot leave.
+async fn membership_ended(cluster: Cluster, services: Services, config: Arc<Config>) -> ServeError {
+    tokio::select! {
+        () = cluster.was_removed() => ServeError::Removed(config.data_dir.clone()),
+        () = removal_interrupted(&cluster, &services) => ServeError::NotRemoved(config.name.clone()),
+    }
+}
+
+/// Stops the services when this node is about to be removed. Returns if the node is still a member long after that:
+/// its services do not start again, so the whole process has to.
+async fn removal_interrupted(cluster: &Cluster, services: &Services) {
+    cluster.retiring().await;
+    tracing::info!("this node is being removed: it accepts no new mail, and gives its leases back");
+    services.stop(Stage::Cluster).await;
+    cluster.retired();
+    let removed = timeout(LEAVE_TIME_MAX, cluster.was_removed()).await;
+    let me = cluster.me().id;
+    let is_member =
+        cluster.status().voter || cluster.members().iter().any(|member| member.id == me);
+    if removed.is_ok() || !is_member {
+        std::future::pending().await
+    }
+}
