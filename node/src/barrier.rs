@@ -44,7 +44,7 @@ pub(super) fn route(config: &Config, node_state: &Arc<ArcSwap<NodeState>>) -> Ro
 async fn round(cluster: &Cluster, clock: &Path, tasks: &Tasks) -> std::io::Result<Json<Value>> {
     holdfast_cluster::set_clock(clock)?;
     let applied = cluster.status().applied.map_or(0, |it| it.index);
-    let unfinished = tasks.run_a_round(ROUND_TIME_MAX).await;
+    let unfinished = tasks.run_a_pass(ROUND_TIME_MAX).await;
     let machine = holdfast_system::now();
     let ahead = |time: Timestamp| time.0.wrapping_sub(machine.0).cast_signed();
     Ok(Json(json!({

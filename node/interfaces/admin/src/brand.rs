@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Brand, Command, query};
 use holdfast_operations::Error;
-use holdfast_operations::provider::brand::{self, Letterhead};
+use holdfast_operations::provider::brand::{self, Branding};
 
 use super::Call;
 
@@ -11,7 +11,7 @@ pub(super) async fn set(call: &Call, request: wire::BrandSetRequest) -> Result<B
     let cluster = call.cluster()?;
     // The whole brand is written, so it must be the newest.
     cluster.read_barrier().await;
-    let mut head = Letterhead::read(&cluster.view())?;
+    let mut head = Branding::read(&cluster.view())?;
     let Brand {
         name,
         colour,

@@ -54,7 +54,7 @@ use holdfast_operations::accounts::Authenticator;
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use holdfast_transport::smtp_io::server::{Stream, serve};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -296,7 +296,7 @@ impl ConnectionHandler for Port {
         let (shared, client) = (&self.shared, client.ip());
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
-            let under_way = Rounds::of("a primary has connected");
+            let under_way = Ticker::of("a primary has connected");
             tokio::spawn(start_delivery(shared.clone(), domains, under_way));
         }
         let options = self.options.load_full();
@@ -321,7 +321,7 @@ pub fn not_in_service() -> Vec<u8> {
 }
 
 /// Starts the delivery of queued mail, because the primary of these domains has connected to this node.
-async fn start_delivery(shared: Arc<Shared>, domains: Vec<Domain>, _under_way: Rounds) {
+async fn start_delivery(shared: Arc<Shared>, domains: Vec<Domain>, _under_way: Ticker) {
     for domain in domains {
         let requests = &shared.pickup_requests;
         let started = requests.start(&shared.cluster, domain, "inbound");

@@ -11,7 +11,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_net::dns::{Addresses, Resolver};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::dial::NoSession;
 use holdfast_transport::primary::hosts;
 
@@ -46,7 +46,7 @@ impl Primaries {
     pub(super) async fn keep(self, cluster: Cluster, resolver: Resolver) {
         let mut every = tokio::time::interval(LOOK_UP_EVERY);
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut rounds = Rounds::of("addresses of primaries");
+        let mut rounds = Ticker::of("addresses of primaries");
         loop {
             rounds.after(every.tick()).await;
             match look_up(&cluster, &resolver, &self.0.load_full()).await {

@@ -34,14 +34,14 @@ pub use crate::customers::signing::queries::{private_key, signing_keys, waiting_
 pub use crate::customers::submission::queries::{
     Progress, SENT_LATE_AFTER, WaitingOutside, delay_notice, progress, waiting_outside,
 };
-pub(crate) use crate::mail::domain::queries::health_and_habits;
+pub(crate) use crate::mail::domain::queries::health_and_history;
 pub use crate::mail::domain::queries::{
     DomainRecord, Reach, ReceiveSession, accepting_domain, domain, domains, habits, health,
     is_external, own_policy, parent_domain, pickup_acl, policy, reach, receive_session, route,
 };
 pub(crate) use crate::mail::finished::queries::finished_by_time;
 pub use crate::mail::finished::queries::{
-    can_evict_copies, can_give_way, domains_with_finished_mail, fates, finished, finished_at,
+    can_evict_copies, can_evict_finished, domains_with_finished_mail, fates, finished, finished_at,
     finished_counts, finished_message, finished_total, has_finished_mail_to_sweep,
     has_undelivered_mail,
 };

@@ -1,7 +1,7 @@
-//! Rounds of periodic work, which a sandbox can ask for at once and wait for.
+//! Ticker of periodic work, which a sandbox can ask for at once and wait for.
 //!
 //! A test that wants to show that nothing happens must know that every task has had its chance. So each periodic task
-//! waits through its [`Rounds`]. Outside a sandbox no round is ever asked for, and the tasks keep their own times.
+//! waits through its [`Ticker`]. Outside a sandbox no round is ever asked for, and the tasks keep their own times.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// How often [`Tasks::run_a_round`] looks which tasks have finished.
+/// How often [`Tasks::run_a_pass`] looks which tasks have finished.
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 static OF_THE_PROCESS: OnceLock<Tasks> = OnceLock::new();
@@ -39,7 +39,7 @@ impl Tasks {
     }
 
     /// Has every task begin a round, and waits for its end. Returns the tasks that have not finished within `limit`.
-    pub async fn run_a_round(&self, limit: Duration) -> BTreeSet<&'static str> {
+    pub async fn run_a_pass(&self, limit: Duration) -> BTreeSet<&'static str> {
         let (mut round, begun) = (0, Instant::now());
         self.asked.send_modify(|asked| {
             *asked += 1;
@@ -78,7 +78,7 @@ impl Tasks {
 }
 
 /// Where a periodic task waits between its rounds. A short task never waits here, so its end is waited for.
-pub struct Rounds(Option<Member>);
+pub struct Ticker(Option<Member>);
 
 struct Member {
     progress: Arc<Progress>,
@@ -87,7 +87,7 @@ struct Member {
     begun: u64,
 }
 
-impl Rounds {
+impl Ticker {
     /// `task` names it if it does not finish a round.
     #[must_use]
     pub fn of(task: &'static str) -> Self {
@@ -138,7 +138,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_round_that_was_under_way_does_not_count() {
         let (tasks, done) = (Tasks::default(), Arc::new(AtomicU64::new(0)));
-        let (mut rounds, count) = (Rounds(Some(tasks.add("slow"))), done.clone());
+        let (mut rounds, count) = (Ticker(Some(tasks.add("slow"))), done.clone());
         tokio::spawn(async move {
             loop {
                 sleep(10 * SECOND).await;
@@ -147,7 +147,7 @@ mod tests {
             }
         });
         sleep(SECOND).await;
-        assert_eq!(tasks.run_a_round(60 * SECOND).await, [].into());
+        assert_eq!(tasks.run_a_pass(60 * SECOND).await, [].into());
         assert_eq!(done.load(Ordering::Relaxed), 2);
     }
 
@@ -156,13 +156,13 @@ mod tests {
         let tasks = Tasks::default();
         drop(tasks.add("ended"));
         for (task, is_busy) in [("idle", false), ("busy", true)] {
-            let mut rounds = Rounds(Some(tasks.add(task)));
+            let mut rounds = Ticker(Some(tasks.add(task)));
             tokio::spawn(async move {
                 loop {
                     rounds.asked(is_busy).await;
                 }
             });
         }
-        assert_eq!(tasks.run_a_round(SECOND).await, ["busy"].into());
+        assert_eq!(tasks.run_a_pass(SECOND).await, ["busy"].into());
     }
 }

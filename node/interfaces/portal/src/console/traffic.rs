@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_mail::{NodeId, Timestamp};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::chart::{Chart, Flow};
@@ -60,7 +60,7 @@ struct Counts {
 impl Traffic {
     /// Never returns.
     pub(super) async fn keep(&self, cluster: &Cluster) {
-        let mut rounds = Rounds::of("traffic");
+        let mut rounds = Ticker::of("traffic");
         loop {
             let reports = cluster.reports().await.into_iter();
             let totals = reports.filter_map(|report| {

@@ -6,7 +6,7 @@ use axum::extract::{Request, State};
 use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use holdfast_operations::provider::brand::{self, Brand, Letterhead};
+use holdfast_operations::provider::brand::{self, Brand, Branding};
 
 use crate::Portal;
 use crate::web::{FOR_EVER, Problem};
@@ -47,7 +47,7 @@ pub(crate) async fn style() -> impl IntoResponse {
 }
 
 pub(crate) async fn logo(State(portal): State<Arc<Portal>>) -> Result<Response, Problem> {
-    let Letterhead { brand, logo } = Letterhead::read(&portal.cluster.view())?;
+    let Branding { brand, logo } = Branding::read(&portal.cluster.view())?;
     if logo.is_empty() {
         return Err(Problem::NotFound);
     }

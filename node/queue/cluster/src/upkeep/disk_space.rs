@@ -64,7 +64,7 @@ pub(crate) struct Report {
 pub(crate) struct Stored {
     /// By one domain, bytes.
     pub(crate) most: u64,
-    pub(crate) can_give_way: bool,
+    pub(crate) can_evict_finished: bool,
 }
 
 /// The bytes that a domain may store and still get mail, if a quorum has `room` left of its `margin`. `None`: any.
@@ -74,7 +74,7 @@ pub(crate) struct Stored {
 fn share(room: u64, margin: u64, stored: Option<Stored>) -> Option<u64> {
     let of_largest = stored.map(|it| (it.most / 2).max(room / 2));
     if room > margin / 2 {
-        return of_largest.filter(|_| stored.is_some_and(|it| !it.can_give_way));
+        return of_largest.filter(|_| stored.is_some_and(|it| !it.can_evict_finished));
     }
     Some(of_largest.map_or(room, |it| it.min(room)))
 }
@@ -304,7 +304,12 @@ mod tests {
 
     #[test]
     fn the_largest_users_stop_first_and_leave_room_for_the_others() {
-        let stored = |most, can_give_way| Some(Stored { most, can_give_way });
+        let stored = |most, can_evict_finished| {
+            Some(Stored {
+                most,
+                can_evict_finished,
+            })
+        };
         for (room, stored, share_then, why) in [
             (900, stored(100_000, true), None, "finished mail goes first"),
             (900, None, None, "the mail is not counted yet"),

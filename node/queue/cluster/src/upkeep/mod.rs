@@ -15,7 +15,7 @@ use holdfast_ledger::customers::allowance;
 use holdfast_ledger::{Command, Effect, KvError, Reply, level, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::broadcast;
 use tokio::time::Instant;
@@ -147,8 +147,14 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
 async fn count_stored(replica: Replica) {
     let (view, begun) = (replica.view(), Instant::now());
     let counted = holdfast_system::blocking(move || {
-        let (most, can_give_way) = (allowance::most_stored(&view)?, query::can_give_way(&view)?);
-        Ok::<_, KvError>(Stored { most, can_give_way })
+        let (most, can_evict_finished) = (
+            allowance::most_stored(&view)?,
+            query::can_evict_finished(&view)?,
+        );
+        Ok::<_, KvError>(Stored {
+            most,
+            can_evict_finished,
+        })
     });
     match counted
         .await
@@ -204,7 +210,7 @@ async fn give_way(replica: Replica) {
 async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     // A node that catches up would ask for too much. A full one cannot catch up before there is room.
     let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
-    if is_behind || !query::can_give_way(&replica.view())? {
+    if is_behind || !query::can_evict_finished(&replica.view())? {
         return Ok(None);
     }
     let is_minority = is_tight_minority(replica).await;
@@ -259,7 +265,7 @@ pub(crate) async fn run_chores(replica: Replica) {
     let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut rounds = Rounds::of("chores");
+    let mut rounds = Ticker::of("chores");
     loop {
         rounds.after(every.tick()).await;
         let (bodies, is_tight) = (replica.bodies().clone(), replica.0.disk_space.is_tight());

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply, query};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Replica;
@@ -27,7 +27,7 @@ async fn sweep_state(replica: &Replica) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Rounds::of("sweep");
+    let mut rounds = Ticker::of("sweep");
     loop {
         rounds.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {

@@ -14,7 +14,7 @@ use std::time::Duration;
 use holdfast_ledger::Observation;
 use holdfast_mail::NodeId;
 use holdfast_system::select;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::health;
 use holdfast_transport::primary::health::{Compared, Failed};
 use holdfast_transport::primary::target::Unreachable;
@@ -258,7 +258,7 @@ impl DomainDelivery {
         let state = Arc::clone(&self.worker.state);
         let stop = self.worker.stop.clone();
         let mut flushes = state.flushes();
-        let mut rounds = Rounds::of("delivery");
+        let mut rounds = Ticker::of("delivery");
         loop {
             if state.flushes() != flushes {
                 flushes = state.flushes();

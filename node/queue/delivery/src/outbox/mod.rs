@@ -53,7 +53,7 @@ use holdfast_ledger::{Command, Effect, KvError, KvRead, Reply, Seq};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::relay::Relay;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::task::JoinSet;
@@ -162,7 +162,7 @@ impl Outbox {
         let mut effects_open = true;
         let mut ticks = interval(TURN_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut rounds = Rounds::of("outbox");
+        let mut rounds = Ticker::of("outbox");
         loop {
             let is_busy = self.is_busy();
             select! {

@@ -15,7 +15,7 @@ use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Ti
 use holdfast_net::dns::ascii;
 use holdfast_operations::notices::message::Letter;
 use holdfast_operations::notices::{event_type, webhook};
-use holdfast_operations::provider::brand::Letterhead;
+use holdfast_operations::provider::brand::Branding;
 use tokio::time::{Instant, timeout};
 
 use super::other_nodes::{Item, Sent};
@@ -279,7 +279,7 @@ async fn attempt(
     events: &[Event],
 ) -> Sent {
     let (cluster, portal) = (&context.cluster, context.ways.portal.as_deref());
-    let head = match Letterhead::read(&cluster.view()) {
+    let head = match Branding::read(&cluster.view()) {
         Ok(head) => head,
         Err(error) => return Sent::new(Outcome::Deferred, error),
     };

@@ -16,7 +16,7 @@ use holdfast_ledger::query::{self, queued_domains};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::health;
 use holdfast_transport::primary::server::Server;
 use holdfast_transport::primary::target::Destination;
@@ -133,7 +133,7 @@ impl Scheduler {
         let mut drained = self.cluster.drained();
         let is_drained = *drained.borrow_and_update();
         self.follow(is_drained).await;
-        let mut rounds = Rounds::of("leases");
+        let mut rounds = Ticker::of("leases");
         loop {
             let is_busy = rounds.is_awaited()
                 && (!self.acquiring.is_empty() || self.plan.waits_for_its_turn(Instant::now()));

@@ -18,7 +18,7 @@ use std::time::Duration;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_mail::{Address, Domain, ReversePath, Timestamp};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use parking_lot::Mutex;
 use tokio::time::MissedTickBehavior;
 
@@ -194,7 +194,7 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     });
     let mut ticks = tokio::time::interval(REPORT_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Rounds::of("deferred senders");
+    let mut rounds = Ticker::of("deferred senders");
     loop {
         rounds.after(ticks.tick()).await;
         let news = {

@@ -14,7 +14,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::{KvError, KvRead, Observation, SEEN_MAX, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep};
 use tokio_util::sync::CancellationToken;
@@ -92,7 +92,7 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     });
-    let mut rounds = Rounds::of("checks of primaries");
+    let mut rounds = Ticker::of("checks of primaries");
     loop {
         let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
         tokio::select! {

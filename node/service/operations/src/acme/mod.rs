@@ -36,7 +36,7 @@ use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::Timestamp;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -65,7 +65,7 @@ const APART: Duration = Duration::from_secs(600);
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Rounds::of("certificate");
+    let mut rounds = Ticker::of("certificate");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,

@@ -7,7 +7,7 @@ use futures::{StreamExt as _, stream};
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -45,7 +45,7 @@ pub(crate) trait Awaited: Sized + Send + 'static {
 pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
     let checking = async {
         let mut checked = Checked::new();
-        let mut rounds = Rounds::of("awaited records");
+        let mut rounds = Ticker::of("awaited records");
         loop {
             rounds.after(sleep(ROUND_DELAY)).await;
             if !cluster.is_acting_leader() {

@@ -22,7 +22,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit::{commit, deadline};
 use crate::mail_search::{self, Listed, State};
-use crate::provider::brand::Letterhead;
+use crate::provider::brand::Branding;
 use crate::{Error, Person};
 
 /// How long the cluster may take to accept the message.
@@ -132,7 +132,7 @@ async fn send_one(
     writer: Writer,
 ) -> Result<Tested, Error> {
     let (host, to) = (cluster.me().smtp_name.clone(), to.clone());
-    let head = Letterhead::read(&cluster.view())?;
+    let head = Branding::read(&cluster.view())?;
     let mut draft = cluster.acceptor().begin([&record.name]);
     let (id, at) = (draft.id(), cluster.time());
     let written = draft.write(Bytes::from(text(&head, &host, (&to, writer), id, at)));
@@ -212,7 +212,7 @@ fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Add
 }
 
 fn text(
-    head: &Letterhead,
+    head: &Branding,
     host: &str,
     (to, writer): (&Address, Writer),
     id: MessageId,
@@ -360,7 +360,7 @@ mod tests {
         let to = Address::parse("joe@a.example", false).unwrap();
         let id = MessageId::new(Timestamp(1), 2);
         let text = text(
-            &Letterhead::default(),
+            &Branding::default(),
             "mx1.ours.example",
             (&to, Writer::Stranger),
             id,

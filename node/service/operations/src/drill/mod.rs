@@ -45,7 +45,7 @@ use holdfast_ledger::members::drill::{
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -92,7 +92,7 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
     };
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Rounds::of("drills");
+    let mut rounds = Ticker::of("drills");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,

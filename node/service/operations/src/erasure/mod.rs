@@ -16,7 +16,7 @@ use holdfast_context::history::Whose;
 use holdfast_ledger::query::{self, LogPoint};
 use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 async fn lead(cluster: &Cluster) {
-    let mut rounds = Rounds::of("erasure");
+    let mut rounds = Ticker::of("erasure");
     loop {
         rounds.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = take_steps(cluster).await {
@@ -60,7 +60,7 @@ async fn take_steps(cluster: &Cluster) -> io::Result<()> {
 }
 
 async fn follow(cluster: &Cluster) {
-    let mut rounds = Rounds::of("wipe");
+    let mut rounds = Ticker::of("wipe");
     loop {
         rounds.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = wipe_if_due(cluster).await {

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use holdfast_mail::content::quoted_printable::Quoted;
 
 use super::message::encoded;
-use crate::provider::brand::{self, Letterhead};
+use crate::provider::brand::{self, Branding};
 
 /// Octets in one line of base64.
 const LINE_OCTETS: usize = 57;
@@ -34,7 +34,7 @@ struct Html<'a> {
     signature: &'a str,
 }
 
-impl Letterhead {
+impl Branding {
     /// The name in the field From. `otherwise` is for a provider without a name.
     pub(crate) fn sender(&self, otherwise: &str) -> String {
         match self.brand.name.as_str() {
@@ -125,7 +125,7 @@ mod tests {
     fn a_mail_program_shows_the_providers_name_logo_colour_and_contact() {
         let logo = [&b"\x89PNG"[..], &[7; 300]].concat();
         for name in ["Grün & <Co>", "A \"B\", \\C"] {
-            let mut head = Letterhead::default();
+            let mut head = Branding::default();
             (head.brand.name, head.brand.colour) = (name.to_owned(), "#7a1f5c".to_owned());
             head.brand.contact = "help@provider.example".to_owned();
             head.set_logo(logo.clone()).unwrap();

@@ -8,7 +8,7 @@ use holdfast_mail::{Address, BodyType, Domain, Envelope, Recipient};
 
 use super::branding::Paragraph;
 use crate::Error;
-use crate::provider::brand::Letterhead;
+use crate::provider::brand::Branding;
 
 const SUBJECT: &str = "Your inbox for when your mail server is down";
 
@@ -31,7 +31,7 @@ impl LinkMail {
     pub async fn send(self, cluster: &Cluster) -> Result<(), Error> {
         let (host, head) = (
             cluster.me().smtp_name.clone(),
-            Letterhead::read(&cluster.view())?,
+            Branding::read(&cluster.view())?,
         );
         let mut draft = cluster.acceptor().begin(self.to.domain());
         let (id, at) = (draft.id(), cluster.time());

@@ -8,7 +8,7 @@ use holdfast_mail::{Domain, Timestamp};
 use super::branding::Paragraph;
 use super::text::Text;
 use super::{event_id, event_type};
-use crate::provider::brand::Letterhead;
+use crate::provider::brand::Branding;
 
 /// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
 const WORD_OCTETS_MAX: usize = 39;
@@ -23,7 +23,7 @@ pub struct Letter<'a> {
     /// For the Message-ID: a name that is the same on all nodes.
     pub cluster: &'a str,
     pub portal: Option<&'a str>,
-    pub head: &'a Letterhead,
+    pub head: &'a Branding,
 }
 
 impl Letter<'_> {
@@ -125,7 +125,7 @@ mod tests {
             node: "mx1.example",
             cluster: "mx1.example",
             portal: Some("https://portal.example"),
-            head: &Letterhead::default(),
+            head: &Branding::default(),
         };
         let written = letter.write();
         assert!(written.is_ascii());

@@ -14,13 +14,13 @@ const CONTRAST_MIN: f64 = 4.5;
 
 /// The brand with its logo.
 #[derive(Clone, Debug, Default)]
-pub struct Letterhead {
+pub struct Branding {
     pub brand: Brand,
     /// Empty: there is none.
     pub logo: Vec<u8>,
 }
 
-impl Letterhead {
+impl Branding {
     pub fn read(view: &dyn KvRead) -> Result<Self, KvError> {
         Ok(Self {
             brand: query::brand(view)?,

@@ -18,7 +18,7 @@ use arc_swap::ArcSwapOption;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, level, query};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -46,7 +46,7 @@ pub struct Surveys(ArcSwapOption<Survey>);
 /// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToken) {
     let asking = async {
-        let mut rounds = Rounds::of("reports");
+        let mut rounds = Ticker::of("reports");
         loop {
             cluster.note_reports(&cluster.reports().await);
             rounds.after(sleep(ASK_EVERY)).await;
@@ -61,7 +61,7 @@ pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToke
 
 async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
     let (mut news, mut delay) = (None, SURVEY_DELAY_MIN);
-    let mut rounds = Rounds::of("survey");
+    let mut rounds = Ticker::of("survey");
     loop {
         rounds.after(sleep(delay)).await;
         let announces = cluster.is_acting_leader()

@@ -15,7 +15,7 @@ use holdfast_ledger::{Command, KvError, KvRead, Zone, ZoneCheck, ZoneRecord, lev
 use holdfast_mail::checkup::protection;
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_net::dns::Resolver;
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -61,7 +61,7 @@ struct Names {
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let watching = async {
         let mut known: Option<Names> = None;
-        let mut rounds = Rounds::of("zones");
+        let mut rounds = Ticker::of("zones");
         loop {
             let (hash, since) = (members_hash(&cluster.members()), cluster.time());
             let names = known

@@ -179,14 +179,14 @@ pub fn receive_session(
 
 /// How the domain's primary has accepted mail recently.
 pub fn health(kv: &dyn KvRead, domain: &Domain) -> Result<Health, KvError> {
-    Ok(health_and_habits(kv, domain)?.0)
+    Ok(health_and_history(kv, domain)?.0)
 }
 
 pub fn habits(kv: &dyn KvRead, domain: &Domain) -> Result<Habits, KvError> {
-    Ok(health_and_habits(kv, domain)?.1)
+    Ok(health_and_history(kv, domain)?.1)
 }
 
-pub(crate) fn health_and_habits(
+pub(crate) fn health_and_history(
     kv: &dyn KvRead,
     domain: &Domain,
 ) -> Result<(Health, Habits), KvError> {

@@ -103,7 +103,7 @@ pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<boo
 }
 
 /// Whether there is content that gives way to new mail.
-pub fn can_give_way(kv: &dyn KvRead) -> Result<bool, KvError> {
+pub fn can_evict_finished(kv: &dyn KvRead) -> Result<bool, KvError> {
     has_any(kv, &Rank::GIVING_WAY)
 }
 

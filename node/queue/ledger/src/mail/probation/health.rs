@@ -31,7 +31,7 @@ pub(crate) fn restart(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<
         return Ok(());
     }
     kv.delete(&tables::rounds(domain));
-    let (_, mut habits) = query::health_and_habits(kv, domain)?;
+    let (_, mut habits) = query::health_and_history(kv, domain)?;
     habits.end_row();
     put(kv, domain, restarted_at(when.at), habits);
     Ok(())
@@ -40,7 +40,7 @@ pub(crate) fn restart(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<
 /// An outage has ended. Mail that the server has accepted before a node reported that still counts.
 pub(crate) fn came_back(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<(), KvError> {
     if query::level(kv)? >= level::HABITS {
-        let (health, habits) = query::health_and_habits(kv, domain)?;
+        let (health, habits) = query::health_and_history(kv, domain)?;
         put(
             kv,
             domain,

@@ -42,7 +42,7 @@ impl RefusalJudge {
         books: &Books<'_>,
         outcomes: &[Outcome],
     ) -> Result<Self, KvError> {
-        let (mut health, mut habits) = query::health_and_habits(kv, books.domain)?;
+        let (mut health, mut habits) = query::health_and_history(kv, books.domain)?;
         let is_external = query::is_external(kv, books.domain)?;
         let has_habits = books.level >= level::HABITS && !is_external;
         // The end of a pause changes the domain's own row, but not those of its hosts.
@@ -196,7 +196,7 @@ impl RefusalJudge {
             kv.delete(&tables::health(domain));
             return Ok(());
         }
-        let (health, habits) = query::health_and_habits(kv, domain)?;
+        let (health, habits) = query::health_and_history(kv, domain)?;
         if self.health != health || self.habits != habits {
             health::put(kv, domain, self.health, self.habits);
         }

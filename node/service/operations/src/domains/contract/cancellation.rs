@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Reply, level, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
@@ -35,7 +35,7 @@ pub async fn begin(cluster: &Cluster, person: &Person, name: &str) -> Result<(),
 /// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let ending = async {
-        let mut rounds = Rounds::of("cancellations");
+        let mut rounds = Ticker::of("cancellations");
         loop {
             rounds.after(sleep(ROUND_DELAY)).await;
             if !cluster.is_acting_leader() {

@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, SourceRecord, level, query};
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_system::ticker::Rounds;
+use holdfast_system::ticker::Ticker;
 use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
@@ -33,7 +33,7 @@ const PAGE: usize = 256;
 /// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let fetching = async {
-        let (mut rounds, mut fetches) = (Rounds::of("sources of recipients"), Fetches::new());
+        let (mut rounds, mut fetches) = (Ticker::of("sources of recipients"), Fetches::new());
         let mut next_round = Instant::now() + ROUND_DELAY;
         loop {
             let is_busy = !fetches.tasks.is_empty();
