@@ -1,6 +1,7 @@
 //! The files that the package has beside the binary. `ops/dev/package-check` checks a built package.
 
 use std::fs;
+use std::path::Path;
 use std::process::{Command, Output};
 
 use crate::alone::{folder, read, repository, text};
@@ -76,7 +77,9 @@ fn every_file_of_the_package_is_there_and_is_looked_for_in_what_was_built() {
         files += 1;
         // The build makes the other files.
         if !from.contains("target/") && !from.contains('*') {
-            assert!(repository().join("ops").join(from).is_file(), "{from}");
+            // cargo-deb resolves a path from the folder of the manifest.
+            let file = Path::new(env!("CARGO_MANIFEST_DIR")).join(from);
+            assert!(file.is_file(), "{from}");
         }
         let name = from.rsplit('/').next().unwrap_or_default();
         let to = match (to.ends_with('/'), name.contains('*')) {
