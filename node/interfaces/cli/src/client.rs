@@ -4,13 +4,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 
+use holdfast_admin_proto::DomainName;
 use holdfast_admin_proto::admin_client::AdminClient;
 use holdfast_config::Config;
 use holdfast_net::grpc;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::operator_identity::OperatorIdentity;
 use tonic::transport::Channel;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Code, Response, Status, Streaming};
 
 use crate::cli::Global;
 use crate::failure::{Exit, Failure};
@@ -87,12 +88,12 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
             Failure::new(refused, "there is no identity file").fix("name one with --identity")
         );
     };
-    let pass = OperatorIdentity::read(&file).map_err(|error| {
+    let identity = OperatorIdentity::read(&file).map_err(|error| {
         Failure::new(&refused, error).fix(
             "name the file that `holdfast access grant` wrote with --identity, or ask an admin for a new one",
         )
     })?;
-    let ended = pass.expires().is_none_or(|at| {
+    let ended = identity.expires().is_none_or(|at| {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         now.is_ok_and(|now| u64::try_from(at).unwrap_or(0) <= now.as_secs())
     });
@@ -102,7 +103,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
             Failure::new(refused, why).fix("ask an admin for a new one: holdfast access grant")
         );
     }
-    let client = pass
+    let client = identity
         .client()
         .map_err(|error| Failure::new(&refused, error))?;
     // Connects first: a gRPC channel would hide the reason for a failure.
@@ -111,7 +112,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
             .exit(Exit::Unreachable)
             .fix("check that the address is a node's admin.listen, or try another node")
     };
-    let connecting = grpc::reach(address, PEOPLE, &client);
+    let connecting = grpc::reach(address, TLS_NAME, &client);
     match tokio::time::timeout(CONNECT_TIME_MAX, connecting).await {
         Ok(Ok(())) => {}
         // Another node would give the same TLS error.
@@ -126,7 +127,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
     }
     Ok(over(grpc::channel(
         address,
-        PEOPLE,
+        TLS_NAME,
         &client,
         &NodeFinder::default(),
     )))
@@ -140,7 +141,7 @@ fn over(channel: Channel) -> Client {
 }
 
 /// A name for TLS that every node accepts.
-const PEOPLE: &str = "people.holdfast.internal";
+const TLS_NAME: &str = "people.holdfast.internal";
 
 /// The node behind `socket`.
 pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
@@ -182,6 +183,17 @@ pub(crate) async fn answer<T>(
     }
 }
 
+/// As [`answer`], for a call that was awaited without a time limit.
+pub(crate) fn untimed<T>(failed: &str, reply: Result<Response<T>, Status>) -> Result<T, Failure> {
+    let reply = reply.map_err(|status| Failure::from_status(failed, &status))?;
+    Ok(reply.into_inner())
+}
+
+/// Waits for the next message of a stream, without a time limit.
+pub(crate) async fn next<T>(failed: &str, stream: &mut Streaming<T>) -> Result<Option<T>, Failure> {
+    untimed(failed, stream.message().await.map(Response::new))
+}
+
 /// A list that arrives in pages.
 pub(crate) enum Pages<T> {
     Coming(Box<Streaming<T>>),
@@ -220,8 +232,12 @@ impl<T> Pages<T> {
     }
 }
 
-pub(crate) fn request<T>(message: T) -> Request<T> {
-    Request::new(message)
+/// The request of all calls that need only a domain's name.
+pub(crate) fn by_name(name: &str) -> DomainName {
+    DomainName {
+        name: name.to_owned(),
+        dry_run: false,
+    }
 }
 
 fn socket(global: &Global) -> Result<PathBuf, Failure> {

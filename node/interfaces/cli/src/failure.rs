@@ -23,6 +23,13 @@ pub(crate) enum Exit {
     Removed = 7,
 }
 
+impl Exit {
+    /// The exit code of a command that checks something.
+    pub(crate) fn of_check(is_good: bool) -> Self {
+        if is_good { Self::Done } else { Self::Unhealthy }
+    }
+}
+
 impl From<Exit> for ExitCode {
     fn from(exit: Exit) -> Self {
         Self::from(exit as u8)

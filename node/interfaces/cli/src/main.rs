@@ -26,7 +26,6 @@ mod failure;
 mod messages;
 mod node;
 mod output;
-mod smtp_wire;
 mod status;
 
 use std::process::ExitCode;
@@ -85,14 +84,9 @@ async fn run(cli: Cli) -> Result<Exit, Failure> {
     let output = Output::new(cli.global.format());
     match carry_out(&cli.global, cli.command, output).await {
         Err(failure) if failure.exists() && cli.global.if_missing => {
-            if output.is_json() {
-                output.json(
-                    "unchanged/v1",
-                    &serde_json::json!({"changed": false, "why": failure.why()}),
-                )?;
-            } else {
-                output.line("It exists already. Nothing was changed.")?;
-            }
+            let value = serde_json::json!({"changed": false, "why": failure.why()});
+            let text = "It exists already. Nothing was changed.";
+            output.result("unchanged/v1", &value, text)?;
             Ok(Exit::Done)
         }
         outcome => outcome,

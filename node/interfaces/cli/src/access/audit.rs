@@ -29,11 +29,7 @@ pub(crate) struct Audit {
 pub(crate) async fn run(global: &Global, which: Audit, output: Output) -> Result<Exit, Failure> {
     let failed = "the audit log could not be read";
     let mut client = client::connect(global).await?;
-    let mut pages = client
-        .audit(client::request(Empty {}))
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
+    let mut pages = client::untimed(failed, client.audit(Empty {}).await)?;
     let wanted = |entry: &&Audited| {
         let domain = which.domain.as_deref().map(Domain::parse);
         let by = which.by.as_deref();
@@ -41,47 +37,32 @@ pub(crate) async fn run(global: &Global, which: Audit, output: Output) -> Result
             && by.is_none_or(|name| is_by(name, &entry.by))
     };
     let columns = ["WHEN", "WHO", "FROM", "DOMAIN", "WHAT", "MESSAGES"];
-    let mut table = output::table(&columns, &["MESSAGES"]);
-    while let Some(page) = pages
-        .message()
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-    {
+    let mut list = output.list("audit/v1", &columns, &["MESSAGES"]);
+    while let Some(page) = client::next(failed, &mut pages).await? {
         for entry in page.entries.iter().filter(wanted) {
-            if output.is_json() {
-                output.json(
-                    "audit/v1",
-                    &json!({
-                        "at": output::rfc3339(entry.at_ms),
-                        "by": entry.by,
-                        "from": entry.from,
-                        "what": entry.what,
-                        "domain": entry.domain,
-                        "messages": entry.ids,
-                    }),
-                )?;
-            } else {
-                table.add_row(vec![
-                    output::rfc3339(entry.at_ms).unwrap_or_default(),
-                    output::plain(&entry.by),
-                    output::plain(&entry.from),
-                    to_unicode(&entry.domain).into_owned(),
-                    output::plain(&entry.what),
-                    match entry.ids.len() {
-                        0 => String::new(),
-                        count => count.to_string(),
-                    },
-                ]);
-            }
+            let value = json!({
+                "at": output::rfc3339(entry.at_ms),
+                "by": entry.by,
+                "from": entry.from,
+                "what": entry.what,
+                "domain": entry.domain,
+                "messages": entry.ids,
+            });
+            let row = [
+                output::rfc3339(entry.at_ms).unwrap_or_default(),
+                output::plain(&entry.by),
+                output::plain(&entry.from),
+                to_unicode(&entry.domain).into_owned(),
+                output::plain(&entry.what),
+                match entry.ids.len() {
+                    0 => String::new(),
+                    count => count.to_string(),
+                },
+            ];
+            list.add(&value, row)?;
         }
     }
-    if !output.is_json() {
-        if table.is_empty() {
-            eprintln!("No such change yet.");
-        } else {
-            output.table(&table)?;
-        }
-    }
+    list.end("No such change yet.")?;
     Ok(Exit::Done)
 }
 

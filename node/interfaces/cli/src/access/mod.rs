@@ -65,7 +65,7 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
             role,
             out,
             valid_ms,
-        } => grant(&mut client, (name, role), &out, valid_ms, output).await?,
+        } => grant(&mut client, name, role, &out, valid_ms, output).await?,
         Access::Token(command) => token::run(&mut client, command, output).await?,
         Access::List => list(&mut client, output).await?,
         Access::Revoke { name, dry_run } => {
@@ -73,22 +73,17 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
                 name: name.clone(),
                 dry_run,
             };
-            client::answer(
-                &format!("the access of {name} was not revoked"),
-                client.access_revoke(client::request(asked)),
-            )
-            .await
-            .map_err(|failure| failure.of("access", &name))?;
-            if output.is_json() {
-                output.json(
-                    "access-revoke/v1",
-                    &json!({"name": name, "dry_run": dry_run}),
-                )?;
-            } else if dry_run {
-                output.line(format!("{name} would lose access. Nothing was changed."))?;
+            let failed = format!("the access of {name} was not revoked");
+            client::answer(&failed, client.access_revoke(asked))
+                .await
+                .map_err(|failure| failure.of("access", &name))?;
+            let value = json!({"name": name, "dry_run": dry_run});
+            let text = if dry_run {
+                format!("{name} would lose access. Nothing was changed.")
             } else {
-                output.line(format!("The access of {name} has ended."))?;
-            }
+                format!("The access of {name} has ended.")
+            };
+            output.result("access-revoke/v1", &value, &text)?;
         }
     }
     Ok(Exit::Done)
@@ -97,7 +92,8 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
 /// Makes the key on this machine. A node gets only the request for a certificate.
 async fn grant(
     client: &mut Client,
-    (name, role): (String, String),
+    name: String,
+    role: String,
     out: &Path,
     valid_ms: u64,
     output: Output,
@@ -122,7 +118,7 @@ async fn grant(
             valid_seconds: (valid_ms / 1000).max(1),
             certificate_request: request.into(),
         };
-        let reply = client::answer(&failed, client.access_grant(client::request(asked))).await?;
+        let reply = client::answer(&failed, client.access_grant(asked)).await?;
         Ok::<_, Failure>((key, reply))
     };
     let (key, reply) = match granted.await {
@@ -133,27 +129,24 @@ async fn grant(
             return Err(failure);
         }
     };
-    let pass = OperatorIdentity {
+    let identity = OperatorIdentity {
         certificate: reply.certificate.to_vec(),
         key,
         authority: reply.ca_certificate.to_vec(),
     };
-    file.write_all(pass.to_pem().as_bytes())
+    file.write_all(identity.to_pem().as_bytes())
         .and_then(|()| file.sync_all())
         .map_err(unwritten)?;
     let expires_at = output::rfc3339(reply.expires_at_ms);
     if output.is_json() {
-        output.json(
-            "access-grant/v1",
-            &json!({
-                "name": name,
-                "role": role,
-                "file": out,
-                "expires_at": expires_at,
-                "replaced": reply.replaced,
-            }),
-        )?;
-        return Ok(());
+        let value = json!({
+            "name": name,
+            "role": role,
+            "file": out,
+            "expires_at": expires_at,
+            "replaced": reply.replaced,
+        });
+        return output.json("access-grant/v1", &value);
     }
     output.line(format!(
         "{name} has access as {role} until {}. The identity file is {}.",
@@ -171,51 +164,27 @@ async fn grant(
 }
 
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let list = client::answer(
-        "the access list could not be read",
-        client.accesses(client::request(Empty {})),
+    let failed = "the access list could not be read";
+    let all = client::answer(failed, client.accesses(Empty {})).await?;
+    let columns = ["NAME", "ROLE", "SINCE", "UNTIL", "REMARK"];
+    let mut list = output.list("access/v1", &columns, &[]);
+    for access in all.list {
+        let since = output::rfc3339(access.granted_at_ms);
+        let until = output::rfc3339(access.expires_at_ms);
+        let value = json!({
+            "name": access.name,
+            "role": access.role,
+            "granted_at": since,
+            "expires_at": until,
+            "old_authority": access.old_authority,
+        });
+        let remark = access
+            .old_authority
+            .then(|| "from the old authority: grant again".to_owned());
+        let [since, until, remark] = [since, until, remark].map(Option::unwrap_or_default);
+        list.add(&value, [access.name, access.role, since, until, remark])?;
+    }
+    list.end(
+        "No operator has access from another machine. To grant it: holdfast access grant --help",
     )
-    .await?
-    .list;
-    let mut table = output::table(&["NAME", "ROLE", "SINCE", "UNTIL", "REMARK"], &[]);
-    for access in &list {
-        let (since, until) = (
-            output::rfc3339(access.granted_at_ms),
-            output::rfc3339(access.expires_at_ms),
-        );
-        if output.is_json() {
-            output.json(
-                "access/v1",
-                &json!({
-                    "name": access.name,
-                    "role": access.role,
-                    "granted_at": since,
-                    "expires_at": until,
-                    "old_authority": access.old_authority,
-                }),
-            )?;
-        } else {
-            table.add_row(vec![
-                access.name.clone(),
-                access.role.clone(),
-                since.unwrap_or_default(),
-                until.unwrap_or_default(),
-                if access.old_authority {
-                    "from the old authority: grant again".to_owned()
-                } else {
-                    String::new()
-                },
-            ]);
-        }
-    }
-    if !output.is_json() {
-        if list.is_empty() {
-            eprintln!(
-                "No operator has access from another machine. To grant it: holdfast access grant --help"
-            );
-        } else {
-            output.table(&table)?;
-        }
-    }
-    Ok(())
 }

@@ -55,70 +55,49 @@ pub(super) async fn run(
             networks,
             valid_ms,
         } => {
-            let asked = client::request(OperatorTokenAddRequest {
+            let asked = OperatorTokenAddRequest {
                 name,
                 scopes,
                 networks,
                 valid_ms: valid_ms.unwrap_or(0),
-            });
+            };
             let made =
                 client::answer("no token was created", client.operator_token_add(asked)).await?;
-            if output.is_json() {
-                return Ok(output.json(
-                    "access-token-add/v1",
-                    &json!({"name": made.id, "token": made.token}),
-                )?);
-            }
             // Standard output has only the token, for $(...).
-            eprintln!("Token {}, shown once:", made.id);
-            Ok(output.line(made.token)?)
+            output.remark(&format!("Token {}, shown once:", made.id));
+            let value = json!({"name": made.id, "token": made.token});
+            output.result("access-token-add/v1", &value, &made.token)
         }
         Token::List => list(client, output).await,
         Token::Remove { name } => {
-            let asked = client::request(RevokeRequest {
+            let asked = RevokeRequest {
                 name: name.clone(),
                 dry_run: false,
-            });
+            };
             let failed = format!("the token {name} was not removed");
             client::answer(&failed, client.operator_token_remove(asked)).await?;
-            if output.is_json() {
-                return Ok(output.json("access-token-remove/v1", &json!({"name": name}))?);
-            }
-            Ok(output.line(format!("The token {name} no longer works."))?)
+            let text = format!("The token {name} no longer works.");
+            output.result("access-token-remove/v1", &json!({"name": name}), &text)
         }
     }
 }
 
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let asked = client.operator_tokens(client::request(Empty {}));
-    let tokens = client::answer("the tokens could not be read", asked)
-        .await?
-        .tokens;
-    let mut table = output::table(&["NAME", "SCOPES", "NETWORKS", "EXPIRES"], &[]);
-    for token in tokens {
-        let expires_at = output::rfc3339(token.expires_at_ms).filter(|_| token.expires_at_ms != 0);
-        if output.is_json() {
-            let value = json!({"name": token.name, "scopes": token.scopes, "networks": token.networks, "expires_at": expires_at});
-            output.json("access-token/v1", &value)?;
-        }
+    let asked = client.operator_tokens(Empty {});
+    let all = client::answer("the tokens could not be read", asked).await?;
+    let columns = ["NAME", "SCOPES", "NETWORKS", "EXPIRES"];
+    let mut list = output.list("access-token/v1", &columns, &[]);
+    for token in all.tokens {
+        let expires_at = output::time(token.expires_at_ms);
+        let value = json!({"name": token.name, "scopes": token.scopes, "networks": token.networks, "expires_at": expires_at});
+        let scopes = token.scopes.join(", ");
         let networks = if token.networks.is_empty() {
             "all".to_owned()
         } else {
             token.networks.join(", ")
         };
-        table.add_row([
-            token.name,
-            token.scopes.join(", "),
-            networks,
-            expires_at.unwrap_or_else(|| "never".to_owned()),
-        ]);
+        let expires = expires_at.unwrap_or_else(|| "never".to_owned());
+        list.add(&value, [token.name, scopes, networks, expires])?;
     }
-    if output.is_json() {
-        return Ok(());
-    }
-    if table.is_empty() {
-        eprintln!("No token yet. Add one: holdfast access token add NAME --scope SCOPE");
-        return Ok(());
-    }
-    Ok(output.table(&table)?)
+    list.end("No token yet. Add one: holdfast access token add NAME --scope SCOPE")
 }

@@ -15,7 +15,8 @@ const SETTINGS: &str = include_str!("../../../../../ops/manual/settings.md");
 
 pub(crate) fn run(dir: &Path, output: Output) -> Result<Exit, Failure> {
     let failed = |error| Failure::new(format!("{} could not be written", dir.display()), error);
-    let (pages, completions) = (dir.join("man"), dir.join("completions"));
+    let pages = dir.join("man");
+    let completions = dir.join("completions");
     fs::create_dir_all(&pages).map_err(failed)?;
     fs::create_dir_all(&completions).map_err(failed)?;
     for shell in [Shell::Bash, Shell::Fish, Shell::Zsh] {

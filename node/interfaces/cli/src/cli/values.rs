@@ -28,6 +28,12 @@ pub(crate) fn time_span(text: &str) -> Result<Duration, NoSpan> {
     }
 }
 
+/// The word that is typed for a value. The nodes read the same word.
+pub(crate) fn word(value: impl clap::ValueEnum) -> String {
+    let value = value.to_possible_value();
+    value.map_or_else(String::new, |value| value.get_name().to_owned())
+}
+
 /// A time in the past: so long ago, or a moment in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Past {

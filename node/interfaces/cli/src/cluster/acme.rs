@@ -86,7 +86,7 @@ pub(crate) async fn run(
                 }),
                 dry_run,
             };
-            set(client, "the orders were not changed", asked).await?;
+            client::answer("the orders were not changed", client.acme_set(asked)).await?;
             if output.is_json() {
                 let done = json!({"directory": directory, "dry_run": dry_run});
                 output.json("cluster-acme-use/v1", &done)?;
@@ -109,7 +109,7 @@ pub(crate) async fn run(
                 directory: None,
                 dry_run,
             };
-            set(client, "the orders were not changed", asked).await?;
+            client::answer("the orders were not changed", client.acme_set(asked)).await?;
             if output.is_json() {
                 output.json("cluster-acme-stop/v1", &json!({"dry_run": dry_run}))?;
             } else if dry_run {
@@ -140,11 +140,6 @@ fn read(file: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-async fn set(client: &mut Client, failed: &str, asked: AcmeSetRequest) -> Result<(), Failure> {
-    client::answer(failed, client.acme_set(client::request(asked))).await?;
-    Ok(())
-}
-
 /// `after_ms`: when the new key is used.
 async fn new_key(
     client: &mut Client,
@@ -153,26 +148,19 @@ async fn new_key(
     output: Output,
 ) -> Result<(), Failure> {
     let asked = AcmeNewKeyRequest { after_ms, dry_run };
-    let next = client::answer(
-        "the certificate keeps its key",
-        client.acme_new_key(client::request(asked)),
-    )
-    .await?;
-    let use_at = time(next.use_at_ms).unwrap_or_default();
+    let failed = "the certificate keeps its key";
+    let next = client::answer(failed, client.acme_new_key(asked)).await?;
+    let use_at = output::time(next.use_at_ms).unwrap_or_default();
     if output.is_json() {
         let done = json!({"use_at": use_at, "tlsa": next.tlsa, "dry_run": dry_run});
-        output.json("cluster-acme-new-key/v1", &done)?;
-        return Ok(());
+        return output.json("cluster-acme-new-key/v1", &done);
     }
     if dry_run {
-        output.line(format!(
+        return output.line(format!(
             "The certificate would have another key from {use_at} on. Nothing was changed."
-        ))?;
-        return Ok(());
+        ));
     }
-    for record in &next.tlsa {
-        output.line(record)?;
-    }
+    output.lines(&next.tlsa)?;
     eprintln!(
         "The certificate has another key from {use_at} on. If you publish TLSA records, add these now, and keep the old \
          ones until then."
@@ -181,11 +169,8 @@ async fn new_key(
 }
 
 async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let shown = client::answer(
-        "the orders could not be read",
-        client.acme_show(client::request(Empty {})),
-    )
-    .await?;
+    let failed = "the orders could not be read";
+    let shown = client::answer(failed, client.acme_show(Empty {})).await?;
     if output.is_json() {
         let certificate = shown.certificate.as_ref().map(|certificate| {
             json!({
@@ -196,27 +181,24 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
             })
         });
         let directory = shown.directory.as_ref();
-        output.json(
-            "cluster-acme/v1",
-            &json!({
-                "directory": directory.map(|it| &it.url),
-                "contacts": directory.map(|it| &it.contacts),
-                "own_authorities": directory.is_some_and(|it| !it.authorities.is_empty()),
-                "has_account": shown.has_account,
-                "names": shown.names,
-                "certificate": certificate,
-                "tries": shown.tries,
-                "tried_at": time(shown.tried_at_ms),
-                "why": (!shown.why.is_empty()).then_some(&shown.why),
-                "due_at": time(shown.due_at_ms),
-                "tlsa": shown.tlsa,
-                "next_key": shown.next_key.as_ref().map(|next| json!({
-                    "use_at": time(next.use_at_ms),
-                    "tlsa": next.tlsa,
-                })),
-            }),
-        )?;
-        return Ok(());
+        let value = json!({
+            "directory": directory.map(|it| &it.url),
+            "contacts": directory.map(|it| &it.contacts),
+            "own_authorities": directory.is_some_and(|it| !it.authorities.is_empty()),
+            "has_account": shown.has_account,
+            "names": shown.names,
+            "certificate": certificate,
+            "tries": shown.tries,
+            "tried_at": output::time(shown.tried_at_ms),
+            "why": output::non_empty(&shown.why),
+            "due_at": output::time(shown.due_at_ms),
+            "tlsa": shown.tlsa,
+            "next_key": shown.next_key.as_ref().map(|next| json!({
+                "use_at": output::time(next.use_at_ms),
+                "tlsa": next.tlsa,
+            })),
+        });
+        return output.json("cluster-acme/v1", &value);
     }
     let Some(directory) = &shown.directory else {
         eprintln!("The cluster orders no certificate. To begin: holdfast cluster acme use --help");
@@ -235,7 +217,7 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
         );
     }
     row("nodes' names", shown.names.join(", "));
-    let at = |ms| time(ms).unwrap_or_default();
+    let at = |ms| output::time(ms).unwrap_or_default();
     match &shown.certificate {
         Some(certificate) => {
             row("certificate for", certificate.names.join(", "));
@@ -265,13 +247,8 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-/// None for zero, which means that there is no such time.
-fn time(ms: u64) -> Option<String> {
-    output::rfc3339(ms).filter(|_| ms > 0)
-}
-
 fn next(shown: &AcmeReply) -> String {
-    let due = time(shown.due_at_ms);
+    let due = output::time(shown.due_at_ms);
     match (due, shown.tries, shown.why.is_empty()) {
         (None, ..) => "now".to_owned(),
         (Some(due), 0, _) => due,

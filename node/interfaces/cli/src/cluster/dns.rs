@@ -12,26 +12,25 @@ const NAMED_MAX: usize = 10;
 
 /// Prints the records that publish the nodes' addresses.
 pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let request = client::request(ClusterDnsRequest { without_dns: false });
+    let request = ClusterDnsRequest { without_dns: false };
     let failed = "the nodes' addresses are not known";
     let dns = client::answer(failed, client.cluster_dns(request)).await?;
     if output.is_json() {
-        let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
         let records = dns.records.iter();
         let records = records.map(|it| json!({"name": it.name, "text": it.text}));
         let nodes = dns.nodes.iter().map(|node| {
-            let missing = text(&node.missing);
+            let missing = output::non_empty(&node.missing);
             json!({"host": node.host, "addresses": node.addresses, "missing": missing})
         });
         let value = json!({
             "name": dns.name,
             "records": records.collect::<Vec<_>>(),
             "nodes": nodes.collect::<Vec<_>>(),
-            "unpublished": text(&dns.unpublished),
+            "unpublished": output::non_empty(&dns.unpublished),
             "domains": dns.domains,
             "domains_more": dns.domains_more,
         });
-        return Ok(output.json("cluster-dns/v1", &value)?);
+        return output.json("cluster-dns/v1", &value);
     }
     for record in &dns.records {
         output.line(&record.line)?;
@@ -50,7 +49,7 @@ pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), F
 
 /// Says which domains depend on the nodes' addresses, if there are any.
 pub(super) async fn dependents(client: &mut Client) {
-    let request = client::request(ClusterDnsRequest { without_dns: true });
+    let request = ClusterDnsRequest { without_dns: true };
     let failed = "the domains are not known";
     // An older node does not know the question, and a node without a cluster has no domains.
     if let Ok(dns) = client::answer(failed, client.cluster_dns(request)).await {

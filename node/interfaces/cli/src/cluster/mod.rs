@@ -171,27 +171,25 @@ pub(crate) async fn run(
 }
 
 async fn nodes_back(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let asked = client.nodes_back(client::request(Empty {}));
+    let asked = client.nodes_back(Empty {});
     let done = client::answer("the zones are not checked yet", asked).await?;
-    if output.is_json() {
-        let value = json!({"was_waiting": done.was_waiting});
-        return Ok(output.json("cluster-nodes-back/v1", &value)?);
-    }
-    Ok(output.line(if done.was_waiting {
+    let value = json!({"was_waiting": done.was_waiting});
+    let text = if done.was_waiting {
         "Zones are checked again. Customers whose zones name a node that is not back are told to change them."
     } else {
         "The cluster does not wait for nodes. Nothing was changed."
-    })?)
+    };
+    output.result("cluster-nodes-back/v1", &value, text)
 }
 
 async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let asked = client.init(client::request(InitRequest {}));
+    let asked = client.init(InitRequest {});
     let made = client::answer("no cluster was created", asked)
         .await
         .map_err(|failure| failure.or_perhaps("the cluster may have been created"))?;
     if output.is_json() {
         let value = json!({"cluster_id": made.cluster_id, "node_id": made.node_id});
-        return Ok(output.json("cluster-init/v1", &value)?);
+        return output.json("cluster-init/v1", &value);
     }
     output.line(format!(
         "Cluster {} created. This node is its first member, with id {}.",
@@ -203,12 +201,12 @@ async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
 
 async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<(), Failure> {
     let ttl_seconds = ttl.as_secs();
-    let asked = client.invite(client::request(InviteRequest { ttl_seconds }));
+    let asked = client.invite(InviteRequest { ttl_seconds });
     let made = client::answer("no token was created", asked).await?;
     let expires_at = output::rfc3339(made.expires_at_ms);
     if output.is_json() {
         let value = json!({"token": made.token, "expires_at": expires_at});
-        return Ok(output.json("cluster-invite/v1", &value)?);
+        return output.json("cluster-invite/v1", &value);
     }
     output.line(&made.token)?;
     eprintln!(
@@ -223,18 +221,14 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
 
 async fn join(client: &mut Client, token: String, output: Output) -> Result<(), Failure> {
     let token = read_token(token)?;
-    let begun = client.join(client::request(JoinRequest { token })).await;
+    let begun = client.join(JoinRequest { token }).await;
     let node_id = follow("this node did not join", begun, on_stderr)
         .await
         .map_err(|failure| {
             failure.or_perhaps("this node may have joined, and does not take mail yet")
         })?;
-    if output.is_json() {
-        return Ok(output.json("cluster-join/v1", &json!({"node_id": node_id}))?);
-    }
-    Ok(output.line(format!(
-        "This node has joined the cluster, with id {node_id}."
-    ))?)
+    let text = format!("This node has joined the cluster, with id {node_id}.");
+    output.result("cluster-join/v1", &json!({"node_id": node_id}), &text)
 }
 
 /// A token takes a few hundred bytes.
@@ -257,11 +251,9 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
     let Leave { node, dry_run, yes } = command;
     let failed = format!("{node} was not removed");
     name_use::warn(client, &node, Absence::ForGood).await;
-    let asked = |dry_run| {
-        client::request(LeaveRequest {
-            node: node.clone(),
-            dry_run,
-        })
+    let asked = |dry_run| LeaveRequest {
+        node: node.clone(),
+        dry_run,
     };
     if !dry_run {
         // A refusal comes before any question or progress.
@@ -271,22 +263,20 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
         if must_ask(yes) {
             let status = status::ask(client).await?;
             if !confirmed(&what_leaves(&status, &node, &without))? {
-                return Ok(output.line("Nothing was changed.")?);
+                return output.line("Nothing was changed.");
             }
         }
     }
     follow(&failed, client.leave(asked(dry_run)).await, on_stderr)
         .await
         .map_err(|failure| failure.or_perhaps(format!("{node} may have been removed")))?;
-    if output.is_json() {
-        let value = json!({"node": node, "dry_run": dry_run});
-        return Ok(output.json("cluster-leave/v1", &value)?);
-    }
-    Ok(output.line(if dry_run {
+    let value = json!({"node": node, "dry_run": dry_run});
+    let text = if dry_run {
         format!("{node} can be removed. Nothing was changed.")
     } else {
         format!("{node} was removed from the cluster.")
-    })?)
+    };
+    output.result("cluster-leave/v1", &value, &text)
 }
 
 /// The node that a name or an id stands for, and the consequences.
@@ -330,16 +320,14 @@ async fn rotate_ca(
         on_stderr(line);
         line.clone_into(&mut last);
     };
-    follow(failed, client.rotate_ca(client::request(asked)).await, show).await?;
-    if output.is_json() {
-        let value = json!({"finished": finish && !dry_run, "dry_run": dry_run, "says": last});
-        return Ok(output.json("cluster-rotate-ca/v1", &value)?);
-    }
-    Ok(output.line(match (dry_run, finish) {
+    follow(failed, client.rotate_ca(asked).await, show).await?;
+    let value = json!({"finished": finish && !dry_run, "dry_run": dry_run, "says": last});
+    let text = match (dry_run, finish) {
         (true, _) => "Nothing was changed.",
         (false, true) => "The new certificate authority is the only one.",
         (false, false) => "Both certificate authorities are trusted.",
-    })?)
+    };
+    output.result("cluster-rotate-ca/v1", &value, text)
 }
 
 async fn transfer_leader(
@@ -348,23 +336,21 @@ async fn transfer_leader(
     dry_run: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    let asked = client::request(TransferRequest {
+    let asked = TransferRequest {
         node: node.unwrap_or_default(),
         dry_run,
-    });
+    };
     let begun = client.transfer_leader(asked).await;
     follow("the leader was not changed", begun, on_stderr).await?;
     let status = status::ask(client).await?;
     let leader = status::leader(&status).map(|node| node.name.as_str());
-    if output.is_json() {
-        let value = json!({"leader": leader, "dry_run": dry_run});
-        return Ok(output.json("cluster-transfer-leader/v1", &value)?);
-    }
-    Ok(output.line(if dry_run {
+    let value = json!({"leader": leader, "dry_run": dry_run});
+    let text = if dry_run {
         "Nothing was changed.".to_owned()
     } else {
         format!("The leader is {}.", leader.unwrap_or("not known yet"))
-    })?)
+    };
+    output.result("cluster-transfer-leader/v1", &value, &text)
 }
 
 async fn finalize_upgrade(
@@ -372,14 +358,12 @@ async fn finalize_upgrade(
     dry_run: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    let asked = client.finalize_upgrade(client::request(FinalizeRequest { dry_run }));
+    let asked = client.finalize_upgrade(FinalizeRequest { dry_run });
     let made = client::answer("the upgrade was not finalized", asked).await?;
-    let (before, level) = (made.before, made.level);
-    if output.is_json() {
-        let value = json!({"before": before, "level": level, "dry_run": dry_run});
-        return Ok(output.json("cluster-finalize-upgrade/v1", &value)?);
-    }
-    Ok(output.line(match (before == level, dry_run) {
+    let before = made.before;
+    let level = made.level;
+    let value = json!({"before": before, "level": level, "dry_run": dry_run});
+    let text = match (before == level, dry_run) {
         (true, _) => format!(
             "Nothing to finalize: the cluster is at feature level {level}, the highest that its nodes support."
         ),
@@ -390,7 +374,8 @@ async fn finalize_upgrade(
             "The cluster is at feature level {level} now. Versions that support only level {before} cannot run in it \
              any more."
         ),
-    })?)
+    };
+    output.result("cluster-finalize-upgrade/v1", &value, &text)
 }
 
 #[cfg(test)]

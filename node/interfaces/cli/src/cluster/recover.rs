@@ -113,8 +113,7 @@ fn inspect(stopped: &Stopped, failed: &str, output: Output) -> Result<(), Failur
             "held_messages": stored.messages,
             "held_bytes": stored.bytes,
         });
-        output.json("recover-inspect/v1", &value)?;
-        return Ok(());
+        return output.json("recover-inspect/v1", &value);
     }
     output.line(format!(
         "{}: the log goes to entry {} (term {}); {}, {}.",
@@ -201,15 +200,15 @@ async fn replace_data(
 }
 
 pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Result<(), Failure> {
-    let (merged, is_rehearsal) = (&restored.merged, restored.purpose == Purpose::Rehearsal);
+    let merged = &restored.merged;
+    let is_rehearsal = restored.purpose == Purpose::Rehearsal;
     if output.is_json() {
         let mut value = merged_json(merged);
         value["cluster_id"] = hex(&restored.cluster_id).into();
         value["node_id"] = restored.node.0.into();
         value["bodies"] = restored.bodies.into();
         value["rehearsal"] = is_rehearsal.into();
-        output.json("restore/v1", &value)?;
-        return Ok(());
+        return output.json("restore/v1", &value);
     }
     show_merged(merged, output)?;
     output.line(format!(
@@ -217,10 +216,10 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
         hex(&restored.cluster_id)
     ))?;
     if is_rehearsal {
-        return Ok(output.line(
+        return output.line(
             "This is a rehearsal: the cluster opens all data, but accepts no mail, sends and fetches nothing, and lets \
              nothing expire. To end it, stop the node and delete its data directory.",
-        )?);
+        );
     }
     show_notifications(merged, output)?;
     if merged.sorted.put_on_hold > 0 && !deliver {
@@ -242,8 +241,7 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
     output.line(format!(
         "For a day, no customer is told to change the zone. If the nodes are back sooner: {finalize}holdfast cluster \
          nodes-back"
-    ))?;
-    Ok(())
+    ))
 }
 
 fn show_notifications(merged: &Merged, output: Output) -> Result<(), Failure> {

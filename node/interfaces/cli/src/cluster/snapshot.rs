@@ -80,7 +80,8 @@ pub(crate) async fn run(
             stopped: false,
         } if is_standard(&file) => save_to_pipe(global).await?,
         Snapshot::Save { file, .. } if is_standard(&file) => {
-            let (out, data) = (pipe_out()?, Data::of(global, NO_BACKUP)?);
+            let out = pipe_out()?;
+            let data = Data::of(global, NO_BACKUP)?;
             let saved = data.read(NO_BACKUP).and_then(|stopped| {
                 let saved = stopped.write(out);
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
@@ -218,10 +219,8 @@ async fn receive(
     client: &mut Client,
     mut write: impl FnMut(&[u8]) -> Result<(), Failure>,
 ) -> Result<(), Failure> {
-    let failed = |status| Failure::from_status(NO_BACKUP, &status);
-    let begun = client.snapshot_save(client::request(Empty {})).await;
-    let mut pieces = begun.map_err(failed)?.into_inner();
-    while let Some(piece) = pieces.message().await.map_err(failed)? {
+    let mut pieces = client::untimed(NO_BACKUP, client.snapshot_save(Empty {}).await)?;
+    while let Some(piece) = client::next(NO_BACKUP, &mut pieces).await? {
         write(&piece.bytes)?;
     }
     Ok(())
@@ -279,11 +278,7 @@ fn unusable(file: &Path, error: &io::Error) -> Failure {
 
 fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure> {
     let head = &contents.head;
-    if output.is_json() {
-        output.json("snapshot/v1", &as_json(file, contents))?;
-        return Ok(());
-    }
-    output.line(format!(
+    let text = format!(
         "{}: cluster {} up to entry {}, written by {} at {}; {} rows, {}, {}. The backup is complete.",
         file.display(),
         hex(&head.cluster_id),
@@ -293,8 +288,8 @@ fn show(file: &Path, contents: &Contents, output: Output) -> Result<(), Failure>
         contents.rows,
         output::count(contents.bodies.len() as u64, "message body"),
         output::bytes(contents.bytes)
-    ))?;
-    Ok(())
+    );
+    output.result("snapshot/v1", &as_json(file, contents), &text)
 }
 
 fn as_json(file: &Path, contents: &Contents) -> Value {

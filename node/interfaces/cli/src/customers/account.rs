@@ -155,17 +155,12 @@ pub(crate) async fn run(
             password_file,
             ..
         } => {
-            let password = password(password_file.as_deref())?;
-            add_operator(
-                &mut client,
-                OperatorAddRequest {
-                    name,
-                    role,
-                    password,
-                },
-                output,
-            )
-            .await?;
+            let request = OperatorAddRequest {
+                name,
+                role,
+                password: password(password_file.as_deref())?,
+            };
+            add_operator(&mut client, request, output).await?;
         }
         Account::Add {
             name,
@@ -286,20 +281,16 @@ async fn set(
 ) -> Result<(), Failure> {
     let failed = format!("the account {name} was not {done}");
     let domains = request.domains.join(", ");
-    let asked = client::answer(&failed, client.account_set(client::request(request))).await;
+    let asked = client::answer(&failed, client.account_set(request)).await;
     let asked = asked.map_err(|failure| failure.of("account", name).of("domain", &domains));
     let reply = asked?;
-    if output.is_json() {
-        let made_up = (!reply.password.is_empty()).then_some(reply.password);
-        let value = json!({"name": name, "done": done, "password": made_up});
-        return Ok(output.json("account-set/v1", &value)?);
+    let made_up = output::non_empty(&reply.password);
+    if made_up.is_some() {
+        // Standard output has only the password, for $(...).
+        output.remark(&format!("{sentence} Password, shown once:"));
     }
-    if reply.password.is_empty() {
-        return Ok(output.line(sentence)?);
-    }
-    // Standard output has only the password, for $(...).
-    eprintln!("{sentence} Password, shown once:");
-    Ok(output.line(reply.password)?)
+    let value = json!({"name": name, "done": done, "password": made_up});
+    output.result("account-set/v1", &value, made_up.unwrap_or(sentence))
 }
 
 async fn add_operator(
@@ -309,41 +300,30 @@ async fn add_operator(
 ) -> Result<(), Failure> {
     let name = request.name.clone();
     let failed = format!("the account {name} was not added");
-    let made = client::answer(&failed, client.operator_add(client::request(request))).await?;
+    let made = client::answer(&failed, client.operator_add(request)).await?;
     let password = Some(made.password).filter(|it| !it.is_empty());
     if output.is_json() {
         let value = json!({"name": name, "done": "added", "password": password, "second_factor": made.second_factor});
-        return Ok(output.json("account-set/v1", &value)?);
+        return output.json("account-set/v1", &value);
     }
     eprintln!("Account {name} added for the console. This is shown once:");
     if let Some(password) = password {
         output.line(format!("password: {password}"))?;
     }
-    Ok(output.line(format!("for the authenticator: {}", made.second_factor))?)
+    output.line(format!("for the authenticator: {}", made.second_factor))
 }
 
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     let failed = "the accounts could not be read";
     let columns = ["NAME", "DOMAINS", "STATE", "2FA", "TOKENS", "LAST SIGN-IN"];
-    let mut table = output::table(&columns, &["TOKENS"]);
+    let mut list = output.list("account/v1", &columns, &["TOKENS"]);
     let mut pages = accounts(client, "", failed).await?;
     while let Some(page) = pages.next(failed).await? {
         for account in &page.accounts {
-            if output.is_json() {
-                output.json("account/v1", &as_json(account))?
-            } else {
-                table.add_row(row(account, Now(page.now_ms)));
-            }
+            list.add(&as_json(account), row(account, Now(page.now_ms)))?;
         }
     }
-    if output.is_json() {
-        return Ok(());
-    }
-    if table.is_empty() {
-        eprintln!("No account yet. Add one: holdfast account add NAME --domain DOMAIN");
-        return Ok(());
-    }
-    Ok(output.table(&table)?)
+    list.end("No account yet. Add one: holdfast account add NAME --domain DOMAIN")
 }
 
 /// All accounts, or only the one with this name. An older node sends all in any case.
@@ -356,8 +336,8 @@ async fn accounts(
     let mut older = client.clone();
     client::pages(
         failed,
-        client.account_pages(client::request(AccountName { name })),
-        older.accounts(client::request(Empty {})),
+        client.account_pages(AccountName { name }),
+        older.accounts(Empty {}),
     )
     .await
 }
@@ -410,14 +390,11 @@ async fn token(client: &mut Client, command: Token, output: Output) -> Result<()
                 valid_ms: valid_ms.unwrap_or(0),
             };
             let failed = "no token was created";
-            let made = client::answer(failed, client.token_add(client::request(request))).await?;
-            if output.is_json() {
-                let value = json!({"account": account, "id": made.id, "token": made.token});
-                return Ok(output.json("token-add/v1", &value)?);
-            }
+            let made = client::answer(failed, client.token_add(request)).await?;
             // Standard output has only the token, for $(...).
-            eprintln!("Token {}, shown once:", made.id);
-            Ok(output.line(made.token)?)
+            output.remark(&format!("Token {}, shown once:", made.id));
+            let value = json!({"account": account, "id": made.id, "token": made.token});
+            output.result("token-add/v1", &value, &made.token)
         }
         Token::List { account } => {
             let failed = "the tokens could not be read";
@@ -426,37 +403,24 @@ async fn token(client: &mut Client, command: Token, output: Output) -> Result<()
             while let Some(page) = pages.next(failed).await? {
                 found = found.or(page.accounts.into_iter().find(|one| one.name == account));
             }
-            let mut table = output::table(&["ID", "LABEL", "SCOPES", "EXPIRES"], &[]);
+            let mut list = output.list("token/v1", &["ID", "LABEL", "SCOPES", "EXPIRES"], &[]);
             let Some(found) = found else {
-                return Err(
-                    Failure::new("No such account. See: holdfast account list", "")
-                        .exit(Exit::NotFound)
-                        .of("account", &account),
-                );
+                let text = format!("No account {account:?}. See: holdfast account list");
+                return Err(Failure::new(text, "").exit(Exit::NotFound));
             };
             for token in &found.tokens {
-                if output.is_json() {
-                    output.json("token/v1", &token_json(token))?;
-                } else {
-                    table.add_row(vec![
-                        token.id.clone(),
-                        output::plain(&token.label),
-                        token.scopes.join(", "),
-                        match token.expires_at_ms {
-                            0 => "never".to_owned(),
-                            at => output::rfc3339(at).unwrap_or_default(),
-                        },
-                    ]);
-                }
+                let row = [
+                    token.id.clone(),
+                    output::plain(&token.label),
+                    token.scopes.join(", "),
+                    match token.expires_at_ms {
+                        0 => "never".to_owned(),
+                        at => output::rfc3339(at).unwrap_or_default(),
+                    },
+                ];
+                list.add(&token_json(token), row)?;
             }
-            if output.is_json() {
-                return Ok(());
-            }
-            if table.is_empty() {
-                eprintln!("{account} has no token.");
-                return Ok(());
-            }
-            Ok(output.table(&table)?)
+            list.end(&format!("{account} has no token."))
         }
         Token::Remove { account, id } => {
             let failed = "the token was not removed";
@@ -464,28 +428,26 @@ async fn token(client: &mut Client, command: Token, output: Output) -> Result<()
                 account: account.clone(),
                 id: id.clone(),
             };
-            client::answer(failed, client.token_remove(client::request(request))).await?;
-            if output.is_json() {
-                return Ok(output.json("token-remove/v1", &json!({"account": account, "id": id}))?);
-            }
-            Ok(output.line(format!("Token {id} removed. It does not work any more."))?)
+            client::answer(failed, client.token_remove(request)).await?;
+            let value = json!({"account": account, "id": id});
+            let text = format!("Token {id} removed. It does not work any more.");
+            output.result("token-remove/v1", &value, &text)
         }
     }
 }
 
 fn as_json(account: &Shown) -> serde_json::Value {
-    let time = |ms: u64| (ms != 0).then(|| output::rfc3339(ms));
     json!({
         "name": account.name,
         "domains": account.domains,
         "ordered": account.ordered,
-        "console": (!account.role.is_empty()).then_some(&account.role),
+        "console": output::non_empty(&account.role),
         "second_factor": account.second_factor,
         "may_read": !account.may_not_read,
-        "locked_until": time(account.locked_until_ms),
-        "signed_in_at": time(account.signed_in_at_ms),
+        "locked_until": output::time(account.locked_until_ms),
+        "signed_in_at": output::time(account.signed_in_at_ms),
         "signed_in_from": account.signed_in_from,
-        "created_at": time(account.created_at_ms),
+        "created_at": output::time(account.created_at_ms),
         "send_recipients": account.send_recipients,
         "send_bytes": account.send_bytes,
         "tokens": account.tokens.iter().map(token_json).collect::<Vec<_>>(),
@@ -497,7 +459,7 @@ fn token_json(token: &holdfast_admin_proto::Token) -> serde_json::Value {
         "id": token.id,
         "label": token.label,
         "scopes": token.scopes,
-        "expires_at": (token.expires_at_ms != 0).then(|| output::rfc3339(token.expires_at_ms)),
+        "expires_at": output::time(token.expires_at_ms),
     })
 }
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 use holdfast_admin_proto::{BrandSetRequest, Empty};
-use serde_json::json;
+use serde_json::Value;
 
 use crate::cli::Global;
 use crate::client;
@@ -49,13 +49,10 @@ pub(crate) async fn run(global: &Global, asked: Brand, output: Output) -> Result
     };
     let mut client = client::connect(global).await?;
     let brand = if request == BrandSetRequest::default() {
-        client::answer(
-            "the brand is not known",
-            client.brand_show(client::request(Empty {})),
-        )
-        .await?
+        let failed = "the brand is not known";
+        client::answer(failed, client.brand_show(Empty {})).await?
     } else {
-        client::answer(failed, client.brand_set(client::request(request))).await?
+        client::answer(failed, client.brand_set(request)).await?
     };
     let fields = [
         ("name", brand.name),
@@ -65,13 +62,8 @@ pub(crate) async fn run(global: &Global, asked: Brand, output: Output) -> Result
     ];
     let fields = fields.map(|(name, value)| (name, Some(value).filter(|it| !it.is_empty())));
     if output.is_json() {
-        output.json(
-            "brand/v1",
-            &fields
-                .into_iter()
-                .map(|(name, value)| (name, json!(value)))
-                .collect(),
-        )?;
+        let value = Value::from_iter(fields);
+        output.json("brand/v1", &value)?;
     } else {
         for (name, value) in fields {
             output.line(format!("{name}: {}", value.as_deref().unwrap_or("none")))?;

@@ -17,7 +17,7 @@ use crate::domain::change_line;
 use crate::domain::flags::{self, Settings};
 use crate::domain::shortened::{self, EXPIRE_NOW, NO_GRACE};
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Output};
+use crate::output::Output;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Plan {
@@ -105,30 +105,19 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
         }
         Plan::List => {
             let plans = plans(&mut client::connect(global).await?, "").await?;
-            if plans.is_empty() && !output.is_json() {
-                eprintln!(
-                    "No plan yet. Add one: holdfast plan add NAME --price \"5.00 EUR\" --quota 1GB"
-                );
-            } else {
-                show(&plans, output)?;
-            }
+            show(&plans, output)?;
         }
         Plan::Show { name } => {
-            show(
-                &plans(&mut client::connect(global).await?, &name).await?,
-                output,
-            )?;
+            let plans = plans(&mut client::connect(global).await?, &name).await?;
+            show(&plans, output)?;
         }
         Plan::Remove { name } => {
             let mut client = client::connect(global).await?;
             let failed = format!("the plan {name} was not removed");
             let request = PlanName { name: name.clone() };
-            client::answer(&failed, client.plan_remove(client::request(request))).await?;
-            if output.is_json() {
-                output.json("plan-remove/v1", &json!({"name": name}))?;
-            } else {
-                output.line(format!("Plan {name} removed."))?;
-            }
+            client::answer(&failed, client.plan_remove(request)).await?;
+            let text = format!("Plan {name} removed.");
+            output.result("plan-remove/v1", &json!({"name": name}), &text)?;
         }
     }
     Ok(Exit::Done)
@@ -169,20 +158,20 @@ fn policy(plan: &Shown) -> Policy {
 }
 
 async fn add(client: &mut Client, plan: Shown, output: Output) -> Result<(), Failure> {
-    let (name, offers) = (plan.name.clone(), sizes(&plan));
+    let name = plan.name.clone();
+    let offers = sizes(&plan);
     let request = PlanSetRequest {
         plan: Some(plan),
         must_be_new: true,
         expire_now: false,
     };
     let failed = format!("the plan {name} was not added");
-    client::answer(&failed, client.plan_set(client::request(request))).await?;
-    if output.is_json() {
-        return Ok(output.json("plan-set/v1", &json!({"name": name, "done": "added"}))?);
-    }
-    Ok(output.line(format!(
+    client::answer(&failed, client.plan_set(request)).await?;
+    let value = json!({"name": name, "done": "added"});
+    let text = format!(
         "Plan {name} added{offers}. Put a domain on it: holdfast domain set DOMAIN --plan {name}"
-    ))?)
+    );
+    output.result("plan-set/v1", &value, &text)
 }
 
 async fn set(
@@ -192,15 +181,16 @@ async fn set(
     dry_run: bool,
     output: Output,
 ) -> Result<(), Failure> {
-    let (name, named) = (plan.name.clone(), terms(&plan));
+    let name = plan.name.clone();
+    let named = terms(&plan);
     // If the plan cannot be read, the change says why.
     let before = plans(client, &name).await.unwrap_or_default();
     let before: BTreeMap<&str, String> = before.iter().flat_map(terms).collect();
-    let request = client::request(PlanSetRequest {
+    let request = PlanSetRequest {
         plan: Some(plan),
         must_be_new: false,
         expire_now,
-    });
+    };
     let asked = async {
         if !dry_run {
             return client.plan_set(request).await;
@@ -233,10 +223,10 @@ async fn set(
             "changes": changes,
             "shortened": shortened::as_json(reply.shortened.as_ref()),
         });
-        return Ok(output.json("plan-set/v1", &value)?);
+        return output.json("plan-set/v1", &value);
     }
     if expire_now && named.is_empty() && reply.shortened.is_none() {
-        return Ok(output.line(NO_GRACE)?);
+        return output.line(NO_GRACE);
     }
     let mut lines = vec![if dry_run {
         format!("Plan {name} could be changed. Nothing was changed.")
@@ -248,13 +238,11 @@ async fn set(
         lines.push(format!("  {}", change_line(key, before, after)));
     }
     if let Some(mail) = &reply.shortened {
-        let (set, undo) = (format!("plan set {name}"), shortened::former_lifetime(mail));
+        let set = format!("plan set {name}");
+        let undo = shortened::former_lifetime(mail);
         lines.extend(shortened::lines(mail, &set, &undo, !dry_run));
     }
-    for line in lines {
-        output.line(line)?;
-    }
-    Ok(())
+    output.lines(&lines)
 }
 
 /// What a plan or a change of it names, as it is typed.
@@ -290,8 +278,8 @@ async fn plans(client: &mut Client, name: &str) -> Result<Vec<Shown>, Failure> {
     let mut older = client.clone();
     let mut pages = client::pages(
         failed,
-        client.plan_pages(client::request(PlanName { name: name.clone() })),
-        older.plans(client::request(PlanName { name })),
+        client.plan_pages(PlanName { name: name.clone() }),
+        older.plans(PlanName { name }),
     )
     .await?;
     let mut plans = Vec::new();
@@ -302,12 +290,6 @@ async fn plans(client: &mut Client, name: &str) -> Result<Vec<Shown>, Failure> {
 }
 
 fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
-    if output.is_json() {
-        for plan in plans {
-            output.json("plan/v1", &as_json(plan))?;
-        }
-        return Ok(());
-    }
     let columns = [
         "PLAN",
         "PRICE",
@@ -332,7 +314,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
         "STEP PRICE",
         "DOMAINS",
     ];
-    let mut table = output::table(&columns, &numbers);
+    let mut list = output.list("plan/v1", &columns, &numbers);
     for plan in plans {
         let currency = plan.currency();
         let (step, step_price) = match plan.step_bytes() {
@@ -344,7 +326,7 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
         };
         let set: BTreeMap<&str, String> = flags::texts(&policy(plan)).collect();
         let set = |name: &str| set.get(name).cloned().unwrap_or_default();
-        table.add_row(vec![
+        let row = [
             plan.name.clone(),
             money::amount(plan.price(), currency),
             set("quota"),
@@ -364,10 +346,10 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
                 "yes"
             }
             .to_owned(),
-        ]);
+        ];
+        list.add(&as_json(plan), row)?;
     }
-    output.table(&table)?;
-    Ok(())
+    list.end("No plan yet. Add one: holdfast plan add NAME --price \"5.00 EUR\" --quota 1GB")
 }
 
 /// `null` for what has no limit or no end, and for steps that cannot be had.

@@ -61,7 +61,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
         month: asked.month.unwrap_or_default(),
         domain: asked.domain.unwrap_or_default(),
     };
-    let mut pages = client::answer(failed, client.usage_of(client::request(request))).await?;
+    let mut pages = client::answer(failed, client.usage_of(request)).await?;
     let columns = [
         "DOMAIN",
         "PLAN",
@@ -86,11 +86,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
     }
     let mut head = UsagePage::default();
     let mut sums: BTreeMap<String, u128> = BTreeMap::new();
-    loop {
-        let page = pages.message().await;
-        let Some(page) = page.map_err(|status| Failure::from_status(failed, &status))? else {
-            break;
-        };
+    while let Some(page) = client::next(failed, &mut pages).await? {
         for used in &page.usages {
             if asked.csv {
                 output.line(record(&as_record(&page, used)))?;
@@ -118,7 +114,7 @@ pub(crate) async fn run(global: &Global, asked: Usage, output: Output) -> Result
 }
 
 fn summary(head: &UsagePage, sums: &BTreeMap<String, u128>, is_empty: bool) -> String {
-    let Some(since) = output::rfc3339(head.since_ms).filter(|_| head.since_ms > 0) else {
+    let Some(since) = output::time(head.since_ms) else {
         return "Usage is counted from the first plan on. Add one: holdfast plan add NAME --price \
                 \"5.00 EUR\""
             .to_owned();

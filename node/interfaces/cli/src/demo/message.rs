@@ -128,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_letter_has_its_size_and_valid_lines() {
+    fn a_message_has_its_size_and_valid_lines() {
         for number in [0, 1, 2, 3, 17, 30, 60, 299] {
             let text = bytes(number, "example.test");
             assert_eq!(text.len(), size(number), "{number}");
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn the_recipient_has_the_letters_number() {
+    fn the_recipient_has_the_messages_number() {
         assert_eq!(number(&recipient(42, "example.test")), Some(42));
         for other in ["letter@example.test", "x42@example.test", "letter42"] {
             assert_eq!(number(other), None, "{other}");

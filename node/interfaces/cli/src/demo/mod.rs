@@ -3,6 +3,7 @@
 //! Senders give mail to three nodes while the primary is down. The demo kills the leader with SIGKILL, starts the
 //! primary, and counts the mail that arrives. The exit code is 0 only if all acknowledged mail arrives unchanged.
 
+pub(crate) mod connection;
 mod message;
 pub(crate) mod primary;
 mod sender;
@@ -113,7 +114,7 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    async fn play(&mut self, letters: u32, primary: SocketAddr) -> Result<(), Failure> {
+    async fn play(&mut self, messages: u32, primary: SocketAddr) -> Result<(), Failure> {
         let status = self.sandbox.status().await?;
         let leader = leader_name(&status)
             .ok_or_else(|| Failure::new("no node was killed", "the cluster has no leader"))?;
@@ -125,7 +126,7 @@ impl Scene<'_> {
             "the primary of {DOMAIN} is down, so senders use the backup MX"
         ))?;
 
-        let mut senders = self.send(letters)?;
+        let mut senders = self.send(messages)?;
         let enough = self.tally.summary().sent * KILL_AT_PERCENT / 100;
         self.until("the first messages", |summary| {
             summary.accepted >= enough || summary.all_answered()
@@ -134,7 +135,7 @@ impl Scene<'_> {
         self.sandbox.kill(&leader).await?;
         let killed_at = Instant::now();
         self.story.print(format!(
-            "kill -9 {leader}, the leader, after {} of {letters} messages are acknowledged",
+            "kill -9 {leader}, the leader, after {} of {messages} messages are acknowledged",
             self.tally.summary().accepted
         ))?;
         let successor = self.await_leader_other_than(&leader).await?;
@@ -148,7 +149,7 @@ impl Scene<'_> {
         while senders.join_next().await.is_some() {}
         let summary = self.tally.summary();
         self.story.print(format!(
-            "{} of {letters} acknowledged, {} repeated",
+            "{} of {messages} acknowledged, {} repeated",
             summary.accepted,
             output::count(summary.tried_again, "attempt")
         ))?;
@@ -168,7 +169,7 @@ impl Scene<'_> {
         caught_up
     }
 
-    fn send(&self, letters: u32) -> Result<JoinSet<()>, Failure> {
+    fn send(&self, messages: u32) -> Result<JoinSet<()>, Failure> {
         let exchangers: Vec<SocketAddr> = self
             .sandbox
             .plan()
@@ -177,11 +178,11 @@ impl Scene<'_> {
             .map(|node| loopback(node.smtp_port))
             .collect();
         self.story.print(format!(
-            "{SESSIONS} senders send {letters} messages of {} KiB to {} MiB to the three nodes",
+            "{SESSIONS} senders send {messages} messages of {} KiB to {} MiB to the three nodes",
             message::BYTES_MIN >> 10,
             message::BYTES_MAX >> 20
         ))?;
-        let outbox = Arc::new(sender::Outbox::new(letters, DOMAIN, exchangers));
+        let outbox = Arc::new(sender::Outbox::new(messages, DOMAIN, exchangers));
         let mut senders = JoinSet::new();
         for at in 0..SESSIONS {
             senders.spawn(sender::run(
@@ -349,7 +350,7 @@ impl Story {
             eprintln!("{line}");
             return Ok(());
         }
-        Ok(self.output.line(line)?)
+        self.output.line(line)
     }
 
     fn last_line(&self, summary: &Summary) -> Result<(), Failure> {
@@ -364,11 +365,11 @@ impl Story {
                 "damaged": summary.damaged,
                 "seconds": (seconds * 1000.0).round() / 1000.0,
             });
-            return Ok(self.output.json("demo/v1", &fields)?);
+            return self.output.json("demo/v1", &fields);
         }
-        Ok(self.output.line(format!(
+        self.output.line(format!(
             "{} sent, {} accepted, {} delivered, {} lost, {} delivered twice ({seconds:.1} s)",
             summary.sent, summary.accepted, summary.delivered, summary.lost, summary.duplicated
-        ))?)
+        ))
     }
 }

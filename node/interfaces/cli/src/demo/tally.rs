@@ -1,6 +1,6 @@
-//! Counts the letters of the demo.
+//! Counts the messages of the demo.
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 #[derive(Clone, Debug, Default)]
 struct Fate {
@@ -29,7 +29,7 @@ pub(crate) struct Summary {
     pub(crate) accepted: usize,
     pub(crate) delivered: usize,
     pub(crate) lost: usize,
-    /// Letters that arrived more than once.
+    /// Messages that arrived more than once.
     pub(crate) duplicated: usize,
     /// Deliveries with other content.
     pub(crate) damaged: usize,
@@ -37,42 +37,42 @@ pub(crate) struct Summary {
     pub(crate) tried_again: u64,
     /// The 5xx replies.
     pub(crate) refusals: Vec<String>,
-    /// The acknowledged letters that have not arrived.
+    /// The acknowledged messages that have not arrived.
     pub(crate) missing: Vec<usize>,
 }
 
 impl Tally {
-    pub(crate) fn new(letters: u32) -> Self {
+    pub(crate) fn new(messages: u32) -> Self {
         Self(Mutex::new(Counts {
-            fates: vec![Fate::default(); letters as usize],
+            fates: vec![Fate::default(); messages as usize],
             ..Counts::default()
         }))
     }
 
-    pub(crate) fn accepted(&self, letter: u32) {
-        self.change(letter, |fate| fate.accepted = true);
+    pub(crate) fn accepted(&self, number: u32) {
+        self.change(number, |fate| fate.accepted = true);
     }
 
-    pub(crate) fn refused(&self, letter: u32, reply: String) {
-        self.change(letter, |fate| fate.refused = Some(reply));
+    pub(crate) fn refused(&self, number: u32, reply: String) {
+        self.change(number, |fate| fate.refused = Some(reply));
     }
 
     pub(crate) fn tried_again(&self) {
-        self.lock().tried_again += 1;
+        self.0.lock().tried_again += 1;
     }
 
-    pub(crate) fn delivered(&self, letter: Option<u32>, intact: bool) {
-        match letter {
-            Some(letter) => self.change(letter, |fate| {
+    pub(crate) fn delivered(&self, number: Option<u32>, intact: bool) {
+        match number {
+            Some(number) => self.change(number, |fate| {
                 fate.deliveries += 1;
                 fate.damaged |= !intact;
             }),
-            None => self.lock().strays += 1,
+            None => self.0.lock().strays += 1,
         }
     }
 
     pub(crate) fn summary(&self) -> Summary {
-        let counts = self.lock();
+        let counts = self.0.lock();
         let fates = &counts.fates;
         let number_of =
             |wanted: &dyn Fn(&Fate) -> bool| fates.iter().filter(|fate| wanted(fate)).count();
@@ -96,27 +96,22 @@ impl Tally {
         }
     }
 
-    fn change(&self, letter: u32, change: impl FnOnce(&mut Fate)) {
-        let mut counts = self.lock();
-        match counts.fates.get_mut(letter as usize) {
+    fn change(&self, number: u32, change: impl FnOnce(&mut Fate)) {
+        let mut counts = self.0.lock();
+        match counts.fates.get_mut(number as usize) {
             Some(fate) => change(fate),
             None => counts.strays += 1,
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, Counts> {
-        // Nothing panics with the lock held, and counts cannot be half changed.
-        self.0.lock()
-    }
 }
 
 impl Summary {
-    /// Whether every letter was accepted or refused.
+    /// Whether every message was accepted or refused.
     pub(crate) fn all_answered(&self) -> bool {
         self.accepted + self.refusals.len() == self.sent
     }
 
-    /// Whether every letter was accepted, and arrived unchanged.
+    /// Whether every message was accepted, and arrived unchanged.
     pub(crate) fn is_good(&self) -> bool {
         self.accepted == self.sent && self.lost == 0 && self.damaged == 0
     }
@@ -158,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_letter_that_was_not_acknowledged_is_not_lost_but_spoils_the_run() {
+    fn a_message_that_was_not_acknowledged_is_not_lost_but_spoils_the_run() {
         let tally = Tally::new(1);
         assert!(!tally.summary().all_answered());
         tally.refused(0, "550 no".into());

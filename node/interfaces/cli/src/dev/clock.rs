@@ -52,14 +52,11 @@ pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
         .and_then(|()| fs::rename(&new, &file))
         .map_err(|error| failed(error.to_string()))?;
     tokio::time::sleep(TAKEN_UP).await;
-    if output.is_json() {
-        output.json("dev.clock/v1", &json!({ "ahead_ms": ahead }))?;
-    } else {
-        output.line(format!(
-            "The clock of all nodes is {} ahead.",
-            output::span(Duration::from_millis(ahead))
-        ))?;
-    }
+    let text = format!(
+        "The clock of all nodes is {} ahead.",
+        output::span(Duration::from_millis(ahead))
+    );
+    output.result("dev.clock/v1", &json!({ "ahead_ms": ahead }), &text)?;
     Ok(Exit::Done)
 }
 

@@ -259,8 +259,7 @@ fn announce(sandbox: &Sandbox, tour: Option<&Tour>, output: Output) -> Result<()
         if let Some(tour) = tour {
             value["links"] = json!(tour.links);
         }
-        output.json("dev/v1", &value)?;
-        return Ok(());
+        return output.json("dev/v1", &value);
     }
     let mut table = output::table(
         &["NODE", "REGION", "PID", "SMTP", "PORTAL", "CONFIG"],
@@ -280,7 +279,7 @@ fn announce(sandbox: &Sandbox, tour: Option<&Tour>, output: Output) -> Result<()
     }
     output.table(&table)?;
     if let Some(tour) = tour {
-        return Ok(output.line(tour.guide(sandbox))?);
+        return output.line(tour.guide(sandbox));
     }
     let first = &plan.nodes[0];
     output.line(format!(
@@ -297,6 +296,5 @@ fn announce(sandbox: &Sandbox, tour: Option<&Tour>, output: Output) -> Result<()
         plan.domain,
         plan.domain,
         sandbox.config(&first.name).display(),
-    ))?;
-    Ok(())
+    ))
 }

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use holdfast_admin::WAITS;
-use holdfast_admin_proto::{DomainName, InitRequest, InviteRequest, JoinRequest, StatusReply};
+use holdfast_admin_proto::{InitRequest, InviteRequest, JoinRequest, StatusReply};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
 use tokio::time::{Instant, sleep, timeout};
@@ -238,29 +238,19 @@ impl Sandbox {
         for name in alone {
             let mut client = self.client(name).await?;
             if name == first {
-                client::answer(
-                    "no cluster was created",
-                    client.init(client::request(InitRequest {})),
-                )
-                .await?;
+                let failed = "no cluster was created";
+                client::answer(failed, client.init(InitRequest {})).await?;
                 continue;
             }
             let mut inviting = self.client(first).await?;
             let ttl_seconds = INVITATION_SECONDS;
-            let token = client::answer(
-                "no token was created",
-                inviting.invite(client::request(InviteRequest { ttl_seconds })),
-            )
-            .await?
-            .token;
+            let failed = "no token was created";
+            let token = client::answer(failed, inviting.invite(InviteRequest { ttl_seconds }))
+                .await?
+                .token;
             let failed = format!("{name} did not join");
             let joining = timeout(START_TIME_MAX, async {
-                follow(
-                    &failed,
-                    client.join(client::request(JoinRequest { token })).await,
-                    |_| {},
-                )
-                .await
+                follow(&failed, client.join(JoinRequest { token }).await, |_| {}).await
             });
             match joining.await {
                 Ok(joined) => joined?,
@@ -324,11 +314,8 @@ impl Sandbox {
         let Ok(mut client) = self.client(node).await else {
             return false;
         };
-        let asked = DomainName {
-            name: self.plan.domain.clone(),
-            dry_run: false,
-        };
-        client.domain_get(client::request(asked)).await.is_ok()
+        let asked = client::by_name(&self.plan.domain);
+        client.domain_get(asked).await.is_ok()
     }
 
     pub(super) async fn client(&self, node: &str) -> Result<Client, Failure> {

@@ -82,14 +82,9 @@ pub(crate) async fn run(global: &Global, output: Output) -> Result<Exit, Failure
         .needed_config("doctor needs the node's configuration file: holdfast doctor --config FILE");
     let checks = examine(global, file).await;
     let faulty = checks.iter().any(|check| check.verdict == Verdict::Fault);
-    if output.is_json() {
-        output.json("doctor/v1", &as_json(&checks))?;
-    } else {
-        for check in &checks {
-            output.line(line(check))?;
-        }
-    }
-    Ok(if faulty { Exit::Unhealthy } else { Exit::Done })
+    let lines = Vec::from_iter(checks.iter().map(line));
+    output.result("doctor/v1", &as_json(&checks), &lines.join("\n"))?;
+    Ok(Exit::of_check(!faulty))
 }
 
 fn as_json(checks: &[Check]) -> serde_json::Value {

@@ -81,7 +81,8 @@ fn blocked_nodes(nodes: &[NodeStatus]) -> impl Iterator<Item = Check> {
 /// Settings that must differ between two nodes, or must be the same. A node that does not answer may be one whose name
 /// this node has taken over.
 fn compare_settings(me: &NodeStatus, other: &NodeStatus) -> Vec<Check> {
-    let (name, mut faults) = (&other.name, Vec::new());
+    let name = &other.name;
+    let mut faults = Vec::new();
     if other.reachable && other.smtp_name.eq_ignore_ascii_case(&me.smtp_name) {
         faults.push(Check::fault(
             "peer",

@@ -6,9 +6,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_config::Config;
+use holdfast_smtp::client::REPLY_BYTES_MAX;
+use holdfast_smtp::reply::Reply;
+use tokio::io::{AsyncBufRead, AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::net::TcpStream;
 
 use super::Check;
-use crate::smtp_wire::{Reply, Wire};
 
 const NAME: &str = "postmaster";
 
@@ -43,20 +46,38 @@ fn local(listen: SocketAddr) -> SocketAddr {
     }
 }
 
-/// The node's answer about the recipient.
+/// The node's reply to RCPT. The client session of the `smtp` crate would not tell it from a rejection of MAIL, which
+/// says nothing about the postmaster.
 async fn ask(node: SocketAddr) -> io::Result<Reply> {
-    let mut wire = Wire::connect(node).await?;
-    let mut reply = wire.reply().await?;
+    let (input, mut output) = TcpStream::connect(node).await?.into_split();
+    let mut input = BufReader::new(input.take(REPLY_BYTES_MAX as u64));
+    let mut reply = read_reply(&mut input).await?;
     for command in ["EHLO localhost", "MAIL FROM:<>", "RCPT TO:<postmaster>"] {
         if !reply.is_positive() {
-            return Err(io::Error::other(reply.text));
+            return Err(io::Error::other(reply.to_string()));
         }
-        wire.write(format!("{command}\r\n").as_bytes()).await?;
-        reply = wire.reply().await?;
+        let line = format!("{command}\r\n");
+        output.write_all(line.as_bytes()).await?;
+        reply = read_reply(&mut input).await?;
     }
-    // The answer is known, whatever becomes of this.
-    let _ended = wire.write(b"QUIT\r\n").await;
+    // The check has its result even if QUIT fails.
+    let _ended = output.write_all(b"QUIT\r\n").await;
     Ok(reply)
+}
+
+/// Reads a reply, and keeps its last line.
+async fn read_reply(input: impl AsyncBufRead + Unpin) -> io::Result<Reply> {
+    let mut lines = input.lines();
+    while let Some(line) = lines.next_line().await? {
+        let (code, text) = line.split_at_checked(3).unwrap_or_default();
+        let Ok(code) = code.parse() else {
+            return Err(io::Error::other("a reply without code"));
+        };
+        if !text.starts_with('-') {
+            return Ok(Reply::plain(code, text.trim()));
+        }
+    }
+    Err(io::ErrorKind::UnexpectedEof.into())
 }
 
 fn judge(asked: io::Result<Reply>) -> Check {
@@ -70,7 +91,7 @@ fn judge(asked: io::Result<Reply>) -> Check {
     let mail = "mail to <postmaster>";
     match reply.code {
         ..400 => Check::ok(NAME, format!("{mail} is accepted")),
-        400..500 => Check::warn(NAME, format!("{mail} is deferred: {}", reply.text), FIX),
-        _ => Check::fault(NAME, format!("{mail} is rejected: {}", reply.text), FIX),
+        400..500 => Check::warn(NAME, format!("{mail} is deferred: {reply}"), FIX),
+        _ => Check::fault(NAME, format!("{mail} is rejected: {reply}"), FIX),
     }
 }

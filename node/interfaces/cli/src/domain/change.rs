@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use clap::Args;
 use holdfast_admin_proto::{
-    Domain as Shown, DomainAndRouteSetRequest, DomainName, DomainSetRequest, RouteSetRequest,
-    Shortened,
+    Domain as Shown, DomainAndRouteSetRequest, DomainSetRequest, RouteSetRequest, Shortened,
 };
 use holdfast_mail::address::to_unicode;
 use holdfast_proto::ledger::Policy;
@@ -14,7 +13,7 @@ use serde_json::{Value, json};
 use super::flags::{self, Settings};
 use super::route::{self, Checked, Route};
 use super::shortened::{self, EXPIRE_NOW, NO_GRACE};
-use crate::client::{self, Client};
+use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
@@ -135,8 +134,9 @@ pub(crate) async fn set(
         return send(client, Some(domain), None, &failed).await;
     }
     let route = route::request(&asked.name, &asked.route, &failed)?;
-    let before = client::answer(&failed, client.domain_get(by_name(asked))).await?;
-    let (new_primary, primary) = (asked.primary.as_deref(), Some(&before.primary[..]));
+    let before = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
+    let new_primary = asked.primary.as_deref();
+    let primary = Some(&before.primary[..]);
     let Checked { request, new } =
         Checked::ask(client, route, new_primary, primary, &failed).await?;
     let route = Some(RouteSetRequest {
@@ -169,26 +169,19 @@ pub(super) async fn send(
     failed: &str,
 ) -> Result<Shown, Failure> {
     if route.is_some() && domain.as_ref().is_some_and(|it| !it.primary.is_empty()) {
-        let both = client::request(DomainAndRouteSetRequest { domain, route });
+        let both = DomainAndRouteSetRequest { domain, route };
         return client::answer(failed, client.domain_and_route_set(both)).await;
     }
     let mut shown = Shown::default();
     let mut failed = failed.to_owned();
     if let Some(domain) = domain {
-        shown = client::answer(&failed, client.domain_set(client::request(domain))).await?;
+        shown = client::answer(&failed, client.domain_set(domain)).await?;
         failed = format!("the route of {} was not set", shown.name);
     }
     if let Some(route) = route {
-        client::answer(&failed, client.route_set(client::request(route))).await?;
+        client::answer(&failed, client.route_set(route)).await?;
     }
     Ok(shown)
-}
-
-fn by_name(asked: &DomainChange) -> tonic::Request<DomainName> {
-    client::request(DomainName {
-        name: asked.name.clone(),
-        dry_run: false,
-    })
 }
 
 fn request(asked: &DomainChange, known: Known) -> DomainSetRequest {
@@ -229,7 +222,7 @@ async fn changed(
     let before = if output.is_json() {
         None
     } else {
-        client.domain_get(by_name(asked)).await.ok()
+        client.domain_get(by_name(&asked.name)).await.ok()
     };
     let before = before.map(tonic::Response::into_inner);
     let domain = set(client, asked, known).await?;
@@ -243,7 +236,7 @@ async fn changed(
             "{} was {done}, but its settings could not be read",
             asked.name
         );
-        let after = client::answer(&failed, client.domain_get(by_name(asked))).await?;
+        let after = client::answer(&failed, client.domain_get(by_name(&asked.name))).await?;
         let mut value = super::as_json(&after);
         value["shortened"] = shortened::as_json(domain.shortened.as_ref());
         value["dry_run"] = false.into();
@@ -270,9 +263,7 @@ async fn changed(
                 asked.settings.0.hold_ms.is_some(),
                 shortened,
             );
-            for line in shortened::lines(shortened, &set, &undo, !asked.dry_run) {
-                output.line(line)?;
-            }
+            output.lines(&shortened::lines(shortened, &set, &undo, !asked.dry_run))?;
         }
     }
     Ok(())

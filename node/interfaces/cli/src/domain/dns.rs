@@ -1,6 +1,6 @@
 //! `holdfast domain dns` and `domain check`: a domain's zone, and what is wrong with it.
 
-use holdfast_admin_proto::{DomainName, DomainZoneRequest};
+use holdfast_admin_proto::DomainZoneRequest;
 use serde_json::json;
 
 use crate::client::{self, Client};
@@ -18,7 +18,7 @@ pub(super) async fn zone(
         name: name.to_owned(),
         hosts: hosts.unwrap_or(0),
     };
-    let zone = client::answer(&failed, client.domain_zone(client::request(request))).await?;
+    let zone = client::answer(&failed, client.domain_zone(request)).await?;
     if output.is_json() {
         let lines = zone.text.lines().filter(|line| !line.starts_with(';'));
         let lines: Vec<_> = lines.collect();
@@ -44,16 +44,10 @@ pub(super) async fn check(
     output: Output,
 ) -> Result<Exit, Failure> {
     let failed = format!("{name} was not checked");
-    let asked = DomainName {
-        name: name.to_owned(),
-        dry_run: false,
-    };
+    let asked = client::by_name(name);
     // The nodes wait for DNS servers that may not answer.
-    let asked = client.domain_check(client::request(asked));
-    let found = asked
-        .await
-        .map_err(|status| Failure::from_status(&failed, &status))?
-        .into_inner();
+    let asked = client.domain_check(asked);
+    let found = client::untimed(&failed, asked.await)?;
     // Without an answer, nothing was checked.
     let is_good =
         !found.findings.is_empty() && found.findings.iter().all(|finding| finding.weight > 0);
@@ -90,5 +84,5 @@ pub(super) async fn check(
             ))?;
         }
     }
-    Ok(if is_good { Exit::Done } else { Exit::Unhealthy })
+    Ok(Exit::of_check(is_good))
 }

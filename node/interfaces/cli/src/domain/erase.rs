@@ -29,7 +29,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
     let failed = format!("{name} was not erased");
     let asked = |dry_run| {
         let name = name.clone();
-        client::request(DomainName { name, dry_run })
+        DomainName { name, dry_run }
     };
     if !dry_run && !yes {
         let found = client::answer(&failed, client.domain_erase(asked(true))).await?;
@@ -40,13 +40,13 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
                 .fix(format!("add --yes. {follows}")));
         }
         if !confirmed(&follows)? {
-            return Ok(output.line("Nothing was changed.")?);
+            return output.line("Nothing was changed.");
         }
     }
     let reply = client::answer(&failed, client.domain_erase(asked(dry_run))).await;
     let reply = reply.map_err(|failure| failure.or_perhaps(format!("{name} may be erased")))?;
     if output.is_json() {
-        return Ok(output.json("domain-erase/v1", &as_json(&name, dry_run, &reply))?);
+        return output.json("domain-erase/v1", &as_json(&name, dry_run, &reply));
     }
     if !dry_run {
         output.line(format!("Erasing {name}: {}.", amounts(&reply)))?;
@@ -119,7 +119,6 @@ fn progress(reply: &DomainEraseReply) -> String {
 }
 
 fn as_json(name: &str, dry_run: bool, reply: &DomainEraseReply) -> Value {
-    let time = |ms| Some(ms).filter(|ms| *ms != 0).and_then(output::rfc3339);
     let nodes = reply.nodes.iter();
     let nodes = nodes.map(|node| json!({"name": node.name, "wiped": node.is_wiped}));
     json!({
@@ -130,8 +129,8 @@ fn as_json(name: &str, dry_run: bool, reply: &DomainEraseReply) -> Value {
         "open_bytes": reply.open_bytes,
         "finished_messages": reply.finished_messages,
         "accounts": reply.accounts,
-        "began_at": time(reply.began_at_ms),
-        "removed_at": time(reply.ended_at_ms),
+        "began_at": output::time(reply.began_at_ms),
+        "removed_at": output::time(reply.ended_at_ms),
         "nodes": nodes.collect::<Vec<_>>(),
         "complete": reply.is_complete,
     })

@@ -19,7 +19,7 @@ mod signing;
 
 use clap::Subcommand;
 use holdfast_admin_proto::{
-    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainName, DomainProveRequest,
+    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainProveRequest,
     DomainSuspendRequest, Empty, Problem,
 };
 use holdfast_mail::address::to_unicode;
@@ -361,16 +361,13 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
 }
 
 async fn show(client: &mut Client, name: String, output: Output) -> Result<(), Failure> {
-    let asked = DomainName {
-        name,
-        dry_run: false,
-    };
+    let asked = client::by_name(&name);
     let failed = "the domain is not known";
-    let domain = client::answer(failed, client.domain_get(client::request(asked))).await?;
+    let domain = client::answer(failed, client.domain_get(asked)).await?;
     if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
+        return output.json("domain/v1", &as_json(&domain));
     }
-    let mut table = table();
+    let mut table = output::table(&COLUMNS, &NUMBERS);
     table.add_row(row(&domain));
     output.table(&table)?;
     for problem in domain.state.iter().flat_map(|state| &state.problems) {
@@ -383,23 +380,15 @@ async fn show(client: &mut Client, name: String, output: Output) -> Result<(), F
         } = problem;
         output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
     }
-    for sentence in &domain.says {
-        output.line(sentence)?;
-    }
+    output.lines(&domain.says)?;
     let name = to_unicode(&domain.name);
     if let Some(grace) = &domain.shortened {
-        let (set, undo) = (
-            format!("domain set {name}"),
-            shortened::former_lifetime(grace),
-        );
-        for line in shortened::lines(grace, &set, &undo, true) {
-            output.line(line)?;
-        }
+        let set = format!("domain set {name}");
+        let undo = shortened::former_lifetime(grace);
+        output.lines(&shortened::lines(grace, &set, &undo, true))?;
     }
     if domain.lost_names > 0 {
-        for line in recipients::about_lost_names(&name) {
-            output.line(line)?;
-        }
+        output.lines(&recipients::about_lost_names(&name))?;
     }
     Ok(())
 }
@@ -411,17 +400,14 @@ async fn prove(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{name} is not proven");
-    let asked = client::request(DomainProveRequest {
+    let asked = DomainProveRequest {
         name: name.clone(),
         trust,
-    });
+    };
     let domain = client::answer(&failed, client.domain_prove(asked)).await?;
-    if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
-    }
-    Ok(output.line(format!(
-        "{name} is proven, and its mail is accepted. Next: holdfast domain dns {name}"
-    ))?)
+    let text =
+        format!("{name} is proven, and its mail is accepted. Next: holdfast domain dns {name}");
+    output.result("domain/v1", &as_json(&domain), &text)
 }
 
 async fn suspend(
@@ -438,19 +424,14 @@ async fn suspend(
     } else {
         ("resumed", "Its mail is accepted again.")
     };
-    let asked = client::request(DomainSuspendRequest {
+    let asked = DomainSuspendRequest {
         name: name.clone(),
         suspended,
-    });
-    let domain = client::answer(
-        &format!("{name} was not {done}"),
-        client.domain_suspend(asked),
-    )
-    .await?;
-    if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
-    }
-    Ok(output.line(format!("{name} is {done}. {follows}"))?)
+    };
+    let failed = format!("{name} was not {done}");
+    let domain = client::answer(&failed, client.domain_suspend(asked)).await?;
+    let text = format!("{name} is {done}. {follows}");
+    output.result("domain/v1", &as_json(&domain), &text)
 }
 
 async fn cancel_server_change(
@@ -458,22 +439,14 @@ async fn cancel_server_change(
     name: String,
     output: Output,
 ) -> Result<(), Failure> {
-    let asked = client::request(DomainName {
-        name: name.clone(),
-        dry_run: false,
-    });
-    let domain = client::answer(
-        "no change was cancelled",
-        client.domain_cancel_server_change(asked),
-    )
-    .await?;
-    if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
-    }
-    Ok(output.line(format!(
+    let asked = client::by_name(&name);
+    let failed = "no change was cancelled";
+    let domain = client::answer(failed, client.domain_cancel_server_change(asked)).await?;
+    let text = format!(
         "The change is cancelled. The primary of {name} stays {}.",
         domain.primary
-    ))?)
+    );
+    output.result("domain/v1", &as_json(&domain), &text)
 }
 
 async fn restart_probation(
@@ -482,18 +455,13 @@ async fn restart_probation(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("the probation of {name} was not restarted");
-    let asked = client::request(DomainName {
-        name,
-        dry_run: false,
-    });
+    let asked = client::by_name(&name);
     let domain = client::answer(&failed, client.probation_restart(asked)).await?;
-    if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
-    }
     let name = to_unicode(&domain.name);
-    Ok(output.line(format!(
+    let text = format!(
         "The primary of {name} is on probation again. Mail that it refuses meanwhile is kept."
-    ))?)
+    );
+    output.result("domain/v1", &as_json(&domain), &text)
 }
 
 async fn pickup_acl(
@@ -504,16 +472,11 @@ async fn pickup_acl(
 ) -> Result<(), Failure> {
     let failed = format!("the clients that may ask for {name} were not changed");
     let request = pickup_acl_request(name, who);
-    client::answer(&failed, client.askers_set(client::request(request))).await?;
-    if output.is_json() {
-        output.json("domain-askers/v1", &json!({"name": name, "who": who}))?;
-    } else {
-        let who = who.join(", ");
-        output.line(format!(
-            "Clients that may ask for delivery of {name}: {who}."
-        ))?;
-    }
-    Ok(())
+    client::answer(&failed, client.askers_set(request)).await?;
+    let value = json!({"name": name, "who": who});
+    let who = who.join(", ");
+    let text = format!("Clients that may ask for delivery of {name}: {who}.");
+    output.result("domain-askers/v1", &value, &text)
 }
 
 /// `who`: `anybody`, `nobody`, or networks.
@@ -529,22 +492,21 @@ fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
 }
 
 async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(), Failure> {
-    let (failed, is_all) = (
-        "the domains were not listed",
-        filter == DomainFilter::default(),
-    );
-    let (mut client, mut older) = (client.clone(), client.clone());
+    let failed = "the domains were not listed";
+    let is_all = filter == DomainFilter::default();
+    let mut client = client.clone();
+    let mut older = client.clone();
     let searched = async {
-        match client.domain_search(client::request(filter)).await {
+        match client.domain_search(filter).await {
             Err(status) if is_all && status.code() == Code::Unimplemented => {
-                client.domain_pages(client::request(Empty {})).await
+                client.domain_pages(Empty {}).await
             }
             answer => answer,
         }
     };
     let whole = async {
         if is_all {
-            older.domains(client::request(Empty {})).await
+            older.domains(Empty {}).await
         } else {
             Err(tonic::Status::unimplemented(
                 "this node cannot filter domains",
@@ -552,48 +514,29 @@ async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(
         }
     };
     let mut pages = client::pages(failed, searched, whole).await?;
-    let mut table = table();
+    let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
     while let Some(page) = pages.next(failed).await? {
         for domain in &page.domains {
-            if output.is_json() {
-                output.json("domain/v1", &as_json(domain))?
-            } else {
-                table.add_row(row(domain));
-            }
+            list.add(&as_json(domain), row(domain))?;
         }
     }
-    if output.is_json() {
-        return Ok(());
-    }
-    if table.is_empty() && !is_all {
-        eprintln!("No domain fits.");
-        return Ok(());
-    }
-    if table.is_empty() {
-        eprintln!("No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT");
-        return Ok(());
-    }
-    Ok(output.table(&table)?)
+    list.end(if is_all {
+        "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
+    } else {
+        "No domain fits."
+    })
 }
 
 /// All domains without the orders, some at a time.
 async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList>, Failure> {
-    let (mut client, mut older) = (client.clone(), client.clone());
+    let mut client = client.clone();
+    let mut older = client.clone();
     client::pages(
         failed,
-        client.domain_pages(client::request(Empty {})),
-        older.domains(client::request(Empty {})),
+        client.domain_pages(Empty {}),
+        older.domains(Empty {}),
     )
     .await
-}
-
-fn table() -> comfy_table::Table {
-    output::table(
-        &[
-            "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "AGE", "PLAN", "STATE",
-        ],
-        &["QUEUED", "BYTES", "AGE"],
-    )
 }
 
 fn row(domain: &Shown) -> [String; 7] {
@@ -624,23 +567,23 @@ fn as_json(domain: &Shown) -> Value {
         "refused_messages": domain.refused_messages,
         "policy": domain.policy.as_ref().map(flags::as_json),
         "route": domain.route.as_ref().map(route::as_json),
-        "plan": (!domain.plan.is_empty()).then_some(&domain.plan),
+        "plan": output::non_empty(&domain.plan),
         "extra_steps": domain.extra_steps,
         "says": domain.says,
         "state": domain.state.as_ref().map(|state| &state.word),
         "colour": domain.state.as_ref().map(|state| &state.colour),
         "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
             "kind": it.word,
-            "since": (it.since_ms != 0).then(|| output::rfc3339(it.since_ms)),
+            "since": output::time(it.since_ms),
             "what": it.what,
             "fix": it.fix,
         })).collect::<Vec<_>>(),
         "shortened": shortened::as_json(domain.shortened.as_ref()),
-        "reference": (!domain.reference.is_empty()).then_some(&domain.reference),
+        "reference": output::non_empty(&domain.reference),
         "proof": domain.proof.as_ref().map(|record| &record.line),
         "source": domain.source.as_ref().map(source::as_json),
         "lost_names": domain.lost_names,
-        "paused_until": (domain.paused_until_ms != 0).then(|| output::rfc3339(domain.paused_until_ms)),
+        "paused_until": output::time(domain.paused_until_ms),
         "quota_used_messages": domain.quota_used_messages,
         "quota_used_bytes": domain.quota_used_bytes,
     })

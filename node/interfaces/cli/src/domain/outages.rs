@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use holdfast_admin_proto::{DomainName, Outage};
+use holdfast_admin_proto::Outage;
 use serde_json::{Value, json};
 
 use crate::client::{self, Client};
@@ -10,19 +10,8 @@ use crate::failure::Failure;
 use crate::output::{self, Output};
 
 pub(super) async fn run(client: &mut Client, name: String, output: Output) -> Result<(), Failure> {
-    let asked = client::request(DomainName {
-        name,
-        dry_run: false,
-    });
+    let asked = client::by_name(&name);
     let all = client::answer("the outages are not known", client.domain_outages(asked)).await?;
-    if output.is_json() {
-        let print = |outage| output.json("outage/v1", &as_json(outage));
-        return Ok(all.outages.iter().try_for_each(print)?);
-    }
-    if all.outages.is_empty() {
-        eprintln!("No outage has been seen.");
-        return Ok(());
-    }
     let columns = [
         "FROM",
         "TO",
@@ -34,28 +23,30 @@ pub(super) async fn run(client: &mut Client, name: String, output: Output) -> Re
         "WAITING",
         "WHY",
     ];
-    let mut table = output::table(&columns, &columns[2..8]);
+    let mut list = output.list("outage/v1", &columns, &columns[2..8]);
     let time = |ms: u64| output::rfc3339(ms / 1000 * 1000).filter(|_| ms != 0);
-    for it in &all.outages {
-        let times = [it.since_ms, it.until_ms].map(|ms| time(ms).unwrap_or_else(|| "-".to_owned()));
-        let down = output::span(Duration::from_millis(it.down_ms));
+    for outage in &all.outages {
+        let times =
+            [outage.since_ms, outage.until_ms].map(|ms| time(ms).unwrap_or_else(|| "-".to_owned()));
+        let down = output::span(Duration::from_millis(outage.down_ms));
         let mail = [
-            it.messages,
-            it.delivered,
-            it.bounced,
-            it.dropped,
-            it.waiting,
+            outage.messages,
+            outage.delivered,
+            outage.bounced,
+            outage.dropped,
+            outage.waiting,
         ]
         .map(|n| n.to_string());
-        table.add_row([&times[..], &[down], &mail, &[output::plain(&it.why)]].concat());
+        let row = [&times[..], &[down], &mail, &[output::plain(&outage.why)]].concat();
+        list.add(&as_json(outage), row)?;
     }
-    Ok(output.table(&table)?)
+    list.end("No outage has been seen.")
 }
 
 fn as_json(outage: &Outage) -> Value {
     json!({
         "since": output::rfc3339(outage.since_ms),
-        "until": (outage.until_ms != 0).then(|| output::rfc3339(outage.until_ms)),
+        "until": output::time(outage.until_ms),
         "down_seconds": outage.down_ms / 1000,
         "returns": outage.returns,
         "why": outage.why,

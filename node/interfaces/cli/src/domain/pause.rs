@@ -29,19 +29,17 @@ pub(super) async fn run(client: &mut Client, asked: Pause, output: Output) -> Re
     } else {
         format!("{name} was not paused")
     };
-    let asked = client::request(DomainPauseRequest {
+    let asked = DomainPauseRequest {
         name: name.clone(),
         for_ms,
-    });
+    };
     let domain = client::answer(&failed, client.domain_pause(asked)).await?;
-    if output.is_json() {
-        return Ok(output.json("domain/v1", &as_json(&domain))?);
-    }
-    Ok(output.line(match domain.paused_until_ms {
+    let text = match domain.paused_until_ms {
         0 => format!("Delivery for {name} is not paused."),
         until => format!(
             "Delivery for {name} is paused until {}. Its mail is queued, and does not expire.",
             Timestamp(until).minute()
         ),
-    })?)
+    };
+    output.result("domain/v1", &as_json(&domain), &text)
 }

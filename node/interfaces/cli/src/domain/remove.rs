@@ -17,11 +17,9 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{name} was not removed");
-    let asked = |dry_run| {
-        client::request(DomainName {
-            name: name.to_owned(),
-            dry_run,
-        })
+    let asked = |dry_run| DomainName {
+        name: name.to_owned(),
+        dry_run,
     };
     // Each call of a long removal counts only what is left.
     let mut finished = 0;
@@ -47,7 +45,7 @@ pub(super) async fn run(
             with_it("goes")
         );
         if !confirmed(&follows)? {
-            return Ok(output.line("Nothing was changed.")?);
+            return output.line("Nothing was changed.");
         }
     }
     let mut is_left = !dry_run;
@@ -63,21 +61,15 @@ pub(super) async fn run(
             progress::on_stderr("purging its finished mail");
         }
     }
-    if output.is_json() {
-        let value = json!({"name": name, "dry_run": dry_run, "finished_messages": finished});
-        output.json("domain-remove/v1", &value)?;
-    } else if dry_run {
+    let value = json!({"name": name, "dry_run": dry_run, "finished_messages": finished});
+    let text = if dry_run {
         let with_it = with_it("would go");
-        output.line(format!(
-            "{name} could be removed.{with_it} Nothing was changed."
-        ))?;
+        format!("{name} could be removed.{with_it} Nothing was changed.")
     } else {
         let with_it = with_it("went");
-        output.line(format!(
-            "{name} removed; mail for it is rejected from now on.{with_it}"
-        ))?;
-    }
-    Ok(())
+        format!("{name} removed; mail for it is rejected from now on.{with_it}")
+    };
+    output.result("domain-remove/v1", &value, &text)
 }
 
 pub(super) async fn cancel(
@@ -93,21 +85,12 @@ pub(super) async fn cancel(
             "{name} takes no more mail, and is no longer billed. {follows}"
         ))?
     {
-        return Ok(output.line("Nothing was changed.")?);
+        return output.line("Nothing was changed.");
     }
-    let asked = client::request(DomainName {
-        name: name.clone(),
-        dry_run: false,
-    });
-    client::answer(
-        &format!("{name} was not cancelled"),
-        client.domain_cancel(asked),
-    )
-    .await?;
-    if output.is_json() {
-        return Ok(output.json("domain-cancel/v1", &json!({"name": name}))?);
-    }
-    Ok(output.line(format!(
-        "{name} is cancelled. {follows} To take that back: holdfast domain resume {name}"
-    ))?)
+    let asked = client::by_name(&name);
+    let failed = format!("{name} was not cancelled");
+    client::answer(&failed, client.domain_cancel(asked)).await?;
+    let text =
+        format!("{name} is cancelled. {follows} To take that back: holdfast domain resume {name}");
+    output.result("domain-cancel/v1", &json!({"name": name}), &text)
 }

@@ -8,9 +8,10 @@ use holdfast_admin_proto::{Route as Shown, RouteSetRequest};
 use holdfast_operations::domains::explain::BY_MX;
 use serde_json::{Value, json};
 
+use crate::cli::values::word;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
-use crate::output::Output;
+use crate::output::{self, Output};
 
 #[derive(Args, Clone, Debug, Default, PartialEq)]
 pub(crate) struct Route {
@@ -111,17 +112,10 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let failed = format!("the route of {name} was not changed");
     let request = request(name, asked, &failed)?;
-    let route = client::answer(&failed, client.route_set(client::request(request))).await?;
-    if output.is_json() {
-        let mut value = as_json(&route);
-        value["name"] = name.into();
-        output.json("domain-route/v1", &value)?;
-        return Ok(());
-    }
-    for line in lines(&route) {
-        output.line(line)?;
-    }
-    Ok(())
+    let route = client::answer(&failed, client.route_set(request)).await?;
+    let mut value = as_json(&route);
+    value["name"] = name.into();
+    output.result("domain-route/v1", &value, &lines(&route).join("\n"))
 }
 
 /// A change of the route that goes with other changes. A node has found it sound, and nothing is changed yet.
@@ -146,7 +140,7 @@ impl Checked {
             dry_run: true,
             ..request.clone()
         };
-        let new = client::answer(failed, client.route_set(client::request(trial))).await?;
+        let new = client::answer(failed, client.route_set(trial)).await?;
         if new.lmtp
             && new_primary
                 .or(primary)
@@ -230,21 +224,14 @@ pub(crate) fn request(name: &str, asked: &Route, failed: &str) -> Result<RouteSe
     })
 }
 
-/// A value as it is typed, which is as the nodes read it.
-fn word(value: impl ValueEnum) -> String {
-    let value = value.to_possible_value();
-    value.map_or_else(String::new, |value| value.get_name().to_owned())
-}
-
 /// The settings as they are typed; `null`: none.
 pub(crate) fn as_json(route: &Shown) -> Value {
-    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "to": if route.by_mx { "mx" } else { "primary" },
         "protocol": if route.lmtp { "lmtp" } else { "smtp" },
         "tls": route.tls,
-        "login": text(&route.user),
-        "pin": text(&route.key),
+        "login": output::non_empty(&route.user),
+        "pin": output::non_empty(&route.key),
         "hosts": if route.direct { "direct" } else { "refuse" },
         "tell_client": match route.client.as_str() {
             "" => "none",

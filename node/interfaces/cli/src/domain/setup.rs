@@ -44,7 +44,7 @@ async fn ask_guide(client: &mut Client, asked: &Setup) -> Result<DomainGuideRepl
         product: asked.product.clone().unwrap_or_default(),
     };
     let failed = format!("the steps for {} are not known", asked.name);
-    client::answer(&failed, client.domain_guide(client::request(request))).await
+    client::answer(&failed, client.domain_guide(request)).await
 }
 
 /// Prints the steps for the domain's own server.
@@ -65,9 +65,7 @@ async fn guide(client: &mut Client, asked: &Setup, output: Output) -> Result<Exi
     }
     output.line(format!("{} for {}", guide.title, asked.name))?;
     for (number, step) in (1..).zip(&guide.steps) {
-        for line in step_lines(number, step) {
-            output.line(line)?;
-        }
+        output.lines(&step_lines(number, step))?;
     }
     output.line("")?;
     output.line("Then send a test message to a mailbox:")?;
@@ -108,10 +106,8 @@ async fn test(
         address: address.to_owned(),
     };
     // The primary may take a minute to answer.
-    let tested = client.domain_test(client::request(request)).await;
-    let tested = tested
-        .map_err(|status| Failure::from_status("no test message was sent", &status))?
-        .into_inner();
+    let tested = client.domain_test(request).await;
+    let tested = client::untimed("no test message was sent", tested)?;
     if output.is_json() {
         let value = json!({
             "name": asked.name,
@@ -146,7 +142,8 @@ async fn test(
 
 /// What became of a test message, in a sentence.
 fn outcome(tested: &DomainTestReply) -> String {
-    let (id, reply) = (&tested.id, output::plain(&tested.reply));
+    let id = &tested.id;
+    let reply = output::plain(&tested.reply);
     let reply = match reply.as_str() {
         "" => String::new(),
         reply => format!(": {reply}"),

@@ -45,7 +45,6 @@ pub(crate) fn as_json(shortened: Option<&Shortened>) -> Value {
         return Value::Null;
     };
     let seconds = |ms: u64| (ms > 0).then(|| ms as f64 / 1000.0);
-    let time = |ms: u64| output::rfc3339(ms).filter(|_| ms > 0);
     json!({
         "messages": shortened.messages,
         "domains": shortened.domains,
@@ -53,7 +52,7 @@ pub(crate) fn as_json(shortened: Option<&Shortened>) -> Value {
         "ending": shortened.ending,
         "lifetime_seconds": seconds(shortened.lifetime_ms),
         "lifetime_before_seconds": seconds(shortened.lifetime_before_ms),
-        "first_expires_at": time(shortened.first_expires_ms),
-        "grace_until": time(shortened.grace_until_ms),
+        "first_expires_at": output::time(shortened.first_expires_ms),
+        "grace_until": output::time(shortened.grace_until_ms),
     })
 }

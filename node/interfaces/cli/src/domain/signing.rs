@@ -1,7 +1,5 @@
 //! `holdfast domain signing`: a domain's keys for DKIM, and whether its replies will pass DMARC.
 
-use std::io;
-
 use clap::Args;
 use holdfast_admin_proto::{Finding, SigningCheckReply, SigningKey, SigningRequest};
 use serde_json::{Value, json};
@@ -40,9 +38,9 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<Exit, Failure> {
     let name = &asked.name;
-    let request = client::request(SigningRequest {
+    let request = SigningRequest {
         domain: name.clone(),
-    });
+    };
     let keys = if asked.new_key {
         let failed = format!("no key was made for {name}");
         client::answer(&failed, client.signing_make_key(request))
@@ -64,11 +62,7 @@ pub(super) async fn run(
         let failed = format!("the signing of {name} was not checked");
         let check = client::answer(&failed, client.signing_check(request)).await?;
         show(name, &check.keys, Some(&check), output)?;
-        return Ok(if check.passes {
-            Exit::Done
-        } else {
-            Exit::Unhealthy
-        });
+        return Ok(Exit::of_check(check.passes));
     };
     show(name, &keys, None, output)?;
     Ok(Exit::Done)
@@ -79,7 +73,7 @@ fn show(
     keys: &[SigningKey],
     check: Option<&SigningCheckReply>,
     output: Output,
-) -> io::Result<()> {
+) -> Result<(), Failure> {
     let is_signing = keys.iter().any(|key| key.state == "active");
     if output.is_json() {
         let keys: Vec<_> = keys.iter().map(key_as_json).collect();
@@ -107,7 +101,7 @@ fn show(
     Ok(())
 }
 
-fn show_key(key: &SigningKey, output: Output) -> io::Result<()> {
+fn show_key(key: &SigningKey, output: Output) -> Result<(), Failure> {
     let record = key.record.clone().unwrap_or_default();
     output.line(format!(
         "\n{} ({}): {}",
@@ -122,15 +116,14 @@ fn show_key(key: &SigningKey, output: Output) -> io::Result<()> {
 }
 
 fn key_as_json(key: &SigningKey) -> Value {
-    let time = |ms| output::rfc3339(ms).filter(|_| ms != 0);
     let record = key.record.clone().unwrap_or_default();
     json!({
         "selector": key.selector,
         "state": key.state,
         "record": {"name": record.name, "value": record.text, "line": record.line},
-        "made_at": time(key.made_at_ms),
-        "signs_from": time(key.signs_from_ms),
-        "remove_from": time(key.remove_from_ms),
+        "made_at": output::time(key.made_at_ms),
+        "signs_from": output::time(key.signs_from_ms),
+        "remove_from": output::time(key.remove_from_ms),
     })
 }
 

@@ -18,6 +18,9 @@ use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
+const NO_DRILL: &str =
+    "No drill yet. To run one: holdfast drill run --kind leader-loss --duration 1m";
+
 const RUN: &str = r#"Examples:
   holdfast drill run --kind leader-loss --duration 1m --dry-run
   holdfast drill run --kind region-loss --region us --html report.html"#;
@@ -93,13 +96,6 @@ pub(crate) enum DrillKind {
     NodeBlocked,
 }
 
-impl DrillKind {
-    pub(crate) fn name(self) -> String {
-        let value = self.to_possible_value();
-        value.map_or_else(String::new, |value| value.get_name().to_owned())
-    }
-}
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum Schedule {
     /// Create or change a schedule. The first drill begins after one interval, or at the time of day. If the
@@ -161,8 +157,7 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
             let drill = wanted.ok_or_else(|| {
                 let text = match &id {
                     Some(id) => format!("No drill {id:?}. See: holdfast drill list"),
-                    None => "No drill yet. To run one: holdfast drill run --kind leader-loss --duration 1m"
-                        .to_owned(),
+                    None => NO_DRILL.to_owned(),
                 };
                 Failure::new(text, "").exit(Exit::NotFound)
             })?;
@@ -170,16 +165,12 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
         }
         Drill::Stop => {
             let failed = "the drill was not stopped";
-            let drill =
-                client::answer(failed, client.drill_stop(client::request(Empty {}))).await?;
-            if output.is_json() {
-                output.json("drill/v1", &as_json(&drill))?;
-            } else {
-                output.line(format!(
-                    "The drill has ended on every node. To see the report: holdfast drill show {}",
-                    drill.id
-                ))?;
-            }
+            let drill = client::answer(failed, client.drill_stop(Empty {})).await?;
+            let text = format!(
+                "The drill has ended on every node. To see the report: holdfast drill show {}",
+                drill.id
+            );
+            output.result("drill/v1", &as_json(&drill), &text)?;
         }
         Drill::Schedule(command) => schedule(&mut client, command, output).await?,
     }
@@ -189,17 +180,15 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
 async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<Exit, Failure> {
     let failed = "the drill was not started";
     let request = DrillRunRequest {
-        kind: asked.kind.name(),
+        kind: values::word(asked.kind),
         region: asked.region.unwrap_or_default(),
         node: asked.target.unwrap_or_default(),
         duration_ms: asked.duration,
         rate: asked.rate,
         dry_run: asked.dry_run,
     };
-    let begun = client.drill_run(client::request(request)).await;
-    let mut updates = begun
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
+    let begun = client.drill_run(request).await;
+    let mut updates = client::untimed(failed, begun)?;
     let mut last: Option<DrillRecord> = None;
     loop {
         let next = updates.message().await.map_err(|status| {
@@ -227,11 +216,8 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
     }
     let drill = last.ok_or_else(|| Failure::new(failed, "the node closed the connection"))?;
     if asked.dry_run {
-        if output.is_json() {
-            output.json("drill/v1", &as_json(&drill))?;
-        } else {
-            output.line("The drill is possible. Nothing was changed.")?;
-        }
+        let text = "The drill is possible. Nothing was changed.";
+        output.result("drill/v1", &as_json(&drill), text)?;
         return Ok(Exit::Done);
     }
     show(&drill, asked.html.as_deref(), output)
@@ -283,12 +269,11 @@ fn as_text(drill: &DrillRecord, output: Output) -> Result<(), Failure> {
         output.line(format!("  t+{:<7} {what}", seconds(event.at_ms)))?;
     }
     let Some(report) = &drill.report else {
-        output.line(if drill.under_way {
+        return output.line(if drill.under_way {
             "  running"
         } else {
             "  result unknown"
-        })?;
-        return Ok(());
+        });
     };
     let figures = figures(report);
     let width = figures
@@ -304,34 +289,23 @@ fn as_text(drill: &DrillRecord, output: Output) -> Result<(), Failure> {
         "{}: {}",
         verdict.to_uppercase(),
         output::plain(&report.why)
-    ))?;
-    Ok(())
+    ))
 }
 
 async fn known(client: &mut Client) -> Result<DrillList, Failure> {
     let failed = "the drills could not be read";
-    client::answer(failed, client.drill_list(client::request(Empty {}))).await
+    client::answer(failed, client.drill_list(Empty {})).await
 }
 
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     let drills = known(client).await?.drills;
-    if output.is_json() {
-        for drill in &drills {
-            output.json("drill/v1", &as_json(drill))?;
-        }
-        return Ok(());
-    }
-    if drills.is_empty() {
-        eprintln!("No drill yet. To run one: holdfast drill run --kind leader-loss --duration 1m");
-        return Ok(());
-    }
     let columns = [
         "BEGAN", "KIND", "REGION", "NODES", "RESULT", "GAP", "LOST", "TWICE", "ID",
     ];
-    let mut table = output::table(&columns, &["GAP", "LOST", "TWICE"]);
+    let mut list = output.list("drill/v1", &columns, &["GAP", "LOST", "TWICE"]);
     for drill in &drills {
         let report = drill.report.clone().unwrap_or_default();
-        table.add_row(vec![
+        let row = [
             output::rfc3339(drill.began_at_ms / 1000 * 1000).unwrap_or_default(),
             drill.kind.clone(),
             drill.region.clone(),
@@ -341,10 +315,10 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
             report.lost.to_string(),
             report.doubled.to_string(),
             drill.id.clone(),
-        ]);
+        ];
+        list.add(&as_json(drill), row)?;
     }
-    output.table(&table)?;
-    Ok(())
+    list.end(NO_DRILL)
 }
 
 async fn schedule(client: &mut Client, command: Schedule, output: Output) -> Result<(), Failure> {
@@ -361,7 +335,7 @@ async fn schedule(client: &mut Client, command: Schedule, output: Output) -> Res
         } => (
             DrillSchedule {
                 name,
-                kind: kind.name(),
+                kind: values::word(kind),
                 region: region.unwrap_or_default(),
                 every_ms: every,
                 at: at.unwrap_or_default(),
@@ -383,56 +357,39 @@ async fn schedule(client: &mut Client, command: Schedule, output: Output) -> Res
     };
     let name = set.name.clone();
     let failed = format!("the schedule {name} was not {done}");
-    client::answer(&failed, client.drill_schedule_set(client::request(set))).await?;
-    if output.is_json() {
-        output.json(
-            "drill-schedule-set/v1",
-            &json!({"name": name, "done": done}),
-        )?;
-    } else {
-        output.line(format!("Schedule {name} {done}."))?;
-    }
+    client::answer(&failed, client.drill_schedule_set(set)).await?;
+    let value = json!({"name": name, "done": done});
+    let text = format!("Schedule {name} {done}.");
+    output.result("drill-schedule-set/v1", &value, &text)?;
     Ok(())
 }
 
 async fn schedules(client: &mut Client, output: Output) -> Result<(), Failure> {
     let schedules = known(client).await?.schedules;
-    if output.is_json() {
-        for schedule in &schedules {
-            let value = json!({
-                "name": schedule.name,
-                "kind": schedule.kind,
-                "region": schedule.region,
-                "every_ms": schedule.every_ms,
-                "at": (!schedule.at.is_empty()).then_some(&schedule.at),
-                "days": schedule.days,
-                "next_at": output::rfc3339(schedule.next_at_ms),
-                "duration_ms": schedule.duration_ms,
-                "rate": schedule.rate,
-                "not_run": (!schedule.not_run.is_empty()).then(|| json!({
-                    "at": output::rfc3339(schedule.not_run_at_ms),
-                    "why": schedule.not_run,
-                })),
-            });
-            output.json("drill-schedule/v1", &value)?;
-        }
-        return Ok(());
-    }
-    if schedules.is_empty() {
-        eprintln!(
-            "No schedule yet. To create one: holdfast drill schedule set weekly --kind region-loss --every 7d"
-        );
-        return Ok(());
-    }
     let columns = ["NAME", "KIND", "REGION", "EVERY", "AT", "LASTS", "NEXT"];
-    let mut table = output::table(&columns, &[]);
+    let mut list = output.list("drill-schedule/v1", &columns, &[]);
     let span = |ms| output::span(std::time::Duration::from_millis(ms));
     for schedule in &schedules {
+        let value = json!({
+            "name": schedule.name,
+            "kind": schedule.kind,
+            "region": schedule.region,
+            "every_ms": schedule.every_ms,
+            "at": output::non_empty(&schedule.at),
+            "days": schedule.days,
+            "next_at": output::rfc3339(schedule.next_at_ms),
+            "duration_ms": schedule.duration_ms,
+            "rate": schedule.rate,
+            "not_run": (!schedule.not_run.is_empty()).then(|| json!({
+                "at": output::rfc3339(schedule.not_run_at_ms),
+                "why": schedule.not_run,
+            })),
+        });
         let region = match schedule.region.as_str() {
             "" if schedule.kind == "region-loss" || schedule.kind == "partition" => "in turn",
             region => region,
         };
-        table.add_row(vec![
+        let row = [
             schedule.name.clone(),
             schedule.kind.clone(),
             region.to_owned(),
@@ -440,9 +397,13 @@ async fn schedules(client: &mut Client, output: Output) -> Result<(), Failure> {
             time_of_day(schedule),
             span(schedule.duration_ms),
             output::rfc3339(schedule.next_at_ms / 1000 * 1000).unwrap_or_default(),
-        ]);
+        ];
+        list.add(&value, row)?;
     }
-    output.table(&table)?;
+    list.end("No schedule yet. To create one: holdfast drill schedule set weekly --kind region-loss --every 7d")?;
+    if output.is_json() {
+        return Ok(());
+    }
     for schedule in schedules.iter().filter(|it| !it.not_run.is_empty()) {
         let at = output::rfc3339(schedule.not_run_at_ms / 1000 * 1000).unwrap_or_default();
         let why = output::plain(&schedule.not_run);

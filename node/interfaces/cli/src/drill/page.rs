@@ -126,11 +126,9 @@ fn chart(html: &mut String, drill: &Drill, report: &DrillReport) {
         ));
     }
     for (second, count) in (0..).zip(&report.accepted_per_s) {
-        let (left, right, top) = (
-            x(second * 1000),
-            x((second + 1) * 1000),
-            y(u64::from(*count)),
-        );
+        let left = x(second * 1000);
+        let right = x((second + 1) * 1000);
+        let top = y(u64::from(*count));
         put(format!(
             "<rect class=in x={left:.1} y={top:.1} width={:.1} height={:.1} />",
             (right - left - 1.0).max(0.5),

@@ -37,22 +37,10 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     }
     let failed = "the events could not be read";
     let mut client = client::connect(global).await?;
-    let mut events = client
-        .events(client::request(EventsRequest { follow }))
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
+    let mut events = client::untimed(failed, client.events(EventsRequest { follow }).await)?;
     let mut exit = Exit::Done;
-    while let Some(event) = events
-        .message()
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-    {
-        if output.is_json() {
-            output.json("event/v1", &as_json(&event))?;
-        } else {
-            output.line(line(&event))?;
-        }
+    while let Some(event) = client::next(failed, &mut events).await? {
+        output.result("event/v1", &as_json(&event), &line(&event))?;
         if !event.good {
             exit = Exit::Unhealthy;
         }
@@ -79,15 +67,14 @@ fn line(event: &Event) -> String {
 }
 
 fn as_json(event: &Event) -> Value {
-    let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "at": output::rfc3339(event.at_ms),
         "kind": event.kind,
         "good": event.good,
         "text": event.text,
-        "node": some(&event.node),
-        "domain": some(&event.domain),
-        "alert": some(&event.alert),
+        "node": output::non_empty(&event.node),
+        "domain": output::non_empty(&event.domain),
+        "alert": output::non_empty(&event.alert),
     })
 }
 

@@ -1,13 +1,11 @@
 //! `holdfast notify …`: the mailboxes and webhooks that are told of events.
 
 use clap::{Args, Subcommand};
-use holdfast_admin_proto::{
-    DomainName, Notice, NoticeList, Target, TargetAddRequest, TargetRequest,
-};
+use holdfast_admin_proto::{Notice, NoticeList, Target, TargetAddRequest, TargetRequest};
 use serde_json::{Value, json};
 
 use crate::cli::Global;
-use crate::client::{self, Client, answer, request};
+use crate::client::{self, Client, answer};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, plain};
 
@@ -63,16 +61,12 @@ enum Command {
 }
 
 pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Result<Exit, Failure> {
-    let (mut client, domain) = (
-        client::connect(global).await?,
-        asked.domain.unwrap_or_default(),
-    );
-    let of = |target, code| {
-        request(TargetRequest {
-            domain: domain.clone(),
-            target,
-            code,
-        })
+    let mut client = client::connect(global).await?;
+    let domain = asked.domain.unwrap_or_default();
+    let of = |target, code| TargetRequest {
+        domain: domain.clone(),
+        target,
+        code,
     };
     match asked.command {
         Command::Add {
@@ -89,40 +83,21 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
             add(&mut client, new, output).await?;
         }
         Command::Confirm { target, code } => {
-            let target = answer(
-                "the mailbox was not confirmed",
-                client.target_confirm(of(target, code)),
-            )
-            .await?;
-            print_target(
-                &target,
-                &format!("Notices go to {} from now on.", target.address),
-                output,
-            )?;
+            let asked = client.target_confirm(of(target, code));
+            let target = answer("the mailbox was not confirmed", asked).await?;
+            let text = format!("Notices go to {} from now on.", target.address);
+            output.result("notify-target/v1", &target_json(&target), &plain(&text))?;
         }
         Command::Remove { target } => {
-            let target = answer(
-                "the target was not removed",
-                client.target_remove(of(target, String::new())),
-            )
-            .await?;
-            print_target(
-                &target,
-                &format!("Notices no longer go to {}.", target.address),
-                output,
-            )?;
+            let asked = client.target_remove(of(target, String::new()));
+            let target = answer("the target was not removed", asked).await?;
+            let text = format!("Notices no longer go to {}.", target.address);
+            output.result("notify-target/v1", &target_json(&target), &plain(&text))?;
         }
         Command::Test { target } => {
-            let sent = answer(
-                "the test has no result",
-                client.target_test(of(target, String::new())),
-            )
-            .await?;
-            let exit = if sent.state == "delivered" {
-                Exit::Done
-            } else {
-                Exit::Unhealthy
-            };
+            let asked = client.target_test(of(target, String::new()));
+            let sent = answer("the test has no result", asked).await?;
+            let exit = Exit::of_check(sent.state == "delivered");
             log(&[sent], output)?;
             return Ok(exit);
         }
@@ -133,10 +108,7 @@ pub(crate) async fn run(global: &Global, asked: Notify, output: Output) -> Resul
 }
 
 async fn read(client: &mut Client, name: String) -> Result<NoticeList, Failure> {
-    let asked = request(DomainName {
-        name,
-        dry_run: false,
-    });
+    let asked = client::by_name(&name);
     answer("the notices are not known", client.notices(asked)).await
 }
 
@@ -145,15 +117,17 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
         "" => String::new(),
         name => format!(" --domain {name}"),
     };
-    let added = answer("the target was not added", client.target_add(request(new))).await?;
-    let (target, secret) = (added.target.unwrap_or_default(), added.secret);
+    let added = answer("the target was not added", client.target_add(new)).await?;
+    let target = added.target.unwrap_or_default();
+    let secret = added.secret;
     if output.is_json() {
         let mut json = target_json(&target);
         json["secret"] = json!((!secret.is_empty()).then_some(secret));
-        return Ok(output.json("notify-target/v1", &json)?);
+        return output.json("notify-target/v1", &json);
     }
-    let (id, to) = (&target.id, plain(&target.address));
-    Ok(output.line(if target.confirmed {
+    let id = &target.id;
+    let to = plain(&target.address);
+    output.line(if target.confirmed {
         format!(
             "Notices go to {to} from now on. To try it: holdfast notify test {id}{of_domain}\n\
              The secret for their signatures is shown only now: {secret}"
@@ -162,53 +136,36 @@ async fn add(client: &mut Client, new: TargetAddRequest, output: Output) -> Resu
         format!(
             "A mail with a code is on its way to {to}. Open its link, or type: holdfast notify confirm {id} CODE{of_domain}"
         )
-    })?)
-}
-
-fn print_target(target: &Target, text: &str, output: Output) -> Result<(), Failure> {
-    if output.is_json() {
-        return Ok(output.json("notify-target/v1", &target_json(target))?);
-    }
-    Ok(output.line(plain(text))?)
+    })
 }
 
 fn list(targets: &[Target], output: Output) -> Result<(), Failure> {
-    if output.is_json() {
-        let print = |target| output.json("notify-target/v1", &target_json(target));
-        return Ok(targets.iter().try_for_each(print)?);
-    }
-    if targets.is_empty() {
-        eprintln!("No target yet. Add one: holdfast notify add ADDRESS");
-        return Ok(());
-    }
-    let mut table = output::table(&["ID", "KIND", "CONFIRMED", "ADDRESS"], &[]);
+    let columns = ["ID", "KIND", "CONFIRMED", "ADDRESS"];
+    let mut list = output.list("notify-target/v1", &columns, &[]);
     for target in targets {
         let confirmed = if target.confirmed { "yes" } else { "no" };
-        table.add_row([&target.id, &target.kind, confirmed, &plain(&target.address)]);
+        let row: [&str; 4] = [&target.id, &target.kind, confirmed, &plain(&target.address)];
+        list.add(&target_json(target), row)?;
     }
-    Ok(output.table(&table)?)
+    list.end("No target yet. Add one: holdfast notify add ADDRESS")
 }
 
 fn log(notices: &[Notice], output: Output) -> Result<(), Failure> {
-    if output.is_json() {
-        let print = |notice| output.json("notice/v1", &notice_json(notice));
-        return Ok(notices.iter().try_for_each(print)?);
+    let columns = ["TIME", "EVENT", "DOMAIN", "TO", "STATE", "LAST ANSWER"];
+    let mut list = output.list("notice/v1", &columns, &[]);
+    for notice in notices {
+        let at = output::rfc3339(notice.at_ms / 1000 * 1000).unwrap_or_default();
+        let row = [
+            &at,
+            &notice.event,
+            &notice.domain,
+            &notice.target,
+            &notice.state,
+            &notice.reply,
+        ];
+        list.add(&notice_json(notice), row.map(|text| plain(text)))?;
     }
-    if notices.is_empty() {
-        eprintln!("No notice was sent yet.");
-        return Ok(());
-    }
-    let mut table = output::table(
-        &["TIME", "EVENT", "DOMAIN", "TO", "STATE", "LAST ANSWER"],
-        &[],
-    );
-    for it in notices {
-        let at = output::rfc3339(it.at_ms / 1000 * 1000).unwrap_or_default();
-        table.add_row(
-            [&at, &it.event, &it.domain, &it.target, &it.state, &it.reply].map(|text| plain(text)),
-        );
-    }
-    Ok(output.table(&table)?)
+    list.end("No notice was sent yet.")
 }
 
 fn target_json(target: &Target) -> Value {
@@ -225,12 +182,12 @@ fn notice_json(notice: &Notice) -> Value {
     json!({
         "id": notice.id,
         "type": notice.event,
-        "domain": (!notice.domain.is_empty()).then_some(&notice.domain),
+        "domain": output::non_empty(&notice.domain),
         "at": output::rfc3339(notice.at_ms),
         "subject": notice.subject,
         "target": notice.target,
         "state": notice.state,
         "reply": notice.reply,
-        "next_try_at": (notice.next_at_ms != 0).then(|| output::rfc3339(notice.next_at_ms)),
+        "next_try_at": output::time(notice.next_at_ms),
     })
 }

@@ -130,7 +130,7 @@ pub(super) async fn run(
     let is_final = matches!(how, "bounce" | "purge");
     let must_ask = which.ids.is_empty() && !which.yes || is_final && confirm::must_ask(which.yes);
     if must_ask && !which.dry_run && !is_confirmed(client, &mut asked).await? {
-        return Ok(output.line("Nothing was changed.")?);
+        return output.line("Nothing was changed.");
     }
     let reply = dispose(client, asked).await?;
     if output.is_json() {
@@ -143,9 +143,10 @@ pub(super) async fn run(
             "needs_upgrade": reply.needs_upgrade,
             "forged": reply.forged,
         });
-        return Ok(output.json("mail-dispose/v1", &value)?);
+        return output.json("mail-dispose/v1", &value);
     }
-    let (done, left) = (participle(how), left_out(&reply));
+    let done = participle(how);
+    let left = left_out(&reply);
     if reply.messages == 0 && !which.ids.is_empty() {
         let why = match left.trim_start() {
             "" => why_none(how, &decision),
@@ -180,7 +181,7 @@ async fn dispose(
 ) -> Result<MailDisposeReply, Failure> {
     let failed = format!("no mail was {}", participle(&asked.how));
     let has_states = asked.which.as_ref().is_some_and(|it| !it.states.is_empty());
-    let asked = client::request(asked);
+    let asked = asked;
     if has_states {
         client::answer(&failed, client.mail_dispose_by_state(asked)).await
     } else {
@@ -198,10 +199,8 @@ async fn is_confirmed(
         ..asked.clone()
     };
     let reply = dispose(client, look).await?;
-    let (count, done) = (
-        output::count(reply.messages, "message"),
-        participle(&asked.how),
-    );
+    let count = output::count(reply.messages, "message");
+    let done = participle(&asked.how);
     if !confirm::is_at_a_terminal() {
         let would = format!("{count} would be {done}. Not on a terminal: add --yes");
         return Err(Failure::new(would, "").exit(Exit::Refused));

@@ -38,8 +38,8 @@ pub(super) async fn run(
     let mut older = client.clone();
     let mut pages = client::pages(
         failed,
-        client.deliver_pages(client::request(asked.clone())),
-        older.deliver(client::request(asked)),
+        client.deliver_pages(asked.clone()),
+        older.deliver(asked),
     )
     .await?;
     let mut reply = DeliverReply::default();
@@ -53,21 +53,20 @@ pub(super) async fn run(
             "messages": reply.messages,
             "dry_run": which.dry_run,
         });
-        return Ok(output.json("mail-deliver/v1", &value)?);
+        return output.json("mail-deliver/v1", &value);
     }
     let domains = match reply.domains.as_slice() {
         [] => {
-            return Ok(output.line(
-                "No such mail is queued. To try refused mail again: holdfast mail requeue",
-            )?);
+            return output
+                .line("No such mail is queued. To try refused mail again: holdfast mail requeue");
         }
         [only] => only.clone(),
         more => output::count(more.len() as u64, "domain"),
     };
     let messages = output::count(reply.messages, "message");
-    Ok(output.line(if which.dry_run {
+    output.line(if which.dry_run {
         format!("Delivery of {messages} for {domains} would begin. Nothing was changed.")
     } else {
         format!("Delivery of {messages} for {domains} begins now.")
-    })?)
+    })
 }

@@ -62,11 +62,7 @@ pub(super) async fn run(
         ..wanted(&which.filter, now_ms)
     };
     which.ended.narrow(client, &mut asked).await?;
-    let mut list = client
-        .mail_list(client::request(asked))
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
+    let mut list = client::untimed(failed, client.mail_list(asked).await)?;
     let columns = [
         "ID",
         "AGE",
@@ -79,15 +75,12 @@ pub(super) async fn run(
     ];
     let mut table = output::table(&columns, &["AGE", "BYTES", "TRIES"]);
     let mut last_progress = Instant::now();
-    while let Some(mail) = list
-        .message()
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-    {
+    while let Some(mail) = client::next(failed, &mut list).await? {
         if let Some(searched) = mail.progress {
             if last_progress.elapsed() >= PROGRESS_EVERY {
                 last_progress = Instant::now();
-                let (messages, all) = (searched.messages, searched.all);
+                let messages = searched.messages;
+                let all = searched.all;
                 progress::on_stderr(&format!("searched {messages} of about {all} messages"));
             }
         } else if output.is_json() {
@@ -196,7 +189,7 @@ fn last_words(mail: &Mail) -> String {
 }
 
 fn as_json(mail: &Mail) -> serde_json::Value {
-    let expires_at = (mail.expires_at_ms != 0).then(|| output::rfc3339(mail.expires_at_ms));
+    let expires_at = output::time(mail.expires_at_ms);
     let object = json!({
         "id": mail.id,
         "domain": mail.domain,
@@ -210,11 +203,11 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "status": word_of(&mail.state).replace(' ', "_"),
         // The older words for the same.
         "state": mail.state,
-        "discard_at": (mail.discard_at_ms != 0).then(|| output::rfc3339(mail.discard_at_ms)),
-        "retry_at": (mail.retry_at_ms != 0).then(|| output::rfc3339(mail.retry_at_ms)),
+        "discard_at": output::time(mail.discard_at_ms),
+        "retry_at": output::time(mail.retry_at_ms),
         "tries": mail.tries,
-        "why": (!mail.why.is_empty()).then_some(&mail.why),
-        "next_try_at": (mail.next_try_ms != 0).then(|| output::rfc3339(mail.next_try_ms)),
+        "why": output::non_empty(&mail.why),
+        "next_try_at": output::time(mail.next_try_ms),
         "expires_at": expires_at,
         // The older name for the same.
         "given_back_at": expires_at,

@@ -10,16 +10,9 @@ use crate::output::{self, Now, Output};
 
 pub(super) async fn run(client: &mut Client, id: String, output: Output) -> Result<(), Failure> {
     let failed = "the message cannot be shown";
-    let asked = client.mail_show(client::request(MailName { id }));
+    let asked = client.mail_show(MailName { id });
     let mail = client::answer(failed, asked).await?;
-    if output.is_json() {
-        output.json("message/v1", &as_json(&mail))?;
-    } else {
-        for line in as_lines(&mail) {
-            output.line(line)?;
-        }
-    }
-    Ok(())
+    output.result("message/v1", &as_json(&mail), &as_lines(&mail).join("\n"))
 }
 
 fn as_lines(mail: &MailShown) -> Vec<String> {
@@ -52,13 +45,13 @@ fn as_lines(mail: &MailShown) -> Vec<String> {
         say("options", options(mail));
         say("body on", bodies(&mail.bodies));
     }
-    for pending_dsns in &mail.pending_dsns {
+    for dsn in &mail.pending_dsns {
         say(
             "notice",
             format!(
                 "to the sender, not written yet: {} {}",
-                pending_dsns.kind,
-                pending_dsns.recipients.join(", ")
+                dsn.kind,
+                dsn.recipients.join(", ")
             ),
         );
     }
@@ -232,39 +225,37 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
 }
 
 fn as_json(mail: &MailShown) -> Value {
-    let time = |ms: u64| (ms != 0).then(|| output::rfc3339(ms));
-    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "id": mail.id,
         "now": output::rfc3339(mail.now_ms),
         "from": mail.reverse_path,
         "received_at": output::rfc3339(mail.received_at_ms),
-        "client": text(&mail.client),
-        "helo": text(&mail.helo),
+        "client": output::non_empty(&mail.client),
+        "helo": output::non_empty(&mail.helo),
         "bytes": mail.bytes,
         "body_digest": mail.body_digest,
         "body_type": mail.body_type,
         "smtputf8": mail.smtputf8,
-        "ret": text(&mail.ret),
-        "envid": text(&mail.envid),
-        "authentication": text(&mail.authentication),
-        "sender_proven": text(&mail.authentication).map(|_| mail.sender_proven),
-        "proof": text(&mail.authentication).and(text(&mail.proof)),
-        "account": text(&mail.account),
-        "spam_status": text(&mail.spam_status),
+        "ret": output::non_empty(&mail.ret),
+        "envid": output::non_empty(&mail.envid),
+        "authentication": output::non_empty(&mail.authentication),
+        "sender_proven": output::non_empty(&mail.authentication).map(|_| mail.sender_proven),
+        "proof": output::non_empty(&mail.authentication).and(output::non_empty(&mail.proof)),
+        "account": output::non_empty(&mail.account),
+        "spam_status": output::non_empty(&mail.spam_status),
         "headers": mail.headers.iter().map(|header| json!({
             "name": header.name,
             "value": header.value,
         })).collect::<Vec<_>>(),
-        "headers_unread": text(&mail.unread),
+        "headers_unread": output::non_empty(&mail.unread),
         "bodies": mail.bodies.iter().map(|body| json!({
             "node": body.node,
             "has": body.error.is_empty().then_some(body.has),
-            "error": text(&body.error),
+            "error": output::non_empty(&body.error),
         })).collect::<Vec<_>>(),
-        "owed": mail.pending_dsns.iter().map(|pending_dsns| json!({
-            "kind": pending_dsns.kind,
-            "recipients": pending_dsns.recipients,
+        "owed": mail.pending_dsns.iter().map(|dsn| json!({
+            "kind": dsn.kind,
+            "recipients": dsn.recipients,
         })).collect::<Vec<_>>(),
         "recipients": mail.recipients.iter().map(|to| states::with_kept(json!({
             "address": to.address,
@@ -272,17 +263,17 @@ fn as_json(mail: &MailShown) -> Value {
             // The older words for the same.
             "state": to.state,
             "attempts": to.attempts,
-            "last_reply": text(&to.last_reply),
-            "next_try_at": time(to.next_try_ms),
-            "retry_at": time(to.retry_at_ms),
-            "discard_at": time(to.discard_at_ms),
-            "expires_at": time(to.expires_at_ms),
-            "lease_node": text(&to.lease_node),
-            "primary_down": text(&to.primary_down),
+            "last_reply": output::non_empty(&to.last_reply),
+            "next_try_at": output::time(to.next_try_ms),
+            "retry_at": output::time(to.retry_at_ms),
+            "discard_at": output::time(to.discard_at_ms),
+            "expires_at": output::time(to.expires_at_ms),
+            "lease_node": output::non_empty(&to.lease_node),
+            "primary_down": output::non_empty(&to.primary_down),
             "tries": to.tries,
-            "why": text(&to.why),
-            "notify": text(&to.notify),
-            "orcpt": text(&to.orcpt),
+            "why": output::non_empty(&to.why),
+            "notify": output::non_empty(&to.notify),
+            "orcpt": output::non_empty(&to.orcpt),
             "not_notified": to.unnotified.as_ref().map(states::unnotified_as_json),
             "fate": to.fate.as_ref().map(states::fate_as_json),
         }), to.kept.as_ref())).collect::<Vec<_>>(),

@@ -128,17 +128,16 @@ pub(super) fn kept_in_words(kept: &MailKept, now: Now) -> String {
 }
 
 pub(super) fn fate_as_json(fate: &MailFate) -> Value {
-    let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "to": fate.address,
         "fate": fate.fate,
-        "cause": text(&fate.cause),
-        "silence": text(&fate.silence),
-        "by": text(&fate.by),
+        "cause": output::non_empty(&fate.cause),
+        "silence": output::non_empty(&fate.silence),
+        "by": output::non_empty(&fate.by),
         "notified": fate.is_notified,
         "missed": fate.missed,
         "at": output::rfc3339(fate.at_ms),
-        "reply": text(&fate.reply),
+        "reply": output::non_empty(&fate.reply),
         "says": fate.says,
     })
 }

@@ -78,8 +78,8 @@ pub(super) async fn run(
     let mut older = client.clone();
     let mut pages = client::pages(
         failed,
-        client.mail_trace_pages(client::request(request.clone())),
-        older.mail_trace(client::request(request)),
+        client.mail_trace_pages(request.clone()),
+        older.mail_trace(request),
     )
     .await?;
     let mut is_empty = true;
@@ -87,11 +87,7 @@ pub(super) async fn run(
     while let Some(page) = pages.next(failed).await? {
         for one in &page.story {
             is_empty = false;
-            if output.is_json() {
-                output.json("trace/v1", &as_json(one))?
-            } else {
-                output.line(line(one))?
-            }
+            output.result("trace/v1", &as_json(one), &line(one))?;
         }
         end = page;
     }
@@ -128,25 +124,24 @@ fn line(event: &Traced) -> String {
 }
 
 fn as_json(event: &Traced) -> Value {
-    let some = |text: &str| (!text.is_empty()).then(|| text.to_owned());
     json!({
         "at": output::rfc3339(event.at_ms),
-        "node": some(&event.node),
+        "node": output::non_empty(&event.node),
         "kind": event.kind,
-        "id": some(&event.id),
+        "id": output::non_empty(&event.id),
         "from": event.from,
         "to": event.to,
-        "client": some(&event.client),
-        "text": some(&event.text),
+        "client": output::non_empty(&event.client),
+        "text": output::non_empty(&event.text),
         "bytes": (event.bytes > 0).then_some(event.bytes),
-        "domain": some(&event.domain),
-        "primary": some(&event.primary),
-        "other": some(&event.other),
-        "by": some(&event.by),
-        "message_id": some(&event.header_id),
-        "fate": some(&event.fate),
-        "cause": some(&event.cause),
-        "silence": some(&event.silence),
+        "domain": output::non_empty(&event.domain),
+        "primary": output::non_empty(&event.primary),
+        "other": output::non_empty(&event.other),
+        "by": output::non_empty(&event.by),
+        "message_id": output::non_empty(&event.header_id),
+        "fate": output::non_empty(&event.fate),
+        "cause": output::non_empty(&event.cause),
+        "silence": output::non_empty(&event.silence),
     })
 }
 

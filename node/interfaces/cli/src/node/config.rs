@@ -38,11 +38,7 @@ pub(crate) fn run(command: Config, output: Output) -> Result<Exit, Failure> {
                 "warnings": checked.as_ref().map_or(Vec::new(), warnings),
             }),
         )?;
-        return Ok(if checked.is_ok() {
-            Exit::Done
-        } else {
-            Exit::Unhealthy
-        });
+        return Ok(Exit::of_check(checked.is_ok()));
     }
     match checked {
         Ok(config) => {

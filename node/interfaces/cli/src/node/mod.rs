@@ -88,10 +88,10 @@ async fn drain(
 ) -> Result<(), Failure> {
     let failed = format!("{node} was not drained");
     name_use::warn(client, &node, Absence::ForNow).await;
-    let asked = client::request(NodeRequest {
+    let asked = NodeRequest {
         node: node.clone(),
         dry_run,
-    });
+    };
     let steps = async { follow(&failed, client.node_drain(asked).await, on_stderr).await };
     tokio::select! {
         ended = steps => ended?,
@@ -102,15 +102,13 @@ async fn drain(
             )));
         }
     };
-    if output.is_json() {
-        let value = json!({"node": node, "dry_run": dry_run, "safe_to_stop": !dry_run});
-        return Ok(output.json("node-drain/v1", &value)?);
-    }
-    Ok(output.line(if dry_run {
+    let value = json!({"node": node, "dry_run": dry_run, "safe_to_stop": !dry_run});
+    let text = if dry_run {
         format!("{node} can be drained. Nothing was changed.")
     } else {
         format!("{node} is safe to stop. When it runs again: holdfast node undrain {node}")
-    })?)
+    };
+    output.result("node-drain/v1", &value, &text)
 }
 
 async fn undrain(
@@ -120,25 +118,23 @@ async fn undrain(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = format!("{node} may still be drained");
-    let asked = client::request(NodeRequest {
+    let asked = NodeRequest {
         node: node.clone(),
         dry_run,
-    });
+    };
     let mut last = String::new();
     let show = |line: &str| {
         on_stderr(line);
         line.clone_into(&mut last);
     };
     follow(&failed, client.node_undrain(asked).await, show).await?;
-    if output.is_json() {
-        let value = json!({"node": node, "dry_run": dry_run, "says": last});
-        return Ok(output.json("node-undrain/v1", &value)?);
-    }
-    Ok(output.line(if dry_run {
+    let value = json!({"node": node, "dry_run": dry_run, "says": last});
+    let text = if dry_run {
         "Nothing was changed.".to_owned()
     } else {
         format!("{node} is not drained any more.")
-    })?)
+    };
+    output.result("node-undrain/v1", &value, &text)
 }
 
 async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<(), Failure> {
@@ -150,12 +146,10 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
     } = asked;
     let failed = format!("{dead} was not replaced");
     name_use::warn(client, &dead, Absence::ForGood).await;
-    let request = |dry_run| {
-        client::request(NodeReplaceRequest {
-            dead: dead.clone(),
-            with: with.clone(),
-            dry_run,
-        })
+    let request = |dry_run| NodeReplaceRequest {
+        dead: dead.clone(),
+        with: with.clone(),
+        dry_run,
     };
     if !dry_run && must_ask(yes) {
         // A refusal comes before the question.
@@ -165,7 +159,7 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
              disk of {dead} is lost."
         );
         if !confirmed(&follows)? {
-            return Ok(output.line("Nothing was changed.")?);
+            return output.line("Nothing was changed.");
         }
     }
     let begun = client.node_replace(request(dry_run)).await;
@@ -182,13 +176,11 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
     follow(&failed, begun, show)
         .await
         .map_err(|failure| failure.or_perhaps(format!("{dead} may still be replaced")))?;
-    if output.is_json() {
-        let value = json!({"dead": dead, "with": with, "dry_run": dry_run});
-        return Ok(output.json("node-replace/v1", &value)?);
-    }
-    Ok(output.line(if dry_run {
+    let value = json!({"dead": dead, "with": with, "dry_run": dry_run});
+    let text = if dry_run {
         format!("{with} can replace {dead}. Nothing was changed.")
     } else {
         format!("{with} has replaced {dead}.")
-    })?)
+    };
+    output.result("node-replace/v1", &value, &text)
 }

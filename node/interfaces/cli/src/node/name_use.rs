@@ -16,10 +16,10 @@ pub(crate) enum Absence {
 
 /// It stops no command: a node that is lost must be replaced, whatever the DNS says.
 pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
-    let asked = client.node_name_use(client::request(NodeRequest {
+    let asked = client.node_name_use(NodeRequest {
         node: node.to_owned(),
         dry_run: true,
-    }));
+    });
     match client::answer("", asked).await {
         Ok(found) => lines(&found, absence)
             .iter()

@@ -73,7 +73,8 @@ impl Owner {
         let found = statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let kind = FileType::from_raw_mode(found.st_mode);
         if Uid::from_raw(found.st_uid).is_root() && (kind.is_dir() || found.st_nlink == 1) {
-            let (uid, gid) = (Some(self.uid), Some(self.gid));
+            let uid = Some(self.uid);
+            let gid = Some(self.gid);
             chownat(folder, name, uid, gid, AtFlags::SYMLINK_NOFOLLOW)?;
         }
         Ok(kind)

@@ -104,7 +104,9 @@ impl Data {
         let there = all.iter().filter(|path| path.exists());
         let old: Vec<String> = there.map(|path| path.display().to_string()).collect();
         let old = old.join(" ");
-        let (dir, file, copy) = (self.dir.display(), self.file.display(), copy.display());
+        let dir = self.dir.display();
+        let file = self.file.display();
+        let copy = copy.display();
         let why = format!("{dir} is a mount point, so it cannot be renamed; nothing was changed");
         Err(Failure::new(failed, why).exit(Exit::Refused).fix(format!(
             "type these four lines instead; the last one takes --with and --deliver as this command does:\n    \

@@ -8,11 +8,13 @@ pub(crate) mod progress;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use comfy_table::{CellAlignment, Table};
+use comfy_table::{CellAlignment, Row, Table};
 use holdfast_admin::reports::controls;
 pub(crate) use holdfast_admin::reports::plain;
 pub(crate) use holdfast_mail::readable::{bytes, count, span};
 use serde_json::Value;
+
+use crate::failure::Failure;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
@@ -35,7 +37,7 @@ impl Output {
     }
 
     /// One line of data.
-    pub(crate) fn line(self, text: impl AsRef<str>) -> io::Result<()> {
+    pub(crate) fn line(self, text: impl AsRef<str>) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let written = out
             .write_all(text.as_ref().as_bytes())
@@ -44,17 +46,72 @@ impl Output {
         match written {
             // The reader needs no more, as `head` does.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            written => written,
+            written => Ok(written?),
         }
     }
 
     /// One JSON object on one line, with the name and version of its schema in front.
-    pub(crate) fn json(self, schema: &str, value: &Value) -> io::Result<()> {
+    pub(crate) fn json(self, schema: &str, value: &Value) -> Result<(), Failure> {
         self.line(with_schema(schema, value))
     }
 
-    pub(crate) fn table(self, table: &Table) -> io::Result<()> {
+    pub(crate) fn table(self, table: &Table) -> Result<(), Failure> {
         self.line(table.trim_fmt())
+    }
+
+    pub(crate) fn lines(self, lines: &[String]) -> Result<(), Failure> {
+        lines.iter().try_for_each(|line| self.line(line))
+    }
+
+    /// Prints the result of a command: `value` as JSON, or else `text`.
+    pub(crate) fn result(self, schema: &str, value: &Value, text: &str) -> Result<(), Failure> {
+        match self.format {
+            Format::Json => self.json(schema, value),
+            Format::Table => self.line(text),
+        }
+    }
+
+    /// Prints a remark for people on standard error. JSON output has no remarks.
+    pub(crate) fn remark(self, text: &str) {
+        if !self.is_json() {
+            eprintln!("{text}");
+        }
+    }
+
+    /// Begins a list. The columns named in `numbers` are aligned to the right.
+    pub(crate) fn list(self, schema: &'static str, header: &[&str], numbers: &[&str]) -> List {
+        List {
+            output: self,
+            schema,
+            table: table(header, numbers),
+        }
+    }
+}
+
+/// The result of a command that lists items: a JSON object for each, or one table.
+pub(crate) struct List {
+    output: Output,
+    schema: &'static str,
+    table: Table,
+}
+
+impl List {
+    /// JSON is printed at once, because a whole list may not fit into memory.
+    pub(crate) fn add(&mut self, value: &Value, row: impl Into<Row>) -> Result<(), Failure> {
+        if self.output.is_json() {
+            return self.output.json(self.schema, value);
+        }
+        self.table.add_row(row);
+        Ok(())
+    }
+
+    /// Prints the table, or the remark `if_empty`.
+    pub(crate) fn end(self, if_empty: &str) -> Result<(), Failure> {
+        if self.table.is_empty() {
+            self.output.remark(if_empty);
+            return Ok(());
+        }
+        self.output.table(&self.table)
     }
 }
 
@@ -122,6 +179,16 @@ impl Now {
 pub(crate) fn rfc3339(ms: u64) -> Option<String> {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?;
     Some(time.to_string())
+}
+
+/// As [`rfc3339`], for a field of a reply in which zero means "not set".
+pub(crate) fn time(ms: u64) -> Option<String> {
+    rfc3339(ms).filter(|_| ms != 0)
+}
+
+/// For a field of a reply in which an empty text means "not set". JSON then has `null`.
+pub(crate) fn non_empty(text: &str) -> Option<&str> {
+    (!text.is_empty()).then_some(text)
 }
 
 /// Breaks a text between words into lines of at most so many columns.

@@ -3,6 +3,7 @@
 use holdfast_admin_proto::Progress;
 use tonic::{Response, Status, Streaming};
 
+use crate::client;
 use crate::failure::{Exit, Failure};
 use crate::output;
 
@@ -17,15 +18,10 @@ pub(crate) async fn follow(
     begun: Result<Response<Streaming<Progress>>, Status>,
     mut show: impl FnMut(&str),
 ) -> Result<u64, Failure> {
-    let mut steps = begun
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
+    let mut steps = client::untimed(failed, begun)?;
     let mut shown = String::new();
     loop {
-        let step = steps
-            .message()
-            .await
-            .map_err(|status| Failure::from_status(failed, &status))?;
+        let step = client::next(failed, &mut steps).await?;
         let Some(step) = step else {
             return Err(Failure::new(
                 failed,

@@ -4,7 +4,7 @@ use holdfast_admin_proto::{Damaged, Empty, StatusReply};
 use holdfast_mail::address::to_unicode;
 use serde_json::json;
 
-use crate::client::Client;
+use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Now, Output};
 
@@ -51,9 +51,7 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
 /// Has the node read all its bodies. There is no limit to the time, because there is none to the mail.
 pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, Failure> {
     let checked = client.check_bodies(Empty {}).await;
-    let checked = checked
-        .map_err(|status| Failure::from_status("the bodies could not be checked", &status))?;
-    let checked = checked.into_inner();
+    let checked = client::untimed("the bodies could not be checked", checked)?;
     if output.is_json() {
         let result = json!({
             "node_id": checked.node_id,
@@ -69,16 +67,10 @@ pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, F
             "Good bodies on this node: {}. Missing or damaged: {}.",
             checked.good, checked.bad
         ))?;
-        for id in &checked.first_bad {
-            output.line(id)?;
-        }
+        output.lines(&checked.first_bad)?;
         if checked.bad > 0 {
             output.line("The node asks the others for them now (holdfast status).")?;
         }
     }
-    Ok(if checked.bad == 0 {
-        Exit::Done
-    } else {
-        Exit::Unhealthy
-    })
+    Ok(Exit::of_check(checked.bad == 0))
 }

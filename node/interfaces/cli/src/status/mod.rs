@@ -58,46 +58,31 @@ pub(crate) async fn show(client: &mut Client, output: Output, part: Part) -> Res
     } else {
         as_text(&status, output, part)?;
     }
-    Ok(if is_healthy(&status) {
-        Exit::Done
-    } else {
-        Exit::Unhealthy
-    })
+    Ok(Exit::of_check(is_healthy(&status)))
 }
 
 pub(crate) async fn ask(client: &mut Client) -> Result<StatusReply, Failure> {
-    let mut status = client::answer(
-        "the status could not be read",
-        client.status(client::request(Empty {})),
-    )
-    .await?;
+    let failed = "the status could not be read";
+    let mut status = client::answer(failed, client.status(Empty {})).await?;
     judge_for_older_node(&mut status);
     Ok(status)
 }
 
 /// Prints the hash of the node's replicated state.
 async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure> {
-    let state = client::answer(
-        "the state could not be read",
-        client.state_hash(client::request(Empty {})),
-    )
-    .await?;
-    if output.is_json() {
-        output.json(
-            "state-hash/v1",
-            &json!({
-                "node_id": state.node_id,
-                "applied": state.applied,
-                "rows": state.rows,
-                "hash": state.hash,
-            }),
-        )?;
-    } else {
-        output.line(format!(
-            "{} after entry {}, in {} rows",
-            state.hash, state.applied, state.rows
-        ))?;
-    }
+    let failed = "the state could not be read";
+    let state = client::answer(failed, client.state_hash(Empty {})).await?;
+    let value = json!({
+        "node_id": state.node_id,
+        "applied": state.applied,
+        "rows": state.rows,
+        "hash": state.hash,
+    });
+    let text = format!(
+        "{} after entry {}, in {} rows",
+        state.hash, state.applied, state.rows
+    );
+    output.result("state-hash/v1", &value, &text)?;
     Ok(Exit::Done)
 }
 
@@ -140,10 +125,7 @@ fn as_text(status: &StatusReply, output: Output, part: Part) -> Result<(), Failu
     } else {
         usize::MAX
     };
-    for line in screen(status, part, columns) {
-        output.line(line)?;
-    }
-    Ok(())
+    output.lines(&screen(status, part, columns))
 }
 
 /// Every terminal has at least so many.
@@ -258,14 +240,13 @@ pub(crate) fn finished(status: &StatusReply) -> Option<String> {
 
 /// How much mail there is, and how much of it is queued.
 pub(crate) fn mail(status: &StatusReply) -> String {
-    let (queued, all) = (status.waiting_messages, status.held_messages);
+    let queued = status.waiting_messages;
+    let all = status.held_messages;
     if all == 0 {
         return "No mail is queued.".to_owned();
     }
-    let (count, size) = (
-        output::count(all, "message"),
-        output::bytes(status.held_bytes),
-    );
+    let count = output::count(all, "message");
+    let size = output::bytes(status.held_bytes);
     if queued >= all {
         return format!("Queued: {count}, {size}.");
     }
@@ -434,7 +415,7 @@ fn links_as_json(status: &StatusReply) -> serde_json::Value {
 
 fn incidents_as_json(status: &StatusReply) -> serde_json::Value {
     let as_json = |incident: &Incident| {
-        let node = (!incident.node.is_empty()).then_some(&incident.node);
+        let node = output::non_empty(&incident.node);
         json!({"kind": incident.kind, "node": node, "text": incident.text})
     };
     status.incidents.iter().map(as_json).collect()
@@ -442,9 +423,9 @@ fn incidents_as_json(status: &StatusReply) -> serde_json::Value {
 
 fn as_json(status: &StatusReply) -> serde_json::Value {
     json!({
-        "cluster_id": (!status.cluster_id.is_empty()).then_some(&status.cluster_id),
+        "cluster_id": output::non_empty(&status.cluster_id),
         "node_id": status.node_id,
-        "now": (status.now_ms > 0).then(|| output::rfc3339(status.now_ms)),
+        "now": output::time(status.now_ms),
         "health": status.health,
         "healthy": is_healthy(status),
         "quorum": status.quorum,
@@ -469,7 +450,7 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "region": node.region,
             "role": node.role,
             "reachable": node.reachable,
-            "error": (!node.error.is_empty()).then_some(&node.error),
+            "error": output::non_empty(&node.error),
             "last_log": node.last_log,
             "applied": node.applied,
             "lag": node.lag,
@@ -510,17 +491,17 @@ fn as_json(status: &StatusReply) -> serde_json::Value {
             "lease_node": domain.lease_node,
             "lease_epoch": domain.lease_epoch,
             "last_reply": domain.last_reply,
-            "next_try_at": (domain.next_try_ms != 0).then(|| output::rfc3339(domain.next_try_ms)),
+            "next_try_at": output::time(domain.next_try_ms),
             "state": domain.state,
             "waiting": domain.waiting,
             "refused": domain.refused,
-            "down_since": (domain.down_since_ms != 0).then(|| output::rfc3339(domain.down_since_ms)),
+            "down_since": output::time(domain.down_since_ms),
             "tries": domain.tries,
             "expiring": domain.expiring,
             "expiring_not_notified": domain.expiring_unnotified,
             // The older name of `expiring`.
             "given_back_soon": domain.expiring,
-            "given_back_from": (domain.expires_ms != 0).then(|| output::rfc3339(domain.expires_ms)),
+            "given_back_from": output::time(domain.expires_ms),
         })).collect::<Vec<_>>(),
         "domains_more": status.domains_more,
         "waiting_messages": status.waiting_messages,

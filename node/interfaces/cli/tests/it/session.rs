@@ -61,7 +61,7 @@ fn a_cluster_of_one_is_looked_at_and_refuses_what_would_end_it() {
 
 #[test]
 fn what_is_often_typed_wrong_works_or_is_answered_with_the_line_to_type() {
-    play("slips");
+    play("typos");
 }
 
 #[test]

@@ -14,7 +14,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use holdfast_admin_proto::{AccountSetRequest, DomainName, Empty, OperatorAddRequest};
+use holdfast_admin_proto::{AccountSetRequest, Empty, OperatorAddRequest};
 use holdfast_message::Header;
 use holdfast_proto::ledger::Policy;
 use serde::Serialize;
@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::Sandbox;
 use super::layout::{self, Plan, TourPlan};
 use super::ports::{self, loopback};
-use crate::client::{self, Client};
+use crate::client::{self, Client, by_name};
 use crate::demo::primary;
 use crate::domain::flags::Settings;
 use crate::domain::route::{Permission, Route};
@@ -151,7 +151,8 @@ impl Tour {
     ) -> io::Result<AbortHandle> {
         let arrivals = self.arrivals.0.clone();
         let arrived = move |to: &str, text: &[u8]| {
-            let (to, text) = (to.to_owned(), text.to_vec());
+            let to = to.to_owned();
+            let text = text.to_vec();
             // The servers end with the receiver.
             drop(arrivals.send(Arrival {
                 is_at_primary,
@@ -172,11 +173,9 @@ impl Tour {
         sandbox: &Sandbox,
         output: Output,
     ) -> Result<(), Failure> {
-        let (plan, client) = (
-            sandbox.plan(),
-            &mut sandbox.client(&sandbox.plan().nodes[0].name).await?,
-        );
-        let accounts = client::answer(FAILED, client.accounts(client::request(Empty {}))).await?;
+        let plan = sandbox.plan();
+        let client = &mut sandbox.client(&sandbox.plan().nodes[0].name).await?;
+        let accounts = client::answer(FAILED, client.accounts(Empty {})).await?;
         if accounts.accounts.is_empty() {
             if !output.is_json() {
                 eprintln!(
@@ -203,10 +202,8 @@ impl Tour {
             portal,
             console,
         } = &self.links;
-        let (dir, config) = (
-            sandbox.dir().display(),
-            sandbox.config(&sandbox.plan().nodes[0].name),
-        );
+        let dir = sandbox.dir().display();
+        let config = sandbox.config(&sandbox.plan().nodes[0].name);
         format!(
             "
 The cluster keeps the mail of {DOMAIN} while its server is down. These links sign in.
@@ -248,23 +245,15 @@ Mail that arrives is listed here, and saved in {dir}/arrived. Ctrl-C ends the to
             let file = self
                 .save(&text)
                 .map_err(|error| Failure::new("a message was not saved", error))?;
-            let (at, subject) = (
-                if is_at_primary { "primary" } else { "world" },
-                Header::read(&text).subject,
-            );
-            if output.is_json() {
-                output.json(
-                    "dev.arrival/v1",
-                    &json!({"at": at, "to": to, "subject": subject, "file": file}),
-                )?;
+            let (at, what) = if is_at_primary {
+                ("primary", "delivered to")
             } else {
-                let what = if is_at_primary {
-                    "delivered to"
-                } else {
-                    "sent out to"
-                };
-                output.line(output::plain(&format!("  {what} {to}: {subject}")))?;
-            }
+                ("world", "sent out to")
+            };
+            let subject = Header::read(&text).subject;
+            let value = json!({"at": at, "to": to, "subject": subject, "file": file});
+            let line = output::plain(&format!("  {what} {to}: {subject}"));
+            output.result("dev.arrival/v1", &value, &line)?;
         }
         Ok(())
     }
@@ -304,13 +293,6 @@ async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> 
     Ok(())
 }
 
-fn by_name(name: &str) -> tonic::Request<DomainName> {
-    client::request(DomainName {
-        name: name.to_owned(),
-        dry_run: false,
-    })
-}
-
 async fn wait_for_outage(client: &mut Client) -> Result<(), Failure> {
     let deadline = Instant::now() + NOTICE_TIME_MAX;
     while Instant::now() < deadline {
@@ -337,13 +319,13 @@ async fn add_accounts(client: &mut Client) -> Result<(), Failure> {
         domains: vec![DOMAIN.to_owned()],
         ..AccountSetRequest::default()
     };
-    client::answer(FAILED, client.account_set(client::request(customer))).await?;
+    client::answer(FAILED, client.account_set(customer)).await?;
     let operator = OperatorAddRequest {
         name: OPERATOR.to_owned(),
         role: "operator".to_owned(),
         password: String::new(),
     };
-    client::answer(FAILED, client.operator_add(client::request(operator))).await?;
+    client::answer(FAILED, client.operator_add(operator)).await?;
     Ok(())
 }
 
@@ -376,14 +358,12 @@ fn set_state(file: &Path, is_up: bool) -> io::Result<()> {
     }
 }
 
-fn report_state(is_up: bool, output: Output) -> io::Result<()> {
-    if output.is_json() {
-        return output.json("dev.primary/v1", &json!({ "up": is_up }));
-    }
-    output.line(format!(
+fn report_state(is_up: bool, output: Output) -> Result<(), Failure> {
+    let text = format!(
         "The server of {DOMAIN} is {}.",
         if is_up { "up" } else { "down" }
-    ))
+    );
+    output.result("dev.primary/v1", &json!({ "up": is_up }), &text)
 }
 
 /// `holdfast dev primary`.

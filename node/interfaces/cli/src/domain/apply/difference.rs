@@ -147,7 +147,7 @@ impl Difference {
         };
         let is_named = !request.primary.is_empty() || subscription != Subscription::default();
         if is_named || request.policy.is_some() || ends_grace {
-            let asked = client.domain_set(client::request(request.clone()));
+            let asked = client.domain_set(request.clone());
             let answer = client::answer(failed, asked).await;
             let plan = subscription.plan.as_deref().unwrap_or_default();
             let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
@@ -350,7 +350,7 @@ impl Difference {
             });
         }
         if let Some(pickup_acl) = self.pickup_acl.clone() {
-            client::answer(&failed, client.askers_set(client::request(pickup_acl))).await?;
+            client::answer(&failed, client.askers_set(pickup_acl)).await?;
         }
         if !is_list_first {
             self.set_recipients(&mut client, &failed).await?;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use clap::Args;
-use holdfast_admin_proto::{Domain as Shown, DomainName, Route};
+use holdfast_admin_proto::{Domain as Shown, Route};
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
@@ -80,16 +80,13 @@ pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
             print_keys(&keys, output)?
         }
     }
-    for line in as_csv(&table) {
-        output.line(line)?;
-    }
-    Ok(())
+    output.lines(&as_csv(&table))
 }
 
 /// Prints one domain of a file.
 pub(crate) fn print_keys(keys: &Keys, output: Output) -> Result<(), Failure> {
     if !output.is_json() {
-        return Ok(output.line(as_toml(keys))?);
+        return output.line(as_toml(keys));
     }
     let value = keys.iter().map(|(key, value)| {
         let value = match value {
@@ -98,19 +95,16 @@ pub(crate) fn print_keys(keys: &Keys, output: Output) -> Result<(), Failure> {
         };
         (key.clone(), value)
     });
-    Ok(output.json("domain-export/v1", &value.collect())?)
+    output.json("domain-export/v1", &value.collect())
 }
 
 /// The domains of these names, or all.
 async fn domains(client: &Client, names: &[String], failed: &str) -> Result<Vec<Shown>, Failure> {
     let mut domains = Vec::new();
     for name in names {
-        let asked = DomainName {
-            name: name.clone(),
-            dry_run: false,
-        };
+        let asked = client::by_name(name);
         let mut client = client.clone();
-        let domain = client::answer(failed, client.domain_get(client::request(asked))).await;
+        let domain = client::answer(failed, client.domain_get(asked)).await;
         domains.push(domain.map_err(|failure| failure.of("domain", name))?);
     }
     if names.is_empty() {

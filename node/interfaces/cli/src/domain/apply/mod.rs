@@ -63,7 +63,8 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     };
     let differences = compare(&client, entries, &mut known, allowed).await?;
     let mut done = SideBySide::new(differences.into_iter().map(|difference| {
-        let (client, dry_run) = (client.clone(), asked.dry_run);
+        let client = client.clone();
+        let dry_run = asked.dry_run;
         async move {
             if dry_run {
                 Ok(difference)
@@ -201,7 +202,7 @@ fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> R
             "shortened": shortened::as_json(difference.shortened.as_ref().map(|(mail, _)| mail)),
             "lost_names": difference.loss.lost,
         });
-        return Ok(output.json("domain-apply/v1", &value)?);
+        return output.json("domain-apply/v1", &value);
     }
     if changes.is_empty() && difference.loss.lost == 0 {
         return Ok(());
@@ -215,7 +216,8 @@ fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> R
     };
     output.line(format!("{} {done}:", name.to_unicode()))?;
     for change in changes {
-        let (key, after) = (flag_of(&change.key), output::plain(&change.after));
+        let key = flag_of(&change.key);
+        let after = output::plain(&change.after);
         output.line(match &change.before {
             Some(before) => format!("  {key}: {} -> {after}", output::plain(before)),
             None => format!("  {key}: {after}"),
@@ -240,15 +242,12 @@ fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> R
 
 fn print_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), Failure> {
     for name in others.keys() {
-        if output.is_json() {
-            let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
-            output.json("domain-apply/v1", &value)?;
-        } else {
-            output.line(format!(
-                "{} is not in the file, and stays as it is.",
-                name.to_unicode()
-            ))?
-        }
+        let value = json!({"name": name.as_str(), "changed": false, "in_file": false});
+        let text = format!(
+            "{} is not in the file, and stays as it is.",
+            name.to_unicode()
+        );
+        output.result("domain-apply/v1", &value, &text)?;
     }
     Ok(())
 }

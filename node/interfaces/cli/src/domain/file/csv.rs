@@ -87,7 +87,7 @@ pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
     let mut mistakes = Vec::new();
     for record in records {
         let line = record.line;
-        match fields((&titles, &are_own), record, separator) {
+        match fields(&titles, &are_own, record, separator) {
             Ok(fields) => rows.push(Row { line, fields }),
             Err(text) => mistakes.push(Mistake::new(line, text)),
         }
@@ -109,7 +109,8 @@ pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
 
 /// The cells of a row that say something, each with its title.
 fn fields(
-    (titles, are_own): (&Record, &[bool]),
+    titles: &Record,
+    are_own: &[bool],
     record: Record,
     separator: char,
 ) -> Result<Vec<Field>, String> {
@@ -168,7 +169,8 @@ fn records(text: &str, separator: char) -> Result<Vec<Record>, Mistake> {
     let mut cell = String::new();
     // The lines in which the open quote began, and the one that was closed in this cell.
     let (mut quoted, mut closed): (Option<usize>, Option<usize>) = (None, None);
-    let (mut line, mut begin) = (1, 1);
+    let mut line = 1;
+    let mut begin = 1;
     let mut letters = text.chars().peekable();
     while let Some(letter) = letters.next() {
         match letter {

@@ -102,7 +102,8 @@ fn text_of(file: &[u8]) -> Result<String, String> {
 /// # Errors
 /// The mistakes, each with its line.
 pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
-    let (text, mut own_columns) = (text_of(file)?, Vec::new());
+    let text = text_of(file)?;
+    let mut own_columns = Vec::new();
     let has_titles = csv::title_line(&text).is_some() && !text.contains("[[domain]]");
     let rows = if !has_titles && is_toml(&text) {
         toml::rows(&text)

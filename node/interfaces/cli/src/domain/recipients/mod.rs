@@ -9,16 +9,14 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_admin_proto::{
-    DomainName, Recipients as Page, RecipientsSetReply, RecipientsSetRequest,
-};
+use holdfast_admin_proto::{Recipients as Page, RecipientsSetReply, RecipientsSetRequest};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::recipients::loss_sentence;
 use holdfast_recipient_files::{self as files, Difference, FILE_OCTETS_MAX, Found, LeftOut};
 use serde_json::{Value, json};
 use tonic::{Code, Response, Status, Streaming};
 
-use crate::client::{self, Client};
+use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
@@ -69,22 +67,19 @@ pub(crate) async fn run(
 }
 
 async fn print(client: &mut Client, asked: &Recipients, output: Output) -> Result<(), Failure> {
-    let (domain, failed) = (&asked.name, "the recipients could not be listed");
+    let domain = &asked.name;
+    let failed = "the recipients could not be listed";
     let (names, lost) = if asked.lost {
-        let names = all(client.recipients_lost(named(domain)).await, failed).await?;
+        let names = all(client.recipients_lost(by_name(domain)).await, failed).await?;
         let lost = names.len() as u64;
         (names, lost)
     } else {
         let names = listed(client, domain, failed).await?;
-        let shown = client::answer(failed, client.domain_get(named(domain))).await?;
+        let shown = client::answer(failed, client.domain_get(by_name(domain))).await?;
         (names, shown.lost_names)
     };
     for name in &names {
-        if output.is_json() {
-            output.json("recipient/v1", &json!({"name": name}))?;
-        } else {
-            output.line(name)?;
-        }
+        output.result("recipient/v1", &json!({"name": name}), name)?;
     }
     if lost > 0 {
         let [see, confirm] = about_lost_names(domain);
@@ -141,7 +136,7 @@ pub(crate) async fn set(
     dry_run: bool,
     failed: &str,
 ) -> Result<RecipientsSetReply, Failure> {
-    let request = client::request(request);
+    let request = request;
     if !dry_run {
         return client::answer(failed, client.recipients_set(request)).await;
     }
@@ -157,30 +152,22 @@ pub(crate) async fn set(
     client::answer(failed, asked).await
 }
 
-fn named(domain: &str) -> tonic::Request<DomainName> {
-    client::request(DomainName {
-        name: domain.to_owned(),
-        dry_run: false,
-    })
-}
-
 /// The names on a domain's list.
 pub(crate) async fn listed(
     client: &mut Client,
     domain: &str,
     failed: &str,
 ) -> Result<Vec<String>, Failure> {
-    all(client.recipients_list(named(domain)).await, failed).await
+    all(client.recipients_list(by_name(domain)).await, failed).await
 }
 
 async fn all(
     pages: Result<Response<Streaming<Page>>, Status>,
     failed: &str,
 ) -> Result<Vec<String>, Failure> {
-    let refused = |status| Failure::from_status(failed, &status);
-    let mut pages = pages.map_err(refused)?.into_inner();
+    let mut pages = client::untimed(failed, pages)?;
     let mut names = Vec::new();
-    while let Some(page) = pages.message().await.map_err(refused)? {
+    while let Some(page) = client::next(failed, &mut pages).await? {
         names.extend(page.names);
     }
     Ok(names)
@@ -250,8 +237,7 @@ async fn change(
             value["kept"] = json!(difference.kept);
             value["left_out"] = left_out_as_json(&left_out);
         }
-        output.json("recipients/v1", &value)?;
-        return Ok(());
+        return output.json("recipients/v1", &value);
     }
     let mut lines = loss_lines(&asked.name, &changed, asked.dry_run);
     if !names_change && lines.is_empty() {
@@ -278,9 +264,7 @@ async fn change(
         );
         lines.insert(0, done);
     }
-    for line in lines {
-        output.line(line)?;
-    }
+    output.lines(&lines)?;
     if added > 0 && !asked.dry_run {
         warn_if_list_is_unused(client, &asked.name).await;
     }
@@ -290,7 +274,7 @@ async fn change(
 /// A list changes nothing as long as mail for any recipient is taken.
 async fn warn_if_list_is_unused(client: &mut Client, domain: &str) {
     // The list was changed, whether or not this can be told.
-    let Ok(shown) = client.domain_get(named(domain)).await else {
+    let Ok(shown) = client.domain_get(by_name(domain)).await else {
         return;
     };
     let policy = shown.into_inner().policy.unwrap_or_default();

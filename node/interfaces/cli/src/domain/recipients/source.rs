@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use holdfast_admin_proto::{self as wire, DomainName, SourceFetchRequest, SourceSetRequest};
+use holdfast_admin_proto::{self as wire, SourceFetchRequest, SourceSetRequest};
 use serde_json::{Value, json};
 
 use crate::cli::values;
@@ -79,7 +79,7 @@ pub(crate) async fn run(
             domain: domain.clone(),
             source: source(&asked, &failed)?,
         };
-        let set = client::answer(&failed, client.source_set(client::request(request))).await?;
+        let set = client::answer(&failed, client.source_set(request)).await?;
         if asked.whole && set.source.as_ref().is_some_and(|it| !it.whole) {
             let failed = format!("the source of {domain} is set, but not declared whole");
             return Err(Failure::new(&failed, "this node has an older version")
@@ -93,7 +93,7 @@ pub(crate) async fn run(
             confirm_removal: asked.confirm_removal,
         };
         let failed = format!("the recipients of {domain} were not fetched");
-        match client::answer(&failed, client.source_fetch(client::request(request))).await {
+        match client::answer(&failed, client.source_fetch(request)).await {
             Ok(changed) => eprintln!(
                 "{} added, {} removed, {} kept.",
                 changed.added, changed.removed, changed.kept
@@ -108,29 +108,16 @@ pub(crate) async fn run(
             }
         }
     }
-    let request = client::request(DomainName {
-        name: domain.clone(),
-        dry_run: false,
-    });
+    let request = client::by_name(&domain);
     let shown = client::answer("the source is not known", client.domain_get(request)).await?;
-    match &shown.source {
-        source if output.is_json() => {
-            output.json(
-                "domain-source/v1",
-                &json!({"name": domain, "source": source.as_ref().map(as_json)}),
-            )?;
-        }
-        Some(source) => output.line(output::plain(&sentence(source, Now(shown.now_ms))))?,
-        None => output.line(format!(
-            "{domain} has no source: people keep its list of recipients."
-        ))?,
-    }
+    let value = json!({"name": domain, "source": shown.source.as_ref().map(as_json)});
+    let text = match &shown.source {
+        Some(source) => output::plain(&sentence(source, Now(shown.now_ms))),
+        None => format!("{domain} has no source: people keep its list of recipients."),
+    };
+    output.result("domain-source/v1", &value, &text)?;
     let is_wrong = shown.source.is_some_and(|source| !source.error.is_empty());
-    Ok(if is_wrong {
-        Exit::Unhealthy
-    } else {
-        Exit::Done
-    })
+    Ok(Exit::of_check(!is_wrong))
 }
 
 fn source(asked: &Source, failed: &str) -> Result<Option<wire::Source>, Failure> {
@@ -148,10 +135,8 @@ fn source(asked: &Source, failed: &str) -> Result<Option<wire::Source>, Failure>
         };
         files.iter().map(read).collect::<Result<String, _>>()
     };
-    let (authority, client_certificate) = (
-        pem(asked.authority.as_slice())?,
-        pem(&asked.client_certificate)?,
-    );
+    let authority = pem(asked.authority.as_slice())?;
+    let client_certificate = pem(&asked.client_certificate)?;
     Ok(asked.url.clone().map(|url| wire::Source {
         authority,
         client_certificate,
@@ -189,19 +174,18 @@ fn sentence(source: &wire::Source, now: Now) -> String {
 }
 
 pub(crate) fn as_json(source: &wire::Source) -> Value {
-    let text = |text: &String| Some(text.clone()).filter(|it| !it.is_empty());
     json!({
         "url": source.url,
-        "login": text(&source.user),
+        "login": output::non_empty(&source.user),
         "every_seconds": source.every_ms / 1000,
-        "pin": text(&source.key),
+        "pin": output::non_empty(&source.key),
         "has_authority": !source.authority.is_empty(),
         "has_client_certificate": source.has_client_certificate,
         "next_servers": source.next_servers,
         "private": source.private,
         "plain": source.plain,
         "whole": source.whole,
-        "fetched_at": output::rfc3339(source.fetched_at_ms).filter(|_| source.fetched_at_ms != 0),
-        "error": text(&source.error),
+        "fetched_at": output::time(source.fetched_at_ms),
+        "error": output::non_empty(&source.error),
     })
 }

@@ -1,8 +1,8 @@
 //! `holdfast domain verify-cache`: what the primary said of its recipients.
 
 use clap::Args;
-use holdfast_admin_proto::{DomainName, UnlearnRequest};
-use serde_json::{Value, json};
+use holdfast_admin_proto::UnlearnRequest;
+use serde_json::json;
 
 use crate::client::{self, Client};
 use crate::failure::Failure;
@@ -33,77 +33,48 @@ pub(crate) async fn run(
             domain: domain.clone(),
             names: asked.forget.clone(),
         };
-        client::answer(&failed, client.unlearn(client::request(request))).await?;
+        client::answer(&failed, client.unlearn(request)).await?;
         if output.is_json() {
             let value = json!({"domain": domain, "forgotten": asked.forget, "all": asked.flush});
-            output.json("verdicts/v1", &value)?;
-            return Ok(());
+            return output.json("verdicts/v1", &value);
         }
         let which = if asked.flush {
             "all recipients".to_owned()
         } else {
             asked.forget.join(", ")
         };
-        output.line(format!(
+        return output.line(format!(
             "The primary's answers about {which} are deleted for {domain}. It is asked again when mail arrives."
-        ))?;
-        return Ok(());
+        ));
     }
     let failed = "the primary's answers are not known";
-    let request = DomainName {
-        name: domain,
-        dry_run: false,
-    };
-    let mut pages = client
-        .known_list(client::request(request))
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-        .into_inner();
-    let mut table = output::table(
-        &["RECIPIENT", "SAID", "AGE", "NODE", "NOW", "REPLY"],
-        &["AGE"],
-    );
-    while let Some(page) = pages
-        .message()
-        .await
-        .map_err(|status| Failure::from_status(failed, &status))?
-    {
+    let request = client::by_name(&domain);
+    let mut pages = client::untimed(failed, client.known_list(request).await)?;
+    let columns = ["RECIPIENT", "SAID", "AGE", "NODE", "NOW", "REPLY"];
+    let mut list = output.list("verdict/v1", &columns, &["AGE"]);
+    while let Some(page) = client::next(failed, &mut pages).await? {
         let now = Now(page.now_ms);
         for known in page.list {
             let answer = if known.takes { "yes" } else { "no" };
-            if output.is_json() {
-                let value = json!({
-                    "name": if known.name.is_empty() { Value::Null } else { json!(known.name) },
-                    "said": answer,
-                    "at": output::rfc3339(known.at_ms),
-                    "node": known.node,
-                    "now": known.status,
-                    "reply": known.reply,
-                });
-                output.json("verdict/v1", &value)?;
-                continue;
-            }
-            table.add_row(vec![
-                if known.name.is_empty() {
-                    "(a name that does not exist)".to_owned()
-                } else {
-                    known.name
-                },
+            let name = output::non_empty(&known.name);
+            let value = json!({
+                "name": name,
+                "said": answer,
+                "at": output::rfc3339(known.at_ms),
+                "node": known.node,
+                "now": known.status,
+                "reply": known.reply,
+            });
+            let row = [
+                name.unwrap_or("(a name that does not exist)").to_owned(),
                 answer.to_owned(),
                 now.age(known.at_ms),
                 known.node,
                 known.status,
                 output::plain(&known.reply),
-            ]);
+            ];
+            list.add(&value, row)?;
         }
     }
-    if output.is_json() {
-        return Ok(());
-    }
-    if table.is_empty() {
-        eprintln!("No answer of its primary is stored.");
-        return Ok(());
-    }
-    output.table(&table)?;
-    Ok(())
+    list.end("No answer of its primary is stored.")
 }
