@@ -4,8 +4,11 @@ use std::error::Error;
 use std::process::ExitCode;
 use std::{fmt, io};
 
-use holdfast_operations::domains::contract::orders::NOT_PROVEN;
-use holdfast_operations::notices::targets;
+use holdfast_admin_proto::ErrorDetail;
+use holdfast_mail::{Advised, released};
+use tonic::{Code, Status};
+
+use crate::output::non_empty;
 
 /// The exit codes, the same for every command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +47,8 @@ pub(crate) struct Failure {
     fix: Option<String>,
     /// The node may have made the change.
     in_doubt: bool,
-    /// What the command would add is there.
-    exists: bool,
+    /// What the node has said about the error. It is empty if the error arose in this process.
+    pub(crate) detail: Box<ErrorDetail>,
 }
 
 impl Failure {
@@ -56,7 +59,7 @@ impl Failure {
             why: why.to_string(),
             fix: None,
             in_doubt: false,
-            exists: false,
+            detail: Box::default(),
         }
     }
 
@@ -81,22 +84,22 @@ impl Failure {
         self
     }
 
-    /// Adds the name to "No such …".
+    /// If the node has not found a thing of this `kind`, puts its `name` into the error.
     #[must_use]
-    pub(crate) fn of(mut self, what: &str, name: &str) -> Self {
-        let named = if what == "access" { " named" } else { "" };
-        if let Some(rest) = self.what.strip_prefix(&format!("No such {what}.")) {
-            self.what = format!("No {what}{named} {name:?}.{rest}");
+    pub(crate) fn of(mut self, kind: &str, name: &str) -> Self {
+        if self.detail.missing == kind {
+            let named = if kind == "access" { " named" } else { "" };
+            self.what = format!("No {kind}{named} {name:?}. See: holdfast {kind} list");
+            self.detail.missing.clear();
         }
         self
     }
 
-    /// Begins with the line of a file, unless it does so already.
+    /// Names the line of a file if the node's sentence has replaced the caller's, which had the line.
     #[must_use]
     pub(crate) fn in_line(mut self, line: usize) -> Self {
-        let place = format!("line {line}: ");
-        if !self.what.starts_with(&place) {
-            self.what.insert_str(0, &place);
+        if self.detail.stands_alone {
+            self.what = format!("line {line}: {}", self.what);
         }
         self
     }
@@ -123,8 +126,7 @@ impl Failure {
     }
 
     /// A request that a node refused or did not answer. `what` says what was not done.
-    pub(crate) fn from_status(what: impl Into<String>, status: &tonic::Status) -> Self {
-        use tonic::Code;
+    pub(crate) fn from_status(what: impl Into<String>, status: &Status) -> Self {
         // Only a status that tonic makes of an error on this side has a source. `Unavailable` names its cause.
         if status.source().is_some() && status.code() != Code::Unavailable {
             return Self::unanswered(what, "the connection to the node broke");
@@ -136,36 +138,25 @@ impl Failure {
             Code::InvalidArgument => Exit::Usage,
             _ => Exit::Failed,
         };
-        // "No such …" and "No drill is running" say it all.
-        if status.code() == Code::NotFound && status.message().starts_with("No ") {
-            return Self::new(status.message(), "").exit(exit);
-        }
-        // A node can send advice in a second line.
-        let (why, advice) = match status.message().split_once("\nfix: ") {
-            Some((why, fix)) => (why, Some(fix)),
-            None if status.code() == Code::Unimplemented => (
-                "the node runs an older version, which does not know this",
-                Some("upgrade the node, or ask another one"),
-            ),
-            None => (status.message(), None),
+        let detail = ErrorDetail::of(status).unwrap_or_else(|| released_detail(status));
+        let mut failure = if detail.stands_alone {
+            Self::new(status.message(), "")
+        } else if status.code() == Code::Unimplemented && detail.fix.is_none() {
+            let why = "the node runs an older version, which does not know this";
+            Self::new(what, why).fix("upgrade the node, or ask another one")
+        } else {
+            let why = non_empty(&detail.why).unwrap_or("the node gave no reason");
+            Self {
+                fix: detail.fix.clone(),
+                ..Self::new(what, why)
+            }
         };
-        let mut failure = Self::new(
-            what,
-            if why.is_empty() {
-                "the node gave no reason"
-            } else {
-                why
-            },
-        )
-        .exit(exit);
-        failure.in_doubt = status.code() == Code::DeadlineExceeded;
-        failure.exists = status.code() == Code::AlreadyExists && !why.contains(NOT_PROVEN)
-            || targets::says_it_exists(why);
-        match (advice, exit) {
-            (Some(fix), _) => failure.fix(fix),
-            (None, Exit::Unreachable) => failure.fix("see `holdfast status`, and the node's log"),
-            _ => failure,
+        if exit == Exit::Unreachable && failure.fix.is_none() {
+            failure = failure.fix("see `holdfast status`, and the node's log");
         }
+        failure.in_doubt = status.code() == Code::DeadlineExceeded;
+        *failure.detail = detail;
+        failure.exit(exit)
     }
 
     #[must_use]
@@ -173,23 +164,30 @@ impl Failure {
         &self.why
     }
 
-    pub(crate) fn exists(&self) -> bool {
-        self.exists
-    }
-
     pub(crate) fn is(&self, exit: Exit) -> bool {
         self.exit == exit
-    }
-
-    /// The same request may succeed a moment later.
-    pub(crate) fn is_passing(&self) -> bool {
-        self.exit == Exit::Unreachable
     }
 
     /// Prints the error, and returns the exit code.
     pub(crate) fn report(&self) -> ExitCode {
         eprintln!("{self}");
         self.exit.into()
+    }
+}
+
+/// The details of a status that has only a text, as all of release 0.3.0 have.
+fn released_detail(status: &Status) -> ErrorDetail {
+    let Advised { why, fix } = released::advised(status.message());
+    let stands_alone = status.code() == Code::NotFound && released::admin::stands_alone(&why);
+    let missing = released::admin::missing(&why).filter(|_| stands_alone);
+    ErrorDetail {
+        exists: released::admin::exists(status.code() == Code::AlreadyExists, &why),
+        not_fetched: released::admin::is_not_fetched(&why),
+        starting: released::admin::is_starting(&why),
+        stands_alone,
+        missing: missing.unwrap_or_default().to_owned(),
+        why,
+        fix,
     }
 }
 
@@ -219,20 +217,19 @@ mod tests {
 
     #[test]
     fn an_answer_of_a_node_becomes_an_error_with_reason_and_advice() {
-        let status =
-            tonic::Status::failed_precondition("2 of 2 voters are needed\nfix: add a node first");
+        let status = Status::failed_precondition("2 of 2 voters are needed\nfix: add a node first");
         let failure = Failure::from_status("n1 cannot leave", &status);
         assert_eq!(
             failure.to_string(),
             "error: n1 cannot leave\n  why: 2 of 2 voters are needed\n  fix: add a node first"
         );
         assert_eq!(failure.exit, Exit::Refused);
-        let reported = |status: &tonic::Status| {
+        let reported = |status: &Status| {
             let failure = Failure::from_status("n1 stays", status).or_perhaps("n1 may have left");
             failure.to_string()
         };
         assert!(reported(&status).starts_with("error: n1 stays\n"));
-        let late = tonic::Status::deadline_exceeded("no answer in time");
+        let late = Status::deadline_exceeded("no answer in time");
         assert!(reported(&late).starts_with("error: n1 may have left\n"));
     }
 
@@ -240,7 +237,7 @@ mod tests {
     fn what_is_not_there_is_named_in_one_line() {
         let reported = |what: &str, name: &str| {
             let text = format!("No such {what}. See: holdfast {what} list");
-            let status = tonic::Status::not_found(text);
+            let status = Status::not_found(text);
             let failure = Failure::from_status("it was not shown", &status);
             assert_eq!(failure.exit, Exit::NotFound);
             failure.of("domain", name).of("access", name).to_string()
@@ -261,8 +258,19 @@ mod tests {
     }
 
     #[test]
+    fn the_errors_of_release_0_3_0_are_understood() {
+        let detail = |code, text: &str| Failure::from_status("x", &Status::new(code, text)).detail;
+        assert!(detail(Code::AlreadyExists, "the plan exists").exists);
+        assert!(!detail(Code::AlreadyExists, "…, and the order is not proven").exists);
+        let target = "notices go to this address already; nothing was changed";
+        assert!(detail(Code::FailedPrecondition, target).exists);
+        assert!(detail(Code::FailedPrecondition, "404; the old list stays").not_fetched);
+        let waits = "this node waits before it opens its data: …";
+        assert!(detail(Code::Unavailable, waits).starting);
+    }
+
+    #[test]
     fn each_kind_of_answer_has_its_exit_code() {
-        use tonic::Code;
         for (code, exit) in [
             (Code::Unavailable, Exit::Unreachable),
             (Code::DeadlineExceeded, Exit::Unreachable),
@@ -273,7 +281,7 @@ mod tests {
             (Code::Internal, Exit::Failed),
             (Code::AlreadyExists, Exit::Failed),
         ] {
-            let failure = Failure::from_status("x", &tonic::Status::new(code, "y"));
+            let failure = Failure::from_status("x", &Status::new(code, "y"));
             assert_eq!(failure.exit, exit, "{code:?}");
         }
     }

@@ -83,7 +83,7 @@ fn end_with_the_reader() {
 async fn run(cli: Cli) -> Result<Exit, Failure> {
     let output = Output::new(cli.global.format());
     match carry_out(&cli.global, cli.command, output).await {
-        Err(failure) if failure.exists() && cli.global.if_missing => {
+        Err(failure) if failure.detail.exists && cli.global.if_missing => {
             let value = serde_json::json!({"changed": false, "why": failure.why()});
             let text = "It exists already. Nothing was changed.";
             output.result("unchanged/v1", &value, text)?;

@@ -4,6 +4,7 @@ use clap::Args;
 use holdfast_admin_proto::{Audited, Empty};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::released::admin::is_by;
 use serde_json::json;
 
 use crate::cli::Global;
@@ -64,24 +65,6 @@ pub(crate) async fn run(global: &Global, which: Audit, output: Output) -> Result
     }
     list.end("No such change yet.")?;
     Ok(Exit::Done)
-}
-
-/// Whether this person made the change. `ann (operator)` used a node from another machine, and `root (uid 0)` the
-/// node's own socket. `ann (root (uid 0)), at n1` means both: root ran the command for ann.
-fn is_by(name: &str, entry: &str) -> bool {
-    let mut who = entry.rsplit_once(", at ").map_or(entry, |(who, _)| who);
-    while let Some((first, rest)) = who.split_once(" (") {
-        let inner = rest.strip_suffix(')').unwrap_or(rest);
-        if first == name {
-            return true;
-        }
-        // A role is no name.
-        if ["viewer", "operator", "admin"].contains(&inner) {
-            return false;
-        }
-        who = inner;
-    }
-    who == name
 }
 
 #[cfg(test)]

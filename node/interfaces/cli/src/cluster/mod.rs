@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_admin_proto::{
-    Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, RotateCaRequest,
-    StatusReply, TransferRequest,
+    Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, Progress,
+    RotateCaRequest, StatusReply, TransferRequest,
 };
+use holdfast_mail::released;
 use serde_json::json;
 
 use crate::cli::{Global, values};
@@ -222,7 +223,7 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
 async fn join(client: &mut Client, token: String, output: Output) -> Result<(), Failure> {
     let token = read_token(token)?;
     let begun = client.join(JoinRequest { token }).await;
-    let node_id = follow("this node did not join", begun, on_stderr)
+    let Progress { node_id, .. } = follow("this node did not join", begun, on_stderr)
         .await
         .map_err(|failure| {
             failure.or_perhaps("this node may have joined, and does not take mail yet")
@@ -257,12 +258,10 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
     };
     if !dry_run {
         // A refusal comes before any question or progress.
-        let mut without = String::new();
-        let keep_line = |line: &str| line.clone_into(&mut without);
-        follow(&failed, client.leave(asked(true)).await, keep_line).await?;
+        let trial = follow(&failed, client.leave(asked(true)).await, |_| {}).await?;
         if must_ask(yes) {
             let status = status::ask(client).await?;
-            if !confirmed(&what_leaves(&status, &node, &without))? {
+            if !confirmed(&what_leaves(&status, &node, &trial))? {
                 return output.line("Nothing was changed.");
             }
         }
@@ -280,7 +279,7 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
 }
 
 /// The node that a name or an id stands for, and the consequences.
-fn what_leaves(status: &StatusReply, node: &str, without: &str) -> String {
+fn what_leaves(status: &StatusReply, node: &str, trial: &Progress) -> String {
     let mut nodes = status.nodes.iter();
     let found = nodes.find(|known| known.name == node || known.id.to_string() == node);
     let named = found.map_or_else(
@@ -297,7 +296,8 @@ fn what_leaves(status: &StatusReply, node: &str, without: &str) -> String {
             )
         },
     );
-    let without = without.trim_start_matches("dry run: nothing was changed. ");
+    let of_older_node = || released::admin::consequence(&trial.step);
+    let without = output::plain(trial.consequence.as_deref().unwrap_or_else(of_older_node));
     format!(
         "{named} leaves the cluster for good. To join again, it needs an empty data directory and a new token. \
          {without}."
@@ -406,12 +406,12 @@ mod tests {
             }],
             ..StatusReply::default()
         };
+        let trial = Progress {
+            step: "dry run: nothing was changed. Without it the cluster can lose 1 node".into(),
+            ..Progress::default()
+        };
         assert_eq!(
-            what_leaves(
-                &status,
-                "1",
-                "dry run: nothing was changed. Without it the cluster can lose 1 node"
-            ),
+            what_leaves(&status, "1", &trial),
             "fra1 (id 1, region eu, the node that answers this command) leaves the cluster for good. To join again, it \
              needs an empty data directory and a new token. Without it the cluster can lose 1 node."
         );

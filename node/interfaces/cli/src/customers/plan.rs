@@ -8,7 +8,7 @@ use holdfast_operations::domains::settings;
 use holdfast_proto::ledger::Policy;
 use holdfast_proto::with_plan_settings;
 use serde_json::{Value, json};
-use tonic::{Code, Status};
+use tonic::{Code, Response};
 
 use super::money::{self, Money};
 use crate::cli::Global;
@@ -192,18 +192,24 @@ async fn set(
         expire_now,
     };
     let asked = async {
-        if !dry_run {
-            return client.plan_set(request).await;
+        let reply = if dry_run {
+            client.plan_preview(request).await
+        } else {
+            client.plan_set(request).await
+        };
+        match reply {
+            Err(status) if dry_run && status.code() == Code::Unimplemented => {
+                Ok(Response::new(None))
+            }
+            reply => Ok(reply?.map(Some)),
         }
-        client.plan_preview(request).await.map_err(|status| match status.code() {
-            Code::Unimplemented => Status::failed_precondition(
-                "the node runs an older version, which has no dry run for plans\nfix: upgrade the node, or ask \
-                 another one with --node",
-            ),
-            _ => status,
-        })
     };
-    let reply = client::answer(&format!("the plan {name} was not changed"), asked).await?;
+    let failed = format!("the plan {name} was not changed");
+    let Some(reply) = client::answer(&failed, asked).await? else {
+        let why = "the node runs an older version, which has no dry run for plans";
+        let fix = "upgrade the node, or ask another one with --node";
+        return Err(Failure::new(failed, why).exit(Exit::Refused).fix(fix));
+    };
     if output.is_json() {
         let changed = named
             .iter()

@@ -7,7 +7,6 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
-use holdfast_admin::WAITS;
 use holdfast_admin_proto::{InitRequest, InviteRequest, JoinRequest, StatusReply};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::{Child, Command};
@@ -274,8 +273,8 @@ impl Sandbox {
             match domain::set(&mut client, &asked, domain::Known::Either).await {
                 Ok(_) => return Ok(()),
                 // The domain is retired, and stays so.
-                Err(failure) if failure.exists() => return Ok(()),
-                Err(failure) if !failure.is_passing() || Instant::now() > deadline => {
+                Err(failure) if failure.detail.exists => return Ok(()),
+                Err(failure) if !failure.is(Exit::Unreachable) || Instant::now() > deadline => {
                     return Err(failure);
                 }
                 Err(_) => sleep(POLL_EVERY).await,
@@ -333,7 +332,7 @@ impl Sandbox {
         loop {
             match self.status_of(node).await {
                 Ok(status) => return Ok(status),
-                Err(failure) if failure.why().starts_with(WAITS) => {
+                Err(failure) if failure.detail.starting => {
                     deadline = Instant::now() + START_TIME_MAX;
                     if !is_reported {
                         eprintln!("{node}: {}", failure.why());

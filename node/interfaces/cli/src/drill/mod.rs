@@ -5,12 +5,12 @@ mod page;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand, ValueEnum};
-pub(crate) use holdfast_admin::reports::drill::state_word;
-use holdfast_admin::reports::drill::{self, RATE, figures, seconds, verdict};
 use holdfast_admin_proto::{
     Drill as DrillRecord, DrillList, DrillRunRequest, DrillSchedule, Empty,
 };
 use holdfast_proto::ledger::DrillVerdict;
+pub(crate) use holdfast_reports::drill::state_word;
+use holdfast_reports::drill::{self, RATE, figures, seconds, verdict};
 use serde_json::{Value, json};
 
 use crate::cli::{Global, values};

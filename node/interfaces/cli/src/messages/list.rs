@@ -6,6 +6,7 @@ use clap::Args;
 use holdfast_admin_proto::{Mail, MailListRequest};
 use holdfast_mail::MessageId;
 use holdfast_mail::address::to_unicode;
+use holdfast_mail::released;
 use holdfast_operations::mail_search::State;
 use serde_json::json;
 
@@ -176,8 +177,8 @@ fn last_words(mail: &Mail) -> String {
     let last = mail.fates.iter().max_by_key(|fate| fate.at_ms);
     match last.filter(|fate| fate.fate != State::Delivered.word()) {
         Some(fate) => {
-            let state = format!("{}: ", fate.fate);
-            let says = fate.says.strip_prefix(&state).unwrap_or(&fate.says);
+            let of_older_node = || released::admin::fate_reason(&fate.fate, &fate.says);
+            let says = fate.reason.as_deref().unwrap_or_else(of_older_node);
             match fate.reply.as_str() {
                 "" => says.to_owned(),
                 reply => format!("{says}; {reply}"),

@@ -1,6 +1,7 @@
 //! `holdfast mail show`: all about one message.
 
 use holdfast_admin_proto::{MailBody, MailFate, MailKept, MailName, MailRecipient, MailShown};
+use holdfast_mail::released;
 use serde_json::{Value, json};
 
 use super::{states, word_of};
@@ -157,6 +158,7 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
     if let (Some(fate), Some(kept)) = (&to.fate, &to.kept) {
         return ended(fate, kept, now);
     }
+    let of_older_node = || released::admin::is_damaged(&to.last_reply);
     let mut lines = vec![match to.state.as_str() {
         "held" => match (to.next_try_ms, to.lease_node.as_str()) {
             (0, "") => "queued".to_owned(),
@@ -168,7 +170,7 @@ fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
             0 => "refused, until you decide (`mail requeue`, `bounce` or `discard`)".to_owned(),
             at => format!("refused, next try in {}", now.until(at)),
         },
-        "kept back" if to.last_reply.starts_with("damaged:") => {
+        "kept back" if to.damaged.unwrap_or_else(of_older_node) => {
             "damaged, and on hold until a node with a good copy answers (`holdfast status`)"
                 .to_owned()
         }

@@ -1,8 +1,8 @@
 //! `holdfast mail trace`: the history of messages.
 
 use clap::Args;
-use holdfast_admin::reports::trace::{gaps, words};
 use holdfast_admin_proto::{MailTraceReply, MailTraceRequest, Traced};
+use holdfast_reports::trace::{gaps, words};
 use serde_json::{Value, json};
 
 use crate::cli::values::{self, Past};

@@ -9,9 +9,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use comfy_table::{CellAlignment, Row, Table};
-use holdfast_admin::reports::controls;
-pub(crate) use holdfast_admin::reports::plain;
 pub(crate) use holdfast_mail::readable::{bytes, count, span};
+use holdfast_reports::controls;
+pub(crate) use holdfast_reports::plain;
 use serde_json::Value;
 
 use crate::failure::Failure;

@@ -11,13 +11,12 @@ pub(crate) fn on_stderr(line: &str) {
     eprintln!("  {line}");
 }
 
-/// Waits for the end of the work, and passes each new line of its progress to `show`. Returns the id of the node
-/// that the work is about.
+/// Waits for the end of the work, and passes each new line of its progress to `show`. Returns the last step.
 pub(crate) async fn follow(
     failed: &str,
     begun: Result<Response<Streaming<Progress>>, Status>,
     mut show: impl FnMut(&str),
-) -> Result<u64, Failure> {
+) -> Result<Progress, Failure> {
     let mut steps = client::untimed(failed, begun)?;
     let mut shown = String::new();
     loop {
@@ -36,7 +35,7 @@ pub(crate) async fn follow(
             shown = line;
         }
         if step.done {
-            return Ok(step.node_id);
+            return Ok(step);
         }
     }
 }

@@ -99,7 +99,7 @@ pub(crate) async fn run(
                 changed.added, changed.removed, changed.kept
             ),
             // The source has the reason, and the next fetch may succeed.
-            Err(failure) if failure.why().contains("the old list stays") => {}
+            Err(failure) if failure.detail.not_fetched => {}
             Err(failure) => {
                 let open = format!(
                     "the fetch has no result yet; see it later with `holdfast domain source {domain}`"
