@@ -13,23 +13,20 @@ mod erase;
 pub(crate) mod file;
 mod outages;
 mod pause;
+mod pickup_acl;
 mod remove;
 mod setup;
+mod show;
 mod signing;
+mod state;
 
 use clap::Subcommand;
-use holdfast_admin_proto::{
-    AskersSetRequest, Domain as Shown, DomainFilter, DomainList, DomainProveRequest,
-    DomainSuspendRequest, Empty, Problem,
-};
-use holdfast_mail::address::to_unicode;
-use serde_json::{Value, json};
-use tonic::Code;
+use holdfast_admin_proto::DomainFilter;
 
 use crate::cli::Global;
-use crate::client::{self, Client};
+use crate::client;
 use crate::failure::{Exit, Failure};
-use crate::output::{self, Now, Output};
+use crate::output::Output;
 use postfix::FromPostfix;
 use recipients::{Recipients, source, verify_cache};
 use route::Route;
@@ -314,10 +311,10 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
                 .to_ascii_lowercase()
                 .replace("gray", "grey");
             let plan = plan.map(|plan| if plan == "none" { String::new() } else { plan });
-            list(&connect().await?, DomainFilter { state, plan }, output).await?;
+            show::list(&connect().await?, DomainFilter { state, plan }, output).await?;
         }
         Domain::Outages { name } => outages::run(&mut connect().await?, name, output).await?,
-        Domain::Show { name } => show(&mut connect().await?, name, output).await?,
+        Domain::Show { name } => show::one(&mut connect().await?, name, output).await?,
         Domain::Recipients(asked) => recipients::run(&mut connect().await?, asked, output).await?,
         Domain::VerifyCache(asked) => {
             verify_cache::run(&mut connect().await?, asked, output).await?
@@ -326,7 +323,7 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
             route::run(&mut connect().await?, &name, &route, output).await?
         }
         Domain::PickupAcl { name, who } => {
-            pickup_acl(&mut connect().await?, &name, &who, output).await?;
+            pickup_acl::run(&mut connect().await?, &name, &who, output).await?;
         }
         Domain::Dns { name, hosts } => {
             dns::zone(&mut connect().await?, &name, hosts, output).await?;
@@ -339,18 +336,24 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         }
         Domain::Source(asked) => return source::run(&mut connect().await?, asked, output).await,
         Domain::Signing(asked) => return signing::run(&mut connect().await?, asked, output).await,
-        Domain::Prove { name, trust } => prove(&mut connect().await?, name, trust, output).await?,
-        Domain::Suspend { name } => suspend(&mut connect().await?, name, true, output).await?,
+        Domain::Prove { name, trust } => {
+            state::prove(&mut connect().await?, name, trust, output).await?
+        }
+        Domain::Suspend { name } => {
+            state::suspend(&mut connect().await?, name, true, output).await?
+        }
         Domain::Cancel { name, yes } => {
             remove::cancel(&mut connect().await?, name, yes, output).await?
         }
-        Domain::Resume { name } => suspend(&mut connect().await?, name, false, output).await?,
+        Domain::Resume { name } => {
+            state::suspend(&mut connect().await?, name, false, output).await?
+        }
         Domain::Pause(asked) => pause::run(&mut connect().await?, asked, output).await?,
         Domain::CancelServerChange { name } => {
-            cancel_server_change(&mut connect().await?, name, output).await?;
+            state::cancel_server_change(&mut connect().await?, name, output).await?;
         }
         Domain::RestartProbation { name } => {
-            restart_probation(&mut connect().await?, name, output).await?;
+            state::restart_probation(&mut connect().await?, name, output).await?;
         }
         Domain::Erase(erase) => erase::run(&mut connect().await?, erase, output).await?,
         Domain::Remove { name, dry_run, yes } => {
@@ -358,241 +361,4 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         }
     }
     Ok(Exit::Done)
-}
-
-async fn show(client: &mut Client, name: String, output: Output) -> Result<(), Failure> {
-    let asked = client::by_name(&name);
-    let failed = "the domain is not known";
-    let domain = client::answer(failed, client.domain_get(asked)).await?;
-    if output.is_json() {
-        return output.json("domain/v1", &as_json(&domain));
-    }
-    let mut table = output::table(&COLUMNS, &NUMBERS);
-    table.add_row(row(&domain));
-    output.table(&table)?;
-    for problem in domain.state.iter().flat_map(|state| &state.problems) {
-        let since = match problem.since_ms {
-            0 => String::new(),
-            since => format!(" (for {})", Now(domain.now_ms).age(since)),
-        };
-        let Problem {
-            word, what, fix, ..
-        } = problem;
-        output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
-    }
-    output.lines(&domain.says)?;
-    let name = to_unicode(&domain.name);
-    if let Some(grace) = &domain.shortened {
-        let set = format!("domain set {name}");
-        let undo = shortened::former_lifetime(grace);
-        output.lines(&shortened::lines(grace, &set, &undo, true))?;
-    }
-    if domain.lost_names > 0 {
-        output.lines(&recipients::about_lost_names(&name))?;
-    }
-    Ok(())
-}
-
-async fn prove(
-    client: &mut Client,
-    name: String,
-    trust: bool,
-    output: Output,
-) -> Result<(), Failure> {
-    let failed = format!("{name} is not proven");
-    let asked = DomainProveRequest {
-        name: name.clone(),
-        trust,
-    };
-    let domain = client::answer(&failed, client.domain_prove(asked)).await?;
-    let text =
-        format!("{name} is proven, and its mail is accepted. Next: holdfast domain dns {name}");
-    output.result("domain/v1", &as_json(&domain), &text)
-}
-
-async fn suspend(
-    client: &mut Client,
-    name: String,
-    suspended: bool,
-    output: Output,
-) -> Result<(), Failure> {
-    let (done, follows) = if suspended {
-        (
-            "suspended",
-            "Senders must try again later. Queued mail is still delivered, and does not expire.",
-        )
-    } else {
-        ("resumed", "Its mail is accepted again.")
-    };
-    let asked = DomainSuspendRequest {
-        name: name.clone(),
-        suspended,
-    };
-    let failed = format!("{name} was not {done}");
-    let domain = client::answer(&failed, client.domain_suspend(asked)).await?;
-    let text = format!("{name} is {done}. {follows}");
-    output.result("domain/v1", &as_json(&domain), &text)
-}
-
-async fn cancel_server_change(
-    client: &mut Client,
-    name: String,
-    output: Output,
-) -> Result<(), Failure> {
-    let asked = client::by_name(&name);
-    let failed = "no change was cancelled";
-    let domain = client::answer(failed, client.domain_cancel_server_change(asked)).await?;
-    let text = format!(
-        "The change is cancelled. The primary of {name} stays {}.",
-        domain.primary
-    );
-    output.result("domain/v1", &as_json(&domain), &text)
-}
-
-async fn restart_probation(
-    client: &mut Client,
-    name: String,
-    output: Output,
-) -> Result<(), Failure> {
-    let failed = format!("the probation of {name} was not restarted");
-    let asked = client::by_name(&name);
-    let domain = client::answer(&failed, client.probation_restart(asked)).await?;
-    let name = to_unicode(&domain.name);
-    let text = format!(
-        "The primary of {name} is on probation again. Mail that it refuses meanwhile is kept."
-    );
-    output.result("domain/v1", &as_json(&domain), &text)
-}
-
-async fn pickup_acl(
-    client: &mut Client,
-    name: &str,
-    who: &[String],
-    output: Output,
-) -> Result<(), Failure> {
-    let failed = format!("the clients that may ask for {name} were not changed");
-    let request = pickup_acl_request(name, who);
-    client::answer(&failed, client.askers_set(request)).await?;
-    let value = json!({"name": name, "who": who});
-    let who = who.join(", ");
-    let text = format!("Clients that may ask for delivery of {name}: {who}.");
-    output.result("domain-askers/v1", &value, &text)
-}
-
-/// `who`: `anybody`, `nobody`, or networks.
-fn pickup_acl_request(name: &str, who: &[String]) -> AskersSetRequest {
-    AskersSetRequest {
-        domain: name.to_owned(),
-        anybody: who == ["anybody"],
-        networks: match who {
-            [word] if word == "anybody" || word == "nobody" => Vec::new(),
-            networks => networks.to_vec(),
-        },
-    }
-}
-
-async fn list(client: &Client, filter: DomainFilter, output: Output) -> Result<(), Failure> {
-    let failed = "the domains were not listed";
-    let is_all = filter == DomainFilter::default();
-    let mut client = client.clone();
-    let mut older = client.clone();
-    let searched = async {
-        match client.domain_search(filter).await {
-            Err(status) if is_all && status.code() == Code::Unimplemented => {
-                client.domain_pages(Empty {}).await
-            }
-            answer => answer,
-        }
-    };
-    let whole = async {
-        if is_all {
-            older.domains(Empty {}).await
-        } else {
-            Err(tonic::Status::unimplemented(
-                "this node cannot filter domains",
-            ))
-        }
-    };
-    let mut pages = client::pages(failed, searched, whole).await?;
-    let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
-    while let Some(page) = pages.next(failed).await? {
-        for domain in &page.domains {
-            list.add(&as_json(domain), row(domain))?;
-        }
-    }
-    list.end(if is_all {
-        "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
-    } else {
-        "No domain fits."
-    })
-}
-
-/// All domains without the orders, some at a time.
-async fn pages(client: &Client, failed: &str) -> Result<client::Pages<DomainList>, Failure> {
-    let mut client = client.clone();
-    let mut older = client.clone();
-    client::pages(
-        failed,
-        client.domain_pages(Empty {}),
-        older.domains(Empty {}),
-    )
-    .await
-}
-
-fn row(domain: &Shown) -> [String; 7] {
-    [
-        to_unicode(&domain.name).into_owned(),
-        domain.primary.clone(),
-        domain.held_messages.to_string(),
-        output::bytes(domain.held_bytes),
-        Now(domain.now_ms).age(domain.created_at_ms),
-        or_none(&domain.plan),
-        // An older node does not say it.
-        domain
-            .state
-            .as_ref()
-            .map_or("-", |state| &state.word)
-            .to_owned(),
-    ]
-}
-
-fn as_json(domain: &Shown) -> Value {
-    json!({
-        "name": domain.name,
-        "unicode_name": to_unicode(&domain.name),
-        "primary": domain.primary,
-        "held_messages": domain.held_messages,
-        "held_bytes": domain.held_bytes,
-        "created_at": output::rfc3339(domain.created_at_ms),
-        "refused_messages": domain.refused_messages,
-        "policy": domain.policy.as_ref().map(flags::as_json),
-        "route": domain.route.as_ref().map(route::as_json),
-        "plan": output::non_empty(&domain.plan),
-        "extra_steps": domain.extra_steps,
-        "says": domain.says,
-        "state": domain.state.as_ref().map(|state| &state.word),
-        "colour": domain.state.as_ref().map(|state| &state.colour),
-        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
-            "kind": it.word,
-            "since": output::time(it.since_ms),
-            "what": it.what,
-            "fix": it.fix,
-        })).collect::<Vec<_>>(),
-        "shortened": shortened::as_json(domain.shortened.as_ref()),
-        "reference": output::non_empty(&domain.reference),
-        "proof": domain.proof.as_ref().map(|record| &record.line),
-        "source": domain.source.as_ref().map(source::as_json),
-        "lost_names": domain.lost_names,
-        "paused_until": output::time(domain.paused_until_ms),
-        "quota_used_messages": domain.quota_used_messages,
-        "quota_used_bytes": domain.quota_used_bytes,
-    })
-}
-
-/// A plan as it is typed.
-fn or_none(plan: &str) -> String {
-    match plan {
-        "" => "none".to_owned(),
-        plan => plan.to_owned(),
-    }
 }

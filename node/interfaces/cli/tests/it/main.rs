@@ -1,10 +1,12 @@
 //! The binary as an operator and a package meet it.
 
 mod alone;
+mod certificates;
 mod cli;
 mod documents;
 mod golden;
 mod help;
+mod machine;
 mod many;
 mod masks;
 mod mistakes;

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::alone::{folder, read, repository, text};
+use crate::alone::{folder, holdfast, read, repository, text};
 
 /// Runs a tool of systemd.
 fn ask(tool: &str, arguments: &[&str]) -> Output {
@@ -92,4 +92,22 @@ fn every_file_of_the_package_is_there_and_is_looked_for_in_what_was_built() {
         );
     }
     assert!(files > 15, "{files}");
+}
+
+#[test]
+fn a_package_gets_a_page_for_each_command_and_a_completion_for_each_shell() {
+    let folder = folder("generate");
+    let ran = holdfast(&["generate", folder.to_str().expect("a path")]);
+    assert_eq!(ran.status.code(), Some(0), "{}", text(&ran.stderr));
+    for file in [
+        "man/holdfast.1",
+        "man/holdfast-cluster-leave.1",
+        "man/holdfast-doctor.1",
+        "completions/holdfast.bash",
+        "completions/holdfast.fish",
+        "completions/_holdfast",
+    ] {
+        let page = std::fs::read_to_string(folder.join(file)).expect(file);
+        assert!(page.contains("holdfast"), "{file}");
+    }
 }

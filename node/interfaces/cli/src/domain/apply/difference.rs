@@ -8,7 +8,7 @@ use holdfast_admin_proto::{
 };
 use holdfast_mail::Domain;
 use holdfast_operations::domains::settings::RECIPIENTS_MAX;
-use holdfast_proto::ledger::{PickupAcl, Policy};
+use holdfast_proto::ledger::Policy;
 use holdfast_recipient_files as files;
 
 use crate::client::{self, Client};
@@ -16,7 +16,7 @@ use crate::domain::change::{Subscription, of_plans, send, way_back};
 use crate::domain::file::entry::Entry;
 use crate::domain::route::{self, Checked, Route};
 use crate::domain::shortened::former_lifetime;
-use crate::domain::{flags, or_none, pickup_acl_request, recipients};
+use crate::domain::{flags, or_none, pickup_acl, recipients};
 use crate::failure::{Exit, Failure};
 use crate::output;
 
@@ -244,11 +244,11 @@ impl Difference {
             return;
         };
         let before = known.and_then(|known| known.askers.as_ref());
-        let before = before.map_or_else(|| vec!["anybody".to_owned()], pickup_acl);
+        let before = before.map_or_else(|| vec!["anybody".to_owned()], pickup_acl::words);
         let sorted = |texts: &[String]| texts.iter().cloned().collect::<BTreeSet<_>>();
         if sorted(wanted) != sorted(&before) {
             self.add("pickup_acl", Some(before.join(", ")), wanted.join(", "));
-            self.pickup_acl = Some(pickup_acl_request(entry.name.as_str(), wanted));
+            self.pickup_acl = Some(pickup_acl::request(entry.name.as_str(), wanted));
         }
     }
 
@@ -395,15 +395,6 @@ fn settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>
         .map(|(name, new)| (name, own.get(name).or(all.get(name)).cloned(), new))
         .filter(|(_, old, new)| old.as_ref() != Some(new))
         .collect()
-}
-
-/// Who may ask for delivery, as a file says it.
-pub(crate) fn pickup_acl(pickup_acl: &PickupAcl) -> Vec<String> {
-    match (pickup_acl.anybody, &pickup_acl.networks[..]) {
-        (true, _) => vec!["anybody".to_owned()],
-        (false, []) => vec!["nobody".to_owned()],
-        (false, networks) => networks.to_vec(),
-    }
 }
 
 #[cfg(test)]

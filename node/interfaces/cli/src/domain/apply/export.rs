@@ -9,12 +9,12 @@ use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
 
 use super::concurrent::SideBySide;
-use super::difference::pickup_acl;
 use super::is_complete;
 use crate::client::{self, Client};
 use crate::domain::file::Value;
 use crate::domain::file::csv::record;
 use crate::domain::file::entry::keys;
+use crate::domain::pickup_acl;
 use crate::domain::route::typed;
 use crate::domain::{flags, pages, recipients, route};
 use crate::failure::{Exit, Failure};
@@ -145,7 +145,11 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
             add(key, typed(value));
         }
     }
-    let may_ask = shown.askers.as_ref().map(pickup_acl).unwrap_or_default();
+    let may_ask = shown
+        .askers
+        .as_ref()
+        .map(pickup_acl::words)
+        .unwrap_or_default();
     if !may_ask.is_empty() && may_ask != ["anybody"] {
         keys.insert("pickup_acl".to_owned(), Value::List(may_ask));
     }

@@ -9,7 +9,7 @@ use ratatui::widgets::Paragraph;
 
 use super::rates::Rates;
 use crate::output::{self, Now};
-use crate::status;
+use crate::status::{self, text};
 
 /// The last line.
 const KEYS: &str = "q quit  space pause  ↑↓ PgUp PgDn domains";
@@ -117,16 +117,16 @@ impl Screen {
                 node.name.clone(),
                 node.region.clone(),
                 node.role.clone(),
-                status::state(node),
+                text::state(node),
                 known(node.lag.to_string()),
-                known(status::rtt(node.rtt_micros)),
+                known(text::rtt(node.rtt_micros)),
                 known(node.held.to_string()),
-                known(status::disk(node)),
+                known(text::disk(node)),
                 known(per_second(rate.map(|rate| rate.accepted))),
                 known(per_second(rate.map(|rate| rate.delivered))),
             ]);
         }
-        for (row, line) in (0..).zip(status::table_lines(&table, width)) {
+        for (row, line) in (0..).zip(text::table_lines(&table, width)) {
             let node = usize::checked_sub(row, 1).and_then(|at| status.nodes.get(at));
             lines.push(match node {
                 None => heading(line),
@@ -141,15 +141,15 @@ impl Screen {
     /// Domains with mail, as many as fit.
     fn domains(&self, width: usize, height: usize) -> Text<'static> {
         let status = &self.status;
-        let mut lines = vec![Line::raw(output::cut(&status::mail(status), width))];
-        let more = status::protection(status)
+        let mut lines = vec![Line::raw(output::cut(&text::mail(status), width))];
+        let more = text::protection(status)
             .into_iter()
-            .chain(status::finished(status));
+            .chain(text::finished(status));
         lines.extend(more.map(|says| Line::raw(output::cut(&says, width))));
         if status.held_messages == 0 {
             return lines.into();
         }
-        let table = status::table_lines(&status::domains(status), width);
+        let table = text::table_lines(&text::domains(status), width);
         let mut rows = table.into_iter();
         lines.extend(rows.next().map(heading));
         lines.extend(rows.skip(self.above).map(Line::raw));

@@ -1,0 +1,163 @@
+//! `holdfast domain show` and `domain list`, and the JSON form of a domain.
+
+use holdfast_admin_proto::{Domain as Shown, DomainFilter, DomainList, Empty, Problem};
+use holdfast_mail::address::to_unicode;
+use serde_json::{Value, json};
+use tonic::Code;
+
+use super::recipients::{self, source};
+use super::{flags, route, shortened};
+use crate::client::{self, Client};
+use crate::failure::Failure;
+use crate::output::{self, Now, Output};
+
+const COLUMNS: [&str; 7] = [
+    "DOMAIN", "PRIMARY", "QUEUED", "BYTES", "AGE", "PLAN", "STATE",
+];
+const NUMBERS: [&str; 3] = ["QUEUED", "BYTES", "AGE"];
+
+pub(super) async fn one(client: &mut Client, name: String, output: Output) -> Result<(), Failure> {
+    let asked = client::by_name(&name);
+    let failed = "the domain is not known";
+    let domain = client::answer(failed, client.domain_get(asked)).await?;
+    if output.is_json() {
+        return output.json("domain/v1", &as_json(&domain));
+    }
+    let mut table = output::table(&COLUMNS, &NUMBERS);
+    table.add_row(row(&domain));
+    output.table(&table)?;
+    for problem in domain.state.iter().flat_map(|state| &state.problems) {
+        let since = match problem.since_ms {
+            0 => String::new(),
+            since => format!(" (for {})", Now(domain.now_ms).age(since)),
+        };
+        let Problem {
+            word, what, fix, ..
+        } = problem;
+        output.line(output::plain(&format!("! {word}{since}: {what} {fix}")))?;
+    }
+    output.lines(&domain.says)?;
+    let name = to_unicode(&domain.name);
+    if let Some(grace) = &domain.shortened {
+        let set = format!("domain set {name}");
+        let undo = shortened::former_lifetime(grace);
+        output.lines(&shortened::lines(grace, &set, &undo, true))?;
+    }
+    if domain.lost_names > 0 {
+        output.lines(&recipients::about_lost_names(&name))?;
+    }
+    Ok(())
+}
+
+pub(super) async fn list(
+    client: &Client,
+    filter: DomainFilter,
+    output: Output,
+) -> Result<(), Failure> {
+    let failed = "the domains were not listed";
+    let is_all = filter == DomainFilter::default();
+    let mut client = client.clone();
+    let mut older = client.clone();
+    let searched = async {
+        match client.domain_search(filter).await {
+            Err(status) if is_all && status.code() == Code::Unimplemented => {
+                client.domain_pages(Empty {}).await
+            }
+            answer => answer,
+        }
+    };
+    let whole = async {
+        if is_all {
+            older.domains(Empty {}).await
+        } else {
+            Err(tonic::Status::unimplemented(
+                "this node cannot filter domains",
+            ))
+        }
+    };
+    let mut pages = client::pages(failed, searched, whole).await?;
+    let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
+    while let Some(page) = pages.next(failed).await? {
+        for domain in &page.domains {
+            list.add(&as_json(domain), row(domain))?;
+        }
+    }
+    list.end(if is_all {
+        "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
+    } else {
+        "No domain fits."
+    })
+}
+
+/// All domains without the orders, some at a time.
+pub(super) async fn pages(
+    client: &Client,
+    failed: &str,
+) -> Result<client::Pages<DomainList>, Failure> {
+    let mut client = client.clone();
+    let mut older = client.clone();
+    client::pages(
+        failed,
+        client.domain_pages(Empty {}),
+        older.domains(Empty {}),
+    )
+    .await
+}
+
+fn row(domain: &Shown) -> [String; 7] {
+    [
+        to_unicode(&domain.name).into_owned(),
+        domain.primary.clone(),
+        domain.held_messages.to_string(),
+        output::bytes(domain.held_bytes),
+        Now(domain.now_ms).age(domain.created_at_ms),
+        or_none(&domain.plan),
+        // An older node does not say it.
+        domain
+            .state
+            .as_ref()
+            .map_or("-", |state| &state.word)
+            .to_owned(),
+    ]
+}
+
+pub(super) fn as_json(domain: &Shown) -> Value {
+    json!({
+        "name": domain.name,
+        "unicode_name": to_unicode(&domain.name),
+        "primary": domain.primary,
+        "held_messages": domain.held_messages,
+        "held_bytes": domain.held_bytes,
+        "created_at": output::rfc3339(domain.created_at_ms),
+        "refused_messages": domain.refused_messages,
+        "policy": domain.policy.as_ref().map(flags::as_json),
+        "route": domain.route.as_ref().map(route::as_json),
+        "plan": output::non_empty(&domain.plan),
+        "extra_steps": domain.extra_steps,
+        "says": domain.says,
+        "state": domain.state.as_ref().map(|state| &state.word),
+        "colour": domain.state.as_ref().map(|state| &state.colour),
+        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
+            "kind": it.word,
+            "since": output::time(it.since_ms),
+            "what": it.what,
+            "fix": it.fix,
+        })).collect::<Vec<_>>(),
+        "shortened": shortened::as_json(domain.shortened.as_ref()),
+        "reference": output::non_empty(&domain.reference),
+        "proof": domain.proof.as_ref().map(|record| &record.line),
+        "source": domain.source.as_ref().map(source::as_json),
+        "lost_names": domain.lost_names,
+        "paused_until": output::time(domain.paused_until_ms),
+        "quota_used_messages": domain.quota_used_messages,
+        "quota_used_bytes": domain.quota_used_bytes,
+    })
+}
+
+/// A plan as it is typed.
+pub(super) fn or_none(plan: &str) -> String {
+    match plan {
+        "" => "none".to_owned(),
+        plan => plan.to_owned(),
+    }
+}
