@@ -28,7 +28,7 @@ const IDENTITY_VARIABLE: &str = "HOLDFAST_IDENTITY";
 /// An answer may have to wait for the election of a leader, which takes seconds in a global cluster.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The node that the options, the environment or this machine name.
+/// Connects to the node that the options or the environment name, or else to the node on this machine.
 pub(crate) async fn connect(global: &Global) -> Result<Client, Failure> {
     match remote(global) {
         Some(address) => connect_remote(global, &address).await,
@@ -45,7 +45,7 @@ fn remote(global: &Global) -> Option<String> {
     variable(NODE_VARIABLE)
         .and_then(|node| node.into_string().ok())
         .or_else(|| {
-            // The node of this machine comes first.
+            // A node on this machine takes precedence over the file.
             let here = variable(SOCKET_VARIABLE).is_some() || Path::new(SOCKET_DEFAULT).exists();
             let written = std::fs::read_to_string(home()?.join("node")).ok()?;
             (!here).then(|| written.trim().to_owned())
@@ -53,7 +53,7 @@ fn remote(global: &Global) -> Option<String> {
         .filter(|node| !node.is_empty())
 }
 
-/// The socket, if this user may not open it. Then it is unknown whether the node runs.
+/// Returns the admin socket if this user may not open it. Such a user cannot find out whether the node runs.
 pub(crate) async fn forbidden(global: &Global) -> Option<PathBuf> {
     if remote(global).is_some() {
         return None;
@@ -67,7 +67,7 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
     std::env::var_os(name).filter(|value| !value.is_empty())
 }
 
-/// The user's own files.
+/// The user's configuration folder, usually `~/.config/holdfast`.
 fn home() -> Option<PathBuf> {
     let folder = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let folder = folder.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")));
@@ -133,17 +133,17 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
     )))
 }
 
-/// Bytes. Pages are much shorter, but older nodes send whole lists.
+/// The largest reply. Pages are much shorter, but older nodes send whole lists.
 const ANSWER_OCTETS_MAX: usize = 128 << 20;
 
 fn over(channel: Channel) -> Client {
     AdminClient::new(channel).max_decoding_message_size(ANSWER_OCTETS_MAX)
 }
 
-/// A name for TLS that every node accepts.
+/// The server name for TLS. It is the same for all nodes.
 const TLS_NAME: &str = "people.holdfast.internal";
 
-/// The node behind `socket`.
+/// Connects to a node's admin socket.
 pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
     // Connects first: a gRPC channel would hide the reason for a failure.
     if let Err(error) = tokio::net::UnixStream::connect(socket).await {
@@ -201,7 +201,7 @@ pub(crate) enum Pages<T> {
     Whole(Option<T>),
 }
 
-/// Asks for a list in pages, and an older node for the whole list.
+/// Makes the call `asked`, which streams a list. If the node is too old to know that call, makes the call `whole`.
 pub(crate) async fn pages<T>(
     failed: &str,
     asked: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
@@ -259,7 +259,6 @@ fn socket(global: &Global) -> Result<PathBuf, Failure> {
     }
 }
 
-/// Reads a node's configuration file.
 pub(crate) fn read_config(file: &Path) -> Result<Config, Failure> {
     Config::read(file).map_err(|error| {
         let unread = std::fs::File::open(file).err().map(|error| error.kind());

@@ -22,7 +22,7 @@ pub(crate) enum Exit {
     /// A safety check refused; nothing was changed.
     Refused = 5,
     NotFound = 6,
-    /// Of `serve`: the node was removed from its cluster. Starting it again does not help.
+    /// Only `serve`: the node was removed from its cluster. Starting it again does not help.
     Removed = 7,
 }
 
@@ -75,7 +75,7 @@ impl Failure {
         self
     }
 
-    /// Says `what` instead if the change may have been made.
+    /// Replaces the first line by `what` if the node may have made the change after all.
     #[must_use]
     pub(crate) fn or_perhaps(mut self, what: impl Into<String>) -> Self {
         if self.in_doubt {
@@ -127,7 +127,7 @@ impl Failure {
 
     /// A request that a node refused or did not answer. `what` says what was not done.
     pub(crate) fn from_status(what: impl Into<String>, status: &Status) -> Self {
-        // Only a status that tonic makes of an error on this side has a source. `Unavailable` names its cause.
+        // A status has a source only if tonic made it from a transport error. With `Unavailable`, its text is useful.
         if status.source().is_some() && status.code() != Code::Unavailable {
             return Self::unanswered(what, "the connection to the node broke");
         }
@@ -250,7 +250,7 @@ mod tests {
             reported("access", "carl"),
             "error: No access named \"carl\". See: holdfast access list"
         );
-        // Of another kind than was named.
+        // The error is about a plan, so it does not get the domain's name.
         assert_eq!(
             reported("plan", "nope.example"),
             "error: No such plan. See: holdfast plan list"

@@ -1,13 +1,19 @@
 //! `holdfast`: the server and its clients in one binary.
 //!
-//! `serve` runs a node, which starts its workers as `holdfast worker`. `dev` and `demo` run several nodes as processes. All other commands ask a running node.
+//! `serve` runs a node, which starts its decoder processes as `holdfast worker`. `dev` and `demo` run several nodes as
+//! processes. Most other commands make a gRPC call to a running node (`client.rs`), and print the reply as JSON or text
+//! (`output/`), or an error with its exit code (`failure.rs`). `node/interfaces/admin/` answers the calls.
 //!
-//! | question | file |
+//! | folder | commands |
 //! |---|---|
-//! | What does a command of the command line do? | the file of its noun, then `node/interfaces/admin/`, `node/service/operations/` and `node/queue/ledger/src/apply/` |
-//! | Which group of the help has a command, and which options does `-h` show? | `cli/help.rs` |
-//! | Which key may a file for `domain apply` have? | `domain/file/entry.rs` |
-//! | Which of Postfix's settings does `domain from-postfix` follow, and which are harmless? | `domain/postfix/settings.rs` |
+//! | `cli/` | the list of all commands, the global options, the groups of the help, man pages |
+//! | `status/`, `events/`, `doctor/` | `status` and `top`; `events` and `notify`; `doctor` |
+//! | `domain/` | `domain …`; the keys of a file for `domain apply` are in `domain/file/entry.rs` |
+//! | `messages/` | `mail …` |
+//! | `customers/` | `account`, `plan`, `usage`, `brand` |
+//! | `cluster/`, `node/`, `drill/` | `cluster` and `snapshot`; `node`, `serve` and `config`; `drill` |
+//! | `access/` | `access`, `audit` |
+//! | `dev/`, `demo/` | the sandbox and its tour; `demo` |
 
 #![recursion_limit = "256"]
 
@@ -40,8 +46,8 @@ use node::{config, processor, serve};
 use output::Output;
 use status::top;
 
-/// RocksDB uses it too. Its buffers come and go on many threads, and the C library's allocator would keep about twice
-/// the memory that a node uses.
+/// RocksDB uses this allocator too. Its buffers come and go on many threads, and the C library's allocator would keep
+/// about twice the memory that a node uses.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
@@ -50,7 +56,7 @@ fn main() -> ExitCode {
     if let Err(failure) = processor::check() {
         return failure.report();
     }
-    // Before any thread is started.
+    // A decoder process branches off before any thread is started.
     if std::env::args_os().skip(1).eq([holdfast_decoder::ARGUMENT]) {
         return holdfast_decoder::serve();
     }

@@ -60,7 +60,7 @@ pub(crate) async fn run(global: &Global, which: Audit, output: Output) -> Result
                     count => count.to_string(),
                 },
             ];
-            list.add(&value, row)?;
+            list.add(|| value, row)?;
         }
     }
     list.end("No such change yet.")?;

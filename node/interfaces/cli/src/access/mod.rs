@@ -103,7 +103,7 @@ async fn grant(
         Failure::new(&failed, format!("{}: {error}", out.display()))
             .fix("name a file that does not exist yet with --out")
     };
-    // First, because access without the file is of no use.
+    // Create the file first: a grant whose identity file cannot be written would be useless.
     let mut file = OpenOptions::new()
         .write(true)
         .create_new(true)
@@ -124,7 +124,7 @@ async fn grant(
     let (key, reply) = match granted.await {
         Ok(granted) => granted,
         Err(failure) => {
-            // The empty file from above.
+            // Remove the file, which is still empty.
             let _gone = fs::remove_file(out);
             return Err(failure);
         }
@@ -182,7 +182,7 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
             .old_authority
             .then(|| "from the old authority: grant again".to_owned());
         let [since, until, remark] = [since, until, remark].map(Option::unwrap_or_default);
-        list.add(&value, [access.name, access.role, since, until, remark])?;
+        list.add(|| value, [access.name, access.role, since, until, remark])?;
     }
     list.end(
         "No operator has access from another machine. To grant it: holdfast access grant --help",

@@ -97,7 +97,7 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
             token.networks.join(", ")
         };
         let expires = expires_at.unwrap_or_else(|| "never".to_owned());
-        list.add(&value, [token.name, scopes, networks, expires])?;
+        list.add(|| value, [token.name, scopes, networks, expires])?;
     }
     list.end("No token yet. Add one: holdfast access token add NAME --scope SCOPE")
 }

@@ -10,7 +10,7 @@ use crate::cli::Cli;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-/// The settings in the configuration file.
+/// The manual's page about the configuration file, which becomes holdfast.toml(5).
 const SETTINGS: &str = include_str!("../../../../../ops/manual/settings.md");
 
 pub(crate) fn run(dir: &Path, output: Output) -> Result<Exit, Failure> {
@@ -48,7 +48,7 @@ fn page(markdown: &str) -> String {
                 page += &format!(".TP\n.B {key}\n{what} Default: {default}.\n");
             }
         } else if line.starts_with('|') {
-            // The line below the head.
+            // Skip the rule below the table's head.
         } else if let Some(code) = line.strip_prefix("    ") {
             page += &format!(".br\n\\&    {code}\n");
         } else if let Some(item) = line.strip_prefix("- ") {
@@ -62,7 +62,7 @@ fn page(markdown: &str) -> String {
     page
 }
 
-/// Leaves the text of each link.
+/// Replaces each Markdown link by its text.
 fn without_links(line: &str) -> String {
     let parts = line.split_once("](").and_then(|(before, after)| {
         let (before, text) = before.rsplit_once('[')?;

@@ -4,7 +4,7 @@ use clap::{Arg, Command, CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
 
-/// The commands with many subcommands, and the groups of these.
+/// For each command with many subcommands: the headings of its help, and the subcommands below each.
 const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "holdfast",
@@ -58,7 +58,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     ),
 ];
 
-/// What `-h` shows of the commands with many options. For the first name that fits the beginning of a command.
+/// The options that `-h` shows for commands with many options. The first entry that is a prefix of the command counts.
 const USUAL: &[(&str, &str)] = &[
     (
         "holdfast domain add",
@@ -98,7 +98,7 @@ const USUAL: &[(&str, &str)] = &[
     ),
 ];
 
-/// Of the options for every command.
+/// The global options that `-h` shows.
 const USUAL_EVERYWHERE: &str = "config json";
 
 /// Reads the command line. For help or a mistake, ends the process as clap does.
@@ -112,9 +112,9 @@ fn shaped(command: Command, path: &str) -> Command {
     let usual = USUAL.iter().find(|(of, _)| path.starts_with(of));
     let command = command
         .mut_args(|it| in_short_help(it, usual.map(|(_, usual)| *usual)))
-        .mut_subcommands(|it| {
-            let path = format!("{path} {}", it.get_name());
-            shaped(it, &path)
+        .mut_subcommands(|inner| {
+            let path = format!("{path} {}", inner.get_name());
+            shaped(inner, &path)
         });
     match GROUPS.iter().find(|(of, _)| *of == path) {
         Some((_, groups)) => in_groups(command, groups),
@@ -133,7 +133,7 @@ fn in_short_help(option: Arg, usual: Option<&str>) -> Arg {
     option.hide_short_help(is_hidden)
 }
 
-/// clap has headings only for options.
+/// Lists the subcommands under headings. That needs a template, because clap has headings only for options.
 fn in_groups(command: Command, groups: &[(&str, &str)]) -> Command {
     let width = command
         .get_subcommands()
@@ -162,7 +162,7 @@ fn in_groups(command: Command, groups: &[(&str, &str)]) -> Command {
 mod tests {
     use super::*;
 
-    /// Without those for every command.
+    /// Global options are not included.
     const OPTIONS_MAX: usize = 9;
 
     fn all(command: &Command, path: &str) -> Vec<(String, Command)> {
@@ -194,8 +194,10 @@ mod tests {
     fn the_short_help_has_few_options_and_they_exist() {
         let commands = all(&shaped(Cli::command(), "holdfast"), "holdfast");
         for (path, command) in &commands {
-            let shown = command.get_arguments().filter(|it| {
-                it.get_long().is_some() && !it.is_hide_short_help_set() && !it.is_hide_set()
+            let shown = command.get_arguments().filter(|option| {
+                option.get_long().is_some()
+                    && !option.is_hide_short_help_set()
+                    && !option.is_hide_set()
             });
             assert!(shown.count() <= OPTIONS_MAX, "{path}");
         }

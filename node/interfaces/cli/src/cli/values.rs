@@ -1,4 +1,4 @@
-//! Times as people type them: spans, and moments in the past.
+//! Values as people type them: spans of time, moments in the past, and words.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use holdfast_config::notation::{self, NoSpan};
 /// A typing error must not keep mail for a century.
 const SPAN_MAX: Duration = Duration::from_secs(400 * 24 * 3600);
 
-/// Milliseconds, at least a second.
+/// Parses a span of at least a second into milliseconds.
 pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
     const WRONG: &str = "not a time span such as 5d, 12h or 30m, up to 400d";
     let span = time_span(text).map_err(|why| why.or(WRONG))?;
@@ -41,7 +41,7 @@ pub(crate) enum Past {
     Ago(u64),
     /// Milliseconds since 1970.
     At(u64),
-    /// The last time that a clock showed these milliseconds since midnight, and so many days before.
+    /// A time of day in milliseconds, and how many days ago. With 0 days, it is the latest such time in the past.
     Clock(u64, u64),
 }
 

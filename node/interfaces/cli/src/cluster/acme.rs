@@ -140,7 +140,7 @@ fn read(file: &Path) -> Result<String, Failure> {
     Ok(text)
 }
 
-/// `after_ms`: when the new key is used.
+/// Schedules a new key, which comes into use `after_ms` from now.
 async fn new_key(
     client: &mut Client,
     after_ms: u64,

@@ -7,7 +7,7 @@ use crate::client::{self, Client};
 use crate::failure::Failure;
 use crate::output::{self, Output};
 
-/// Domains that a sentence names.
+/// The most domains that are listed by name.
 const NAMED_MAX: usize = 10;
 
 /// Prints the records that publish the nodes' addresses.
@@ -51,7 +51,7 @@ pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), F
 pub(super) async fn dependents(client: &mut Client) {
     let request = ClusterDnsRequest { without_dns: true };
     let failed = "the domains are not known";
-    // An older node does not know the question, and a node without a cluster has no domains.
+    // Errors are ignored: an older node does not know this call, and a node without a cluster has no domains.
     if let Ok(dns) = client::answer(failed, client.cluster_dns(request)).await {
         print_dependents(&dns);
     }

@@ -136,7 +136,7 @@ pub(crate) async fn run(
     command: Cluster,
     output: Output,
 ) -> Result<Exit, Failure> {
-    // The data of a stopped node needs no connection.
+    // Recovery works on the files of a stopped node, so it needs no connection.
     if let Cluster::Recover(command) = command {
         return recover::run(global, command, output).await;
     }
@@ -188,15 +188,13 @@ async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
     let made = client::answer("no cluster was created", asked)
         .await
         .map_err(|failure| failure.or_perhaps("the cluster may have been created"))?;
-    if output.is_json() {
-        let value = json!({"cluster_id": made.cluster_id, "node_id": made.node_id});
-        return output.json("cluster-init/v1", &value);
-    }
-    output.line(format!(
+    let value = json!({"cluster_id": made.cluster_id, "node_id": made.node_id});
+    let text = format!(
         "Cluster {} created. This node is its first member, with id {}.",
         made.cluster_id, made.node_id
-    ))?;
-    eprintln!("One node has no spare. Add two nodes in other regions: holdfast cluster invite");
+    );
+    output.result("cluster-init/v1", &value, &text)?;
+    output.remark("One node has no spare. Add two nodes in other regions: holdfast cluster invite");
     Ok(())
 }
 
@@ -257,7 +255,7 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
         dry_run,
     };
     if !dry_run {
-        // A refusal comes before any question or progress.
+        // Begin with a dry run, so that the operator is not asked to confirm a removal that would be refused.
         let trial = follow(&failed, client.leave(asked(true)).await, |_| {}).await?;
         if must_ask(yes) {
             let status = status::ask(client).await?;
@@ -278,7 +276,7 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
     output.result("cluster-leave/v1", &value, &text)
 }
 
-/// The node that a name or an id stands for, and the consequences.
+/// The question before a removal: which node the name or id stands for, and what the dry run `trial` has found.
 fn what_leaves(status: &StatusReply, node: &str, trial: &Progress) -> String {
     let mut nodes = status.nodes.iter();
     let found = nodes.find(|known| known.name == node || known.id.to_string() == node);

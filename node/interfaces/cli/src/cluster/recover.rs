@@ -57,7 +57,7 @@ pub(crate) async fn run(
             let looked = data
                 .read(failed)
                 .and_then(|stopped| inspect(&stopped, failed, output));
-            data.hand_back(looked)?;
+            data.restore_owner(looked)?;
         }
         Recover::Start {
             with,
@@ -68,7 +68,7 @@ pub(crate) async fn run(
                 let merged = stopped.merge(&with, deliver);
                 merged.map_err(|error| not_done(failed, &error))
             });
-            let merged = data.hand_back(merged)?;
+            let merged = data.restore_owner(merged)?;
             if output.is_json() {
                 let mut value = merged_json(&merged);
                 value["dry_run"] = true.into();
@@ -88,7 +88,7 @@ pub(crate) async fn run(
             deliver,
         } => {
             let begun = replace_data(&data, &with, deliver, failed).await;
-            let (restored, kept) = data.hand_back(begun)?;
+            let (restored, kept) = data.restore_owner(begun)?;
             eprintln!(
                 "The old data is in {}. Keep it until the new cluster works.",
                 kept.display()
@@ -167,14 +167,14 @@ async fn replace_data(
             let _left = fs::remove_file(&file);
             Failure::new(failed, format!("{}: {error}", fresh.display()))
         })?;
-    // The node's data is unchanged, so a second try can make both again.
+    // After an error the copy and the new directory can go, because the node's own data is unchanged.
     let undo = || (fs::remove_file(&file), fs::remove_dir_all(&fresh));
     let restored = offline::restore(&options, &file, with, deliver, purpose).await;
     let restored = restored.map_err(|error| {
         let _left = undo();
         not_done(failed, &error)
     })?;
-    // Before the directories change their places, so that the node's user can use what a crash leaves.
+    // Change the owner before the renames, so that the node's user can use whatever a crash leaves.
     for dir in [&fresh, &data.dir] {
         let given = data.owner.give(dir);
         given.map_err(|error| data.not_given(dir, &error))?;

@@ -86,7 +86,7 @@ pub(crate) async fn run(
                 let saved = stopped.write(out);
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
-            data.hand_back(saved)?;
+            data.restore_owner(saved)?;
         }
         Snapshot::Save {
             file,
@@ -101,7 +101,7 @@ pub(crate) async fn run(
                 let saved = stopped.save(&file);
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
-            data.hand_back(saved)?;
+            data.restore_owner(saved)?;
             show(&file, &checked(&file)?, output)?;
         }
         Snapshot::Inspect { file } => show(&file, &checked(&file)?, output)?,
@@ -123,14 +123,14 @@ pub(crate) async fn run(
             let spooled = spooled.transpose()?;
             let file = spooled.as_ref().map_or(file, path_of);
             let restored = offline::restore(&data.options(), &file, &with, deliver, purpose).await;
-            let restored = data.hand_back(restored.map_err(failed))?;
+            let restored = data.restore_owner(restored.map_err(failed))?;
             report(&restored, deliver, output)?;
         }
     }
     Ok(Exit::Done)
 }
 
-/// From a running node.
+/// Saves a running node's backup to a file.
 async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failure> {
     let mut client = client::connect(global).await?;
     let not_written = |error| {
@@ -153,20 +153,20 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
     })
     .await?;
     out.sync_all().map_err(not_written)?;
-    // A copy that was cut off has no end mark.
+    // Check the file before it gets its final name: a truncated backup has no end mark.
     let contents = checked(&part.0)?;
     fs::rename(&part.0, file).map_err(not_written)?;
     show(file, &contents, output)
 }
 
-/// From a running node to standard output. The copy is checked on its way, and only the exit code tells the result.
+/// Streams a running node's backup to standard output, and checks it on the way.
 async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
     let mut out = pipe_out()?;
     let mut client = client::connect(global).await?;
     let (from, mut to_check) = io::pipe()?;
     let check = thread::spawn(move || copy::inspect(from));
     let received = receive(&mut client, |bytes| {
-        // A check that has ended says why.
+        // Writing fails only if the check has ended, and its result is read below.
         let _ended = to_check.write_all(bytes);
         Ok(out.write_all(bytes)?)
     });
@@ -240,12 +240,11 @@ struct Part(PathBuf);
 
 impl Drop for Part {
     fn drop(&mut self) {
-        // A finished copy has another name.
+        // This fails for a finished backup, which was renamed.
         let _gone = fs::remove_file(&self.0);
     }
 }
 
-/// Reads and checks a copy.
 fn checked(file: &Path) -> Result<Contents, Failure> {
     let read = open(file).and_then(copy::inspect);
     read.map_err(|error| unusable(file, &error))

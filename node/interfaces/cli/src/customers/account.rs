@@ -189,7 +189,7 @@ pub(crate) async fn run(
             let request = AccountSetRequest {
                 name: name.clone(),
                 set_domains: !domains.is_empty(),
-                // No domain has this name.
+                // `none` cannot be the name of a domain.
                 domains: if domains == ["none"] { vec![] } else { domains },
                 without_second_factor,
                 may_read,
@@ -255,7 +255,7 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-/// The password in the file. Empty without a file: the node then makes one up.
+/// Reads the password from the file. Without a file the password is empty, and the node generates one.
 fn password(file: Option<&Path>) -> Result<String, Failure> {
     let Some(file) = file else {
         return Ok(String::new());
@@ -320,7 +320,7 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
     let mut pages = accounts(client, "", failed).await?;
     while let Some(page) = pages.next(failed).await? {
         for account in &page.accounts {
-            list.add(&as_json(account), row(account, Now(page.now_ms)))?;
+            list.add(|| as_json(account), row(account, Now(page.now_ms)))?;
         }
     }
     list.end("No account yet. Add one: holdfast account add NAME --domain DOMAIN")
@@ -418,7 +418,7 @@ async fn token(client: &mut Client, command: Token, output: Output) -> Result<()
                         at => output::rfc3339(at).unwrap_or_default(),
                     },
                 ];
-                list.add(&token_json(token), row)?;
+                list.add(|| token_json(token), row)?;
             }
             list.end(&format!("{account} has no token."))
         }

@@ -1,6 +1,6 @@
 //! Amounts of money such as `12.50 EUR`, counted in the currency's smallest unit.
 
-/// ISO 4217. All other currencies have two decimals.
+/// The currencies of ISO 4217 that do not have two decimals.
 const WITHOUT_DECIMALS: [&str; 16] = [
     "BIF", "CLP", "DJF", "GNF", "ISK", "JPY", "KMF", "KRW", "PYG", "RWF", "UGX", "VND", "VUV",
     "XAF", "XOF", "XPF",
@@ -11,7 +11,7 @@ const WITH_THREE_DECIMALS: [&str; 7] = ["BHD", "IQD", "JOD", "KWD", "LYD", "OMR"
 pub(crate) struct Money {
     /// ISO 4217.
     pub(crate) currency: String,
-    /// Smallest units.
+    /// The amount in the currency's smallest unit, such as cents.
     pub(crate) minor: u64,
 }
 
@@ -59,7 +59,7 @@ fn usual(text: &str) -> String {
     }
 }
 
-/// `12.50`
+/// Formats an amount as `12.50`.
 pub(crate) fn decimal(minor: u128, currency: &str) -> String {
     let decimals = decimals(currency);
     let digits = format!("{minor:0>width$}", width = decimals + 1);
@@ -71,7 +71,7 @@ pub(crate) fn decimal(minor: u128, currency: &str) -> String {
     }
 }
 
-/// `12.50 EUR`
+/// Formats an amount as `12.50 EUR`.
 pub(crate) fn amount(minor: u64, currency: &str) -> String {
     format!("{} {currency}", decimal(minor.into(), currency))
 }

@@ -1,4 +1,4 @@
-//! `holdfast plan …`: what is on offer.
+//! `holdfast plan …`: the plans that customers can buy, each with a price and with settings for its domains.
 
 use std::collections::BTreeMap;
 
@@ -123,7 +123,7 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
     Ok(Exit::Done)
 }
 
-/// The plan with what was named of it.
+/// Builds a plan from the options. Fields without an option stay unset.
 fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
     let step_price = offer.step_price.clone();
     if let (Some(price), Some(step)) = (&price, &step_price)
@@ -152,7 +152,7 @@ fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Fai
     Ok(with_plan_settings!(plan, policy))
 }
 
-/// What domains on the plan get, as if it was set for them.
+/// The plan's settings in the form of a domain's settings.
 fn policy(plan: &Shown) -> Policy {
     with_plan_settings!(Policy::default(), plan)
 }
@@ -183,7 +183,7 @@ async fn set(
 ) -> Result<(), Failure> {
     let name = plan.name.clone();
     let named = terms(&plan);
-    // If the plan cannot be read, the change says why.
+    // The old values are only for display. If they cannot be read, the change below reports the error.
     let before = plans(client, &name).await.unwrap_or_default();
     let before: BTreeMap<&str, String> = before.iter().flat_map(terms).collect();
     let request = PlanSetRequest {
@@ -251,7 +251,7 @@ async fn set(
     output.lines(&lines)
 }
 
-/// What a plan or a change of it names, as it is typed.
+/// The fields that are set in a plan, each with its option's name and its value as it is typed.
 fn terms(plan: &Shown) -> Vec<(&'static str, String)> {
     let amount = |minor: u64| money::amount(minor, plan.currency());
     let own = [
@@ -268,7 +268,7 @@ fn hosts(hosts: u32) -> String {
     if hosts == 0 { 3 } else { hosts }.to_string()
 }
 
-/// The sizes that were named: a number without a unit is bytes.
+/// Repeats the given sizes with units, so that the operator notices if a bare number was read as bytes.
 fn sizes(plan: &Shown) -> String {
     let named = [("quota", plan.quota_bytes), ("step", plan.step_bytes)];
     let named = named.into_iter();
@@ -353,12 +353,12 @@ fn show(plans: &[Shown], output: Output) -> Result<(), Failure> {
             }
             .to_owned(),
         ];
-        list.add(&as_json(plan), row)?;
+        list.add(|| as_json(plan), row)?;
     }
     list.end("No plan yet. Add one: holdfast plan add NAME --price \"5.00 EUR\" --quota 1GB")
 }
 
-/// `null` for what has no limit or no end, and for steps that cannot be had.
+/// A field is `null` if it has no limit, or if the plan offers no steps of extra quota.
 fn as_json(plan: &Shown) -> Value {
     let has_steps = plan.step_bytes() > 0;
     let currency = plan.currency();

@@ -187,7 +187,7 @@ fn header() -> Vec<String> {
         .collect()
 }
 
-/// In the order of the [`header`]; without a plan there is nothing in its columns.
+/// A CSV record in the order of the [`header`]. The plan's columns are empty for a domain without a plan.
 fn as_record(page: &UsagePage, used: &Used) -> Vec<String> {
     let on_plan = |text: String| {
         if used.plan.is_empty() {
@@ -217,9 +217,9 @@ fn as_record(page: &UsagePage, used: &Used) -> Vec<String> {
     let fates = fates::recipients(&used.fates.unwrap_or_default());
     let fates = fates.map(|(_, count)| count.to_string());
     let sent = [used.sent_messages, used.sent_bytes].map(|it| it.to_string());
-    let days = used.days.iter().map(|it| match it.extra_steps {
-        0 => format!("{}:{}", it.plan, it.days),
-        steps => format!("{}+{steps}:{}", it.plan, it.days),
+    let days = used.days.iter().map(|period| match period.extra_steps {
+        0 => format!("{}:{}", period.plan, period.days),
+        steps => format!("{}+{steps}:{}", period.plan, period.days),
     });
     let of_order = [
         used.reference.clone(),
@@ -244,14 +244,14 @@ fn as_json(page: &UsagePage, used: &Used) -> Value {
             "amount": money::decimal(used.amount.into(), &used.currency),
         })
     });
-    let days = used.days.iter().map(|it| {
+    let days = used.days.iter().map(|period| {
         json!({
-            "first_day": it.first_day,
-            "days": it.days,
-            "plan": it.plan,
-            "extra_steps": it.extra_steps,
-            "currency": it.currency,
-            "monthly_amount": money::decimal(it.monthly_amount.into(), &it.currency),
+            "first_day": period.first_day,
+            "days": period.days,
+            "plan": period.plan,
+            "extra_steps": period.extra_steps,
+            "currency": period.currency,
+            "monthly_amount": money::decimal(period.monthly_amount.into(), &period.currency),
         })
     });
     json!({

@@ -5,10 +5,9 @@ pub(crate) const BYTES_MIN: usize = 1 << 10;
 /// A photograph or two.
 pub(crate) const BYTES_MAX: usize = 5 << 20;
 
-/// One in this many is large, as in real mail.
+/// One message in this many is large, as in real mail.
 const LARGE_EVERY: u32 = 30;
 
-/// The size of message `number`.
 pub(crate) fn size(number: u32) -> usize {
     let mut random = Random::new(number);
     match number {
@@ -60,7 +59,6 @@ pub(crate) fn recipient(number: u32, domain: &str) -> String {
     format!("letter{number}@{domain}")
 }
 
-/// The number in a recipient's address.
 pub(crate) fn number(recipient: &str) -> Option<u32> {
     let (local, _) = recipient.split_once('@')?;
     local.strip_prefix("letter")?.parse().ok()

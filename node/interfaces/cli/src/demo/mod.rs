@@ -39,7 +39,7 @@ const NODES: usize = 3;
 const SESSIONS: usize = 12;
 /// The leader is killed when this share of the messages is acknowledged.
 const KILL_AT_PERCENT: usize = 40;
-/// Ten times the usual duration.
+/// The time limit of the demo, ten times its usual duration.
 const TIME_MAX: Duration = Duration::from_secs(120);
 const POLL_EVERY: Duration = Duration::from_millis(20);
 /// Time between two lines about the progress.
@@ -283,7 +283,7 @@ fn leader_name(status: &StatusReply) -> Option<String> {
     status::leader(status).map(|node| node.name.clone())
 }
 
-/// The faults that the counts show.
+/// Says why the demo has failed, as far as the counts show it.
 fn reasons(summary: &Summary) -> Vec<String> {
     let mut reasons = Vec::new();
     if summary.lost > 0 {

@@ -8,7 +8,7 @@ use holdfast_smtp::server::{Options, Question, Session, Step};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Gets the recipients, with commas between them, and the bytes of each message, before the reply.
+/// Is called for each message before the 250, with the comma-separated recipients and the content.
 pub(crate) type Arrived = Arc<dyn Fn(&str, &[u8]) + Send + Sync>;
 
 /// Ten times the largest message of the demo.

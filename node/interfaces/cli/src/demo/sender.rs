@@ -17,7 +17,7 @@ use crate::demo::tally::Tally;
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The wait after all exchangers have failed. Real senders wait for minutes.
 const PAUSE: Duration = Duration::from_millis(200);
-/// Then the sender says QUIT, so that connections come and go as on a real port 25.
+/// After so many messages the sender reconnects, so that connections come and go as on a real port 25.
 const MESSAGES_PER_CONNECTION_MAX: u32 = 20;
 
 /// The messages that no sender has taken yet.

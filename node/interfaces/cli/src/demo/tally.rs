@@ -19,7 +19,7 @@ struct Counts {
     strays: u64,
 }
 
-/// Shared by the senders and the primary.
+/// What has become of each message. The senders and the primary report to the same tally.
 #[derive(Debug)]
 pub(crate) struct Tally(Mutex<Counts>);
 

@@ -33,8 +33,8 @@ pub(crate) enum MoveClock {
     },
 }
 
-/// The nodes read the file more often than this.
-const TAKEN_UP: Duration = Duration::from_millis(500);
+/// After this time, every node has read the new offset.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
 
 pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
     let MoveClock::Advance { time_ms } = clock.verb;
@@ -51,7 +51,7 @@ pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
     fs::write(&new, ahead.to_string())
         .and_then(|()| fs::rename(&new, &file))
         .map_err(|error| failed(error.to_string()))?;
-    tokio::time::sleep(TAKEN_UP).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let text = format!(
         "The clock of all nodes is {} ahead.",
         output::span(Duration::from_millis(ahead))

@@ -1,5 +1,6 @@
-//! The files in a sandbox's folder: `sandbox.json` (the plan), `clock` (its offset), and for each node `nN.toml`,
-//! `nN.log` and the data in `nN/`. A tour also has `primary-is-up` while that is so, and the mail in `arrived/`.
+//! The files in a sandbox's folder: `sandbox.json` (the [`Plan`]), `clock` (the offset of the nodes' clocks), and for
+//! each node `nN.toml`, `nN.log` and the data in `nN/`. A tour also has the marker file `primary-is-up`, and the
+//! delivered mail in `arrived/`.
 
 use std::fs;
 use std::net::{IpAddr, SocketAddr};
@@ -23,10 +24,10 @@ pub(crate) struct Plan {
     pub(crate) domain: String,
     /// host:port
     pub(crate) primary: String,
-    /// Instead of the machine's name servers.
+    /// The DNS server that the nodes use instead of the machine's.
     #[serde(default)]
     pub(crate) dns: Option<SocketAddr>,
-    /// For mail to all other domains, instead of their mail exchangers.
+    /// The relay host for mail to external domains.
     #[serde(default)]
     pub(crate) relay: Option<SocketAddr>,
     /// The feature level of an older version, which the nodes imitate.
@@ -39,12 +40,12 @@ pub(crate) struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TourPlan {
-    /// Of the links that sign in.
+    /// The secret in the tour's sign-in links (`sandbox_key`).
     pub(crate) key: String,
-    /// Of the first node.
+    /// Only the first node serves the console.
     pub(crate) console_port: u16,
     pub(crate) primary: SocketAddr,
-    /// The nodes take a connection from here for that of a load balancer, which names the sender.
+    /// The nodes expect a PROXY header from this address, as from a load balancer.
     pub(crate) proxy: IpAddr,
 }
 
@@ -62,7 +63,7 @@ pub(crate) struct NodePlan {
     pub(crate) submission_port: u16,
 }
 
-/// Ports of a node beside SMTP.
+/// The number of ports that a node needs beside SMTP.
 const FREE_PORTS: usize = 6;
 
 impl Plan {
@@ -130,18 +131,18 @@ impl Plan {
         }
         let text = serde_json::to_string_pretty(self)
             .map_err(|error| Failure::new("the sandbox's plan cannot be written", error))?;
-        // Last, because a folder with a plan is complete.
+        // Write the plan last, because a folder with a plan counts as complete.
         fs::write(plan_file(dir), text + "\n").map_err(failed)
     }
 
-    /// Lines before the first section.
+    /// The optional top-level keys of a node's file. TOML needs them before the first section.
     fn before(&self) -> String {
         let level = |level| format!("sandbox_level = {level}\n");
         let key = |tour: &TourPlan| format!("sandbox_key = \"{}\"\n", tour.key);
         self.level.map(level).unwrap_or_default() + &self.tour.as_ref().map(key).unwrap_or_default()
     }
 
-    /// Optional sections.
+    /// The optional sections at the end of a node's file.
     fn sections(&self, node: &NodePlan) -> String {
         let dns = |server| format!("\n[dns]\nservers = [\"{server}\"]\n");
         let relay = |relay| format!("\n[courier]\nrelay_via = \"{relay}\"\n");

@@ -94,7 +94,7 @@ pub(crate) async fn run(args: Dev, output: Output) -> Result<Exit, Failure> {
         (Some(InSandbox::Clock(clock)), _) => clock::run(clock, output).await,
         (Some(InSandbox::Primary(switch)), _) => tour::switch(&switch, output),
         (None, Some(args)) => sandbox(&args, output).await,
-        // clap asks for --dir before this.
+        // Not reached, because clap requires --dir.
         (None, None) => {
             Err(Failure::new("the sandbox was not started", "no --dir is given").exit(Exit::Usage))
         }
@@ -103,7 +103,7 @@ pub(crate) async fn run(args: Dev, output: Output) -> Result<Exit, Failure> {
 
 async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
     let failed = |error| Failure::new("the sandbox was not started", error);
-    // First, so that an interruption also stops nodes that are starting.
+    // Catch the signals first, so that an interruption also stops nodes that are starting.
     let mut interrupted = signal(SignalKind::interrupt()).map_err(failed)?;
     let mut terminated = signal(SignalKind::terminate()).map_err(failed)?;
 
@@ -132,7 +132,7 @@ async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
             _ = terminated.recv() => break,
             _ = watch.tick() => {
                 if let Some(tour) = &mut tour {
-                    tour.go_on(output).await?;
+                    tour.tick(output).await?;
                 }
                 for (name, how) in sandbox.newly_dead() {
                     eprintln!(
@@ -149,11 +149,11 @@ async fn sandbox(args: &Wanted, output: Output) -> Result<Exit, Failure> {
 }
 
 async fn start(dir: &Path, plan: Plan, output: Output) -> Result<(Sandbox, Option<Tour>), Failure> {
-    // `Sandbox::start` says that another process has the folder, and with it the ports.
+    // If another process runs this sandbox, the tour's ports are taken. `Sandbox::start` has the clearer error.
     let mut tour = if layout::is_running(dir) {
         None
     } else {
-        Tour::surround(dir, &plan).await?
+        Tour::start(dir, &plan).await?
     };
     let sandbox = Sandbox::start(dir, plan).await?;
     if let Some(tour) = &mut tour {

@@ -19,23 +19,22 @@ use crate::failure::{Exit, Failure};
 use crate::output::progress::follow;
 use crate::status;
 
-/// For a node to answer.
 const START_TIME_MAX: Duration = Duration::from_secs(60);
-/// For a node to hand over its work and stop. Then it is killed.
+/// A node that has not stopped this long after SIGTERM is killed.
 const STOP_TIME_MAX: Duration = Duration::from_secs(15);
 const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The tokens of a sandbox are used at once.
 const INVITATION_SECONDS: u64 = 600;
-/// Lines of a failed node's log.
+/// An error shows so many lines of the failed node's log.
 const LOG_LINES_SHOWN: usize = 15;
 
 pub(crate) struct Sandbox {
     /// Absolute, because the nodes may have another working directory.
     dir: PathBuf,
     plan: Plan,
-    /// In the order of the plan. None after the end of a node was reported.
+    /// The node processes, in the order of the plan. `None`: the process was killed, or its end was reported.
     children: Vec<Option<Child>>,
-    /// Locked while the sandbox runs, because two on one folder would need the same ports.
+    /// This file is locked while the sandbox runs, because a second one in the folder would need the same ports.
     _lock: File,
 }
 
@@ -63,8 +62,8 @@ impl Sandbox {
         for at in 0..sandbox.plan.nodes.len() {
             sandbox.spawn(at)?;
         }
-        sandbox.gather().await?;
-        sandbox.protect().await?;
+        sandbox.form_cluster().await?;
+        sandbox.add_domain().await?;
         sandbox.wait_until_ready().await?;
         Ok(sandbox)
     }
@@ -217,8 +216,7 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Makes the nodes members of one cluster.
-    async fn gather(&mut self) -> Result<(), Failure> {
+    async fn form_cluster(&mut self) -> Result<(), Failure> {
         let names: Vec<String> = self
             .plan
             .nodes
@@ -259,8 +257,7 @@ impl Sandbox {
         Ok(())
     }
 
-    /// Adds the sandbox's domain.
-    async fn protect(&self) -> Result<(), Failure> {
+    async fn add_domain(&self) -> Result<(), Failure> {
         let asked = DomainChange {
             name: self.plan.domain.clone(),
             primary: Some(self.plan.primary.clone()),
@@ -272,7 +269,7 @@ impl Sandbox {
             let mut client = self.client(&self.plan.nodes[0].name).await?;
             match domain::set(&mut client, &asked, domain::Known::Either).await {
                 Ok(_) => return Ok(()),
-                // The domain is retired, and stays so.
+                // The domain was cancelled in an earlier run, and stays so.
                 Err(failure) if failure.detail.exists => return Ok(()),
                 Err(failure) if !failure.is(Exit::Unreachable) || Instant::now() > deadline => {
                     return Err(failure);
@@ -325,7 +322,7 @@ impl Sandbox {
         status::ask(&mut self.client(node).await?).await
     }
 
-    /// The first answer of a new node. A node that waits for disk space gets more time.
+    /// Waits for the first answer of a started node. A node that waits for disk space gets more time.
     async fn first_status(&mut self, node: &str) -> Result<StatusReply, Failure> {
         let mut deadline = Instant::now() + START_TIME_MAX;
         let mut is_reported = false;

@@ -11,7 +11,7 @@ use holdfast_net::{authority, tls};
 use super::Check;
 use crate::output;
 
-/// The same as in the alert HoldfastCertificateEnds.
+/// A certificate with less time left gets a warning, as from the alert HoldfastCertificateEnds.
 const CERTIFICATE_SOON: Duration = Duration::from_secs(14 * 86_400);
 
 pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {

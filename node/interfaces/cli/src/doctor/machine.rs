@@ -12,7 +12,7 @@ use holdfast_storage::disk_space;
 use super::{Check, output_of};
 use crate::output;
 
-/// Writes that measure the disk. The result is their median.
+/// The number of writes that measure the disk. The result is their median.
 const WRITES: usize = 21;
 
 /// The size of a small batch in the log.
@@ -24,7 +24,7 @@ const FLUSH_SLOW: Duration = Duration::from_millis(25);
 /// With a slower disk, a `lan` cluster misses heartbeats.
 const FLUSH_TOO_SLOW: Duration = Duration::from_millis(250);
 
-/// Below this share, there is little time to act.
+/// Less free space than this leaves the operator little time to act.
 const FREE_LOW_PERCENT: u64 = 15;
 
 /// The types of tmpfs and ramfs, as in statfs(2).
@@ -88,7 +88,7 @@ pub(super) fn clock() -> Check {
     )
 }
 
-/// `chrony` is a line of values, whose last is `Normal` when it is synchronised.
+/// `chrony` is a line of CSV, whose last value is `Normal` if the clock is synchronized.
 fn judge_clock(kernel: Option<&str>, chrony: Option<&str>) -> Check {
     let fix = "install chrony (apt-get install chrony), or type: systemctl enable --now systemd-timesyncd";
     let by_chrony = chrony.map(|line| line.rsplit(',').next() == Some("Normal"));
@@ -105,7 +105,7 @@ fn judge_clock(kernel: Option<&str>, chrony: Option<&str>) -> Check {
 }
 
 /// The data directory, or the nearest existing folder above it.
-fn ground(data_dir: &Path) -> PathBuf {
+fn nearest_folder(data_dir: &Path) -> PathBuf {
     // The path may be relative.
     let data_dir = std::path::absolute(data_dir).unwrap_or_else(|_| data_dir.to_owned());
     let there = data_dir.ancestors().find(|dir| dir.is_dir());
@@ -113,7 +113,7 @@ fn ground(data_dir: &Path) -> PathBuf {
 }
 
 pub(super) fn disk(config: &Config) -> Vec<Check> {
-    let dir = ground(&config.data_dir);
+    let dir = nearest_folder(&config.data_dir);
     let room = match disk_space(&dir) {
         Ok(space) => judge_room(space.free, space.total, config.limits.disk_free_min_bytes),
         Err(error) => Check::fault(
@@ -170,7 +170,7 @@ fn judge_room(free: u64, total: u64, least: u64) -> Check {
     Check::ok("disk", found)
 }
 
-/// How long each write took to become durable, in order.
+/// Measures how long writes take to become durable. The times are sorted, the shortest first.
 fn flushes(dir: &Path) -> io::Result<Vec<Duration>> {
     // A file without a name is gone after any end of this process.
     let mut file = tempfile::tempfile_in(dir)?;
@@ -187,19 +187,19 @@ fn flushes(dir: &Path) -> io::Result<Vec<Duration>> {
 
 fn judge_flushes(dir: &Path, times: Vec<Duration>) -> Check {
     let ms = |time: Duration| format!("{:.1} ms", time.as_secs_f64() * 1000.0);
-    let (half, most) = match (times.get(times.len() / 2), times.last()) {
-        (Some(half), Some(most)) => (*half, *most),
+    let (median, most) = match (times.get(times.len() / 2), times.last()) {
+        (Some(median), Some(most)) => (*median, *most),
         _ => (Duration::ZERO, Duration::ZERO),
     };
     let found = format!(
         "a write in {} is durable after {} (median of {}; the slowest after {})",
         dir.display(),
-        ms(half),
+        ms(median),
         times.len(),
         ms(most)
     );
     let fix = "use a disk with a protected write cache, and one that other machines do not share";
-    match half {
+    match median {
         slow if slow > FLUSH_TOO_SLOW => Check::fault("fsync", found, fix),
         slow if slow > FLUSH_SLOW => Check::warn("fsync", found, fix),
         _ => Check::ok("fsync", found),
@@ -251,7 +251,7 @@ mod tests {
     #[test]
     fn a_missing_folder_is_measured_in_the_folder_above() {
         let here = std::env::current_dir().unwrap();
-        assert_eq!(ground(Path::new("not/made/yet")), here);
-        assert_eq!(ground(&here.join("not made")), here);
+        assert_eq!(nearest_folder(Path::new("not/made/yet")), here);
+        assert_eq!(nearest_folder(&here.join("not made")), here);
     }
 }

@@ -1,7 +1,7 @@
 //! `holdfast doctor`: checks this machine, and prints a fix for each problem.
 //!
-//! It changes nothing. Some checks need a running node, or more rights than the user has. They say so, and are no
-//! faults.
+//! The doctor changes nothing. A check that needs a running node, or more rights than the user has, says so and does
+//! not count as a fault.
 
 mod certificates;
 mod machine;

@@ -11,10 +11,10 @@ use holdfast_net::node_finder::NodeFinder;
 
 use super::{Check, output_of};
 
-/// Until a name server counts as down.
+/// A name server that is silent for this long counts as down.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// For one question to the DNS, with its repetitions.
+/// The time limit for the lookups of the node's name, with their retries.
 const DNS_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// All addresses in the configuration file, with the names of their systemd units.
@@ -39,8 +39,7 @@ fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
 
 /// The process that should have a port now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Holder {
-    /// The node runs.
+enum PortOwner {
     Node,
     /// systemd, until the node starts.
     Unit,
@@ -49,47 +48,48 @@ enum Holder {
     Unknown,
 }
 
-/// `running` is None if this user cannot ask. A rehearsal closes the ports at which customers ask for their mail.
+/// Checks every address to listen on. `running` is `None` if this user cannot ask the node. In the rehearsal of a
+/// restore, the node does not listen for finger and ATRN.
 pub(super) fn ports(config: &Config, running: Option<bool>, is_rehearsal: bool) -> Vec<Check> {
     let bound = holdfast_net::listen::try_bind;
-    let holder = |of: &str| {
+    let owner = |of: &str| {
         let unit = format!("holdfast-{of}.socket");
         let active = || output_of("systemctl", &["is-active", &unit]).is_some();
         match running {
-            Some(true) => Holder::Node,
-            None => Holder::Unknown,
-            Some(false) if active() => Holder::Unit,
-            Some(false) => Holder::None,
+            Some(true) => PortOwner::Node,
+            None => PortOwner::Unknown,
+            Some(false) if active() => PortOwner::Unit,
+            Some(false) => PortOwner::None,
         }
     };
     listeners(config)
         .into_iter()
         .filter(|(of, _)| !(is_rehearsal && ["finger", "atrn"].contains(of)))
         .filter(|(_, at)| !bound(*at).is_err_and(|error| lacks_ipv6(*at, &error)))
-        .map(|(of, at)| judge_port(of, at, bound(at), holder(of)))
+        .map(|(of, at)| judge_port(of, at, bound(at), owner(of)))
         .collect()
 }
 
-fn judge_port(of: &str, at: SocketAddr, bound: io::Result<()>, holder: Holder) -> Check {
+fn judge_port(of: &str, at: SocketAddr, bound: io::Result<()>, owner: PortOwner) -> Check {
     let kind = bound.as_ref().map_err(io::Error::kind);
-    match (kind, holder) {
-        (Ok(()), Holder::Node) => Check::fault(
+    match (kind, owner) {
+        (Ok(()), PortOwner::Node) => Check::fault(
             "port",
             format!("{of}: the node runs, but does not listen on {at}"),
             "the file has changed since the node started: restart the node",
         ),
         (Ok(()), _) => Check::ok("port", format!("{of}: {at} is free")),
-        (Err(io::ErrorKind::AddrInUse), Holder::Node) => {
+        (Err(io::ErrorKind::AddrInUse), PortOwner::Node) => {
             Check::ok("port", format!("{of}: the node listens on {at}"))
         }
-        (Err(io::ErrorKind::AddrInUse), Holder::Unit) => {
+        (Err(io::ErrorKind::AddrInUse), PortOwner::Unit) => {
             Check::ok("port", format!("{of}: systemd keeps {at} for the node"))
         }
-        (Err(io::ErrorKind::AddrInUse), Holder::Unknown) => Check::ok(
+        (Err(io::ErrorKind::AddrInUse), PortOwner::Unknown) => Check::ok(
             "port",
             format!("{of}: {at} is in use, probably by the node"),
         ),
-        (Err(io::ErrorKind::AddrInUse), Holder::None) => Check::fault(
+        (Err(io::ErrorKind::AddrInUse), PortOwner::None) => Check::fault(
             "port",
             format!("{of}: another program uses {at}, and the node does not run"),
             format!("find the program: ss -ltnp 'sport = :{}'", at.port()),
@@ -125,7 +125,7 @@ pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
             return vec![Check::fault("dns", error.to_string(), fix)];
         }
     };
-    // One fault for all names.
+    // Without a name server every lookup would fail, so report only that.
     if !resolver.answers(RESOLVER_TIME_MAX).await {
         let servers = config.dns.servers.iter().map(ToString::to_string);
         let servers: Vec<String> = servers.collect();
@@ -189,7 +189,7 @@ fn judge_address(
             format!("{address} has only addresses of a family that cluster.listen does not have"),
             "remove cluster.listen, so that the node listens on IPv4 and IPv6",
         ),
-        // A sandbox takes mail only from its own machine, too.
+        // A node whose SMTP port is on loopback too belongs to a sandbox.
         Ok(found) if is_local(&found) && is_local(&config.smtp.listen) => Check::ok(
             "dns",
             format!("only nodes on this machine can find this node at {address}"),
@@ -229,10 +229,10 @@ fn judge_address(
     }
 }
 
-/// The names of an address, or an error.
-type Back = Result<Vec<String>, String>;
+/// The result of a PTR lookup.
+type Pointers = Result<Vec<String>, String>;
 
-fn judge_name(name: &str, found: Result<Vec<(IpAddr, Back)>, String>) -> Vec<Check> {
+fn judge_name(name: &str, found: Result<Vec<(IpAddr, Pointers)>, String>) -> Vec<Check> {
     let found = match found {
         Ok(found) => found,
         Err(error) => {
@@ -245,7 +245,7 @@ fn judge_name(name: &str, found: Result<Vec<(IpAddr, Back)>, String>) -> Vec<Che
             )];
         }
     };
-    let judge = |(address, back): (IpAddr, Back)| {
+    let judge = |(address, back): (IpAddr, Pointers)| {
         let back = match back {
             Ok(back) => back,
             Err(error) => {
@@ -327,18 +327,18 @@ mod tests {
     #[test]
     fn a_port_is_free_or_in_use_by_the_node_or_by_another_program() {
         let at = "127.0.0.1:25".parse().unwrap();
-        let verdict = |bound: Result<(), io::ErrorKind>, holder| {
-            judge_port("smtp", at, bound.map_err(io::Error::from), holder).verdict
+        let verdict = |bound: Result<(), io::ErrorKind>, owner| {
+            judge_port("smtp", at, bound.map_err(io::Error::from), owner).verdict
         };
         let in_use = Err(io::ErrorKind::AddrInUse);
-        assert_eq!(verdict(Ok(()), Holder::None), Verdict::Ok);
-        assert_eq!(verdict(Ok(()), Holder::Node), Verdict::Fault);
-        assert_eq!(verdict(in_use, Holder::Node), Verdict::Ok);
-        assert_eq!(verdict(in_use, Holder::Unit), Verdict::Ok);
-        assert_eq!(verdict(in_use, Holder::None), Verdict::Fault);
-        assert_eq!(verdict(in_use, Holder::Unknown), Verdict::Ok);
+        assert_eq!(verdict(Ok(()), PortOwner::None), Verdict::Ok);
+        assert_eq!(verdict(Ok(()), PortOwner::Node), Verdict::Fault);
+        assert_eq!(verdict(in_use, PortOwner::Node), Verdict::Ok);
+        assert_eq!(verdict(in_use, PortOwner::Unit), Verdict::Ok);
+        assert_eq!(verdict(in_use, PortOwner::None), Verdict::Fault);
+        assert_eq!(verdict(in_use, PortOwner::Unknown), Verdict::Ok);
         let denied = Err(io::ErrorKind::PermissionDenied);
-        assert_eq!(verdict(denied, Holder::None), Verdict::Warn);
+        assert_eq!(verdict(denied, PortOwner::None), Verdict::Warn);
     }
 
     #[test]

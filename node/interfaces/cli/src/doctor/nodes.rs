@@ -3,17 +3,17 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_admin::status::blocked;
 use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
+use holdfast_reports::status::blocked;
 
 use super::Check;
 use crate::failure::Failure;
 use crate::output;
 
-/// The cluster corrects clocks that are wrong by more than two seconds.
+/// A larger difference between two clocks is a fault. The cluster itself corrects only those above two seconds.
 const CLOCK_OFF_MS: u64 = 1_000;
 
-/// The user cannot ask the node.
+/// The result if the user may not open the admin socket.
 pub(super) fn unknown(socket: &Path) -> Check {
     Check::warn(
         "node",
@@ -70,7 +70,7 @@ fn incident(Incident { text, alert, .. }: &Incident) -> Option<Check> {
     (!alert.is_empty()).then(|| Check::fault("peer", text.clone(), fix))
 }
 
-/// Mail goes by the other nodes, so this is a warning.
+/// Names the nodes that get no mail through to some server. That is only a warning, because other nodes deliver.
 fn blocked_nodes(nodes: &[NodeStatus]) -> impl Iterator<Item = Check> {
     let found = nodes
         .iter()
@@ -78,8 +78,8 @@ fn blocked_nodes(nodes: &[NodeStatus]) -> impl Iterator<Item = Check> {
     found.map(|it| Check::warn("delivery", it.what, it.fix))
 }
 
-/// Settings that must differ between two nodes, or must be the same. A node that does not answer may be one whose name
-/// this node has taken over.
+/// Checks that two nodes have different SMTP names and the same WAN profile. An unreachable node may have the same
+/// name, because this node may be its replacement.
 fn compare_settings(me: &NodeStatus, other: &NodeStatus) -> Vec<Check> {
     let name = &other.name;
     let mut faults = Vec::new();

@@ -15,7 +15,7 @@ use super::Check;
 
 const NAME: &str = "postmaster";
 
-/// For the whole dialogue. The node may ask a primary about the mailbox.
+/// The time limit for the whole dialogue. The node may have to verify the mailbox at a primary.
 const TIME_MAX: Duration = Duration::from_secs(15);
 
 const FIX: &str = "smtp.postmaster must be a mailbox that exists, in a domain that `holdfast domain list` shows; after a \

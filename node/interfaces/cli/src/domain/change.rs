@@ -71,7 +71,7 @@ pub(crate) struct Subscription {
     pub(crate) follow_plan: bool,
 }
 
-/// Whether the domain may, or must, be known already.
+/// Whether the domain must exist before the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Known {
     Must,
@@ -122,7 +122,7 @@ pub(super) async fn modify(
     changed(client, asked, Known::Must, "changed", output).await
 }
 
-/// Sets what is named of a domain, through any node.
+/// Adds or changes a domain and its route. Settings that `asked` does not name stay as they are.
 pub(crate) async fn set(
     client: &mut Client,
     asked: &DomainChange,
@@ -160,8 +160,8 @@ pub(crate) async fn set(
 
 /// Sends the changes of a domain and of its route, and returns the answer to the first.
 ///
-/// A new primary goes with its route in one call, which an older node refuses. Between two calls, the new server would get
-/// the old login. All other changes use the calls that every version knows.
+/// A new primary goes with its route in one call, which an older node refuses. Between two calls, the new server would
+/// get the old login. All other changes use the calls that every version knows.
 pub(super) async fn send(
     client: &mut Client,
     domain: Option<DomainSetRequest>,
@@ -218,7 +218,7 @@ async fn changed(
     done: &str,
     output: Output,
 ) -> Result<(), Failure> {
-    // The answer tells what was in force before.
+    // The text output shows the old values beside the new ones.
     let before = if output.is_json() {
         None
     } else {
@@ -257,7 +257,7 @@ async fn changed(
         }
         if let Some(shortened) = &domain.shortened {
             let set = format!("domain set {}", to_unicode(&domain.name));
-            let undo = way_back(
+            let undo = undo_options(
                 before.as_ref(),
                 &asked.subscription,
                 asked.settings.0.hold_ms.is_some(),
@@ -270,7 +270,7 @@ async fn changed(
 }
 
 /// The options of `domain set` that bring the former lifetime back. `names_lifetime`: the change names --lifetime.
-pub(super) fn way_back(
+pub(super) fn undo_options(
     before: Option<&Shown>,
     asked: &Subscription,
     names_lifetime: bool,
@@ -296,7 +296,7 @@ pub(super) fn way_back(
     format!("{options} {hold}")
 }
 
-/// What was named, each as `quota: none -> 500 MB`.
+/// One line for each given option, such as `quota: none -> 500 MB`.
 fn changes(before: Option<&Shown>, after: &Shown, asked: &DomainChange) -> Vec<String> {
     let old = before.and_then(|before| before.policy.as_ref());
     let old: BTreeMap<&str, String> = old
@@ -354,7 +354,7 @@ pub(crate) fn change_line(name: &str, old: Option<&str>, new: &str) -> String {
     }
 }
 
-/// As people write it, and the name that zones, logs and other programs have for it.
+/// The domain's name in Unicode, followed by its A-label form if that differs.
 fn with_dns_name(name: &str) -> String {
     match to_unicode(name) {
         written if written == name => name.to_owned(),
@@ -362,7 +362,7 @@ fn with_dns_name(name: &str) -> String {
     }
 }
 
-/// What was asked for in a dry run. Nothing else is known of the domain.
+/// The JSON of a dry run. It has only the given settings, because the reply does not have the others.
 fn would_be(domain: &Shown, asked: &DomainChange) -> Value {
     let mut value = json!({
         "name": domain.name,

@@ -19,17 +19,12 @@ pub(super) async fn zone(
         hosts: hosts.unwrap_or(0),
     };
     let zone = client::answer(&failed, client.domain_zone(request)).await?;
-    if output.is_json() {
-        let lines = zone.text.lines().filter(|line| !line.starts_with(';'));
-        let lines: Vec<_> = lines.collect();
-        output.json("domain-dns/v1", &json!({"name": name, "records": lines}))?;
-    } else {
-        output.line(zone.text.trim_end())?;
-    }
-    Ok(())
+    let records = Vec::from_iter(zone.text.lines().filter(|line| !line.starts_with(';')));
+    let value = json!({"name": name, "records": records});
+    output.result("domain-dns/v1", &value, zone.text.trim_end())
 }
 
-/// The weight of a finding.
+/// The word for `Finding::weight`.
 pub(super) fn word(weight: u32) -> &'static str {
     match weight {
         0 => "fault",
@@ -45,10 +40,10 @@ pub(super) async fn check(
 ) -> Result<Exit, Failure> {
     let failed = format!("{name} was not checked");
     let asked = client::by_name(name);
-    // The nodes wait for DNS servers that may not answer.
+    // This call has no time limit, because the nodes wait for DNS servers that may not answer.
     let asked = client.domain_check(asked);
     let found = client::untimed(&failed, asked.await)?;
-    // Without an answer, nothing was checked.
+    // No finding at all means that no node has checked the domain.
     let is_good =
         !found.findings.is_empty() && found.findings.iter().all(|finding| finding.weight > 0);
     let nodes = |nodes: &[String]| nodes.join(", ");

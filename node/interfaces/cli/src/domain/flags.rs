@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::cli::values::time_span;
 
-/// What was typed of the settings; what is not named stays as it is. `OF_PLANS`: only those that a plan has too.
+/// The settings that were given as options. With `OF_PLANS`, only the settings of a plan have options.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(crate) struct Settings<const OF_PLANS: bool>(pub(crate) Change);
 
@@ -53,7 +53,7 @@ fn flag(setting: &'static Setting) -> Arg {
     if words.is_empty() {
         return flag.value_parser(move |text: &str| parse(setting, text));
     }
-    // The released word for what our port does.
+    // The released value is `refuse`. `reject` is an alias, because that is the word for what our own port does.
     let known = |word: &&'static str| {
         PossibleValue::new(*word).aliases((*word == "refuse").then_some("reject"))
     };
@@ -79,14 +79,13 @@ pub(crate) fn of_plans() -> impl Iterator<Item = &'static str> {
         .map(|it| it.name)
 }
 
-/// What a policy names, as it is typed.
+/// The settings that a policy has, each with its name and its value as it is typed.
 pub(crate) fn texts(policy: &Change) -> impl Iterator<Item = (&'static str, String)> {
     SETTINGS
         .iter()
         .filter_map(move |setting| Some((setting.name, setting.text(policy)?)))
 }
 
-/// What a policy names, for programs.
 pub(crate) fn as_json(policy: &Change) -> Value {
     SETTINGS
         .iter()

@@ -44,6 +44,7 @@ pub(crate) use file::csv::record;
 pub(crate) use file::understood;
 use recipients::verify_cache::VerifyCache;
 use setup::Setup;
+use show::{as_json, or_none, pages};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Domain {
@@ -303,7 +304,7 @@ async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, F
         Domain::Set(asked) => change::modify(&mut connect().await?, &asked, output).await?,
         Domain::Apply(asked) => apply::run(global, &asked, output).await?,
         Domain::Export(asked) => export::run(&connect().await?, &asked, output).await?,
-        // Postfix may run where no node does.
+        // This command needs no connection, because the Postfix machine may have no node.
         Domain::FromPostfix(asked) => return postfix::run(&asked, output),
         Domain::List { state, plan } => {
             let state = state

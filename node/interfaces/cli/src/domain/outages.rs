@@ -38,7 +38,7 @@ pub(super) async fn run(client: &mut Client, name: String, output: Output) -> Re
         ]
         .map(|n| n.to_string());
         let row = [&times[..], &[down], &mail, &[output::plain(&outage.why)]].concat();
-        list.add(&as_json(outage), row)?;
+        list.add(|| as_json(outage), row)?;
     }
     list.end("No outage has been seen.")
 }

@@ -35,7 +35,7 @@ pub(super) fn request(name: &str, who: &[String]) -> AskersSetRequest {
     }
 }
 
-/// Who may ask for delivery, as a file says it.
+/// The list as a file for `domain apply` has it.
 pub(super) fn words(pickup_acl: &PickupAcl) -> Vec<String> {
     match (pickup_acl.anybody, &pickup_acl.networks[..]) {
         (true, _) => vec!["anybody".to_owned()],

@@ -1,4 +1,4 @@
-//! `holdfast domain remove`.
+//! `holdfast domain remove` and `domain cancel`.
 
 use holdfast_admin_proto::DomainName;
 use serde_json::json;
@@ -21,14 +21,14 @@ pub(super) async fn run(
         name: name.to_owned(),
         dry_run,
     };
-    // Each call of a long removal counts only what is left.
+    // Count the finished mail in a dry run. A long removal takes several calls, and the last counts only the rest.
     let mut finished = 0;
     let must_ask = !dry_run && must_ask(yes);
     match client::answer(&failed, client.domain_remove(asked(true))).await {
         Ok(reply) => finished = reply.finished_messages,
-        // A removal that would be refused is not asked for.
+        // Do not ask the operator to confirm a removal that would be refused.
         Err(failure) if dry_run || must_ask => return Err(failure),
-        // The node may be behind. The removal itself has the cluster's answer.
+        // The dry run may have read a stale state. The real removal goes through the log, and decides.
         Err(_) => {}
     }
     let with_it = |verb: &str| match finished {

@@ -103,7 +103,7 @@ pub(crate) enum Permission {
     Refuse,
 }
 
-/// Changes what is named, and prints what is in force then.
+/// Applies the given options, and prints the resulting route.
 pub(crate) async fn run(
     client: &mut Client,
     name: &str,
@@ -118,7 +118,7 @@ pub(crate) async fn run(
     output.result("domain-route/v1", &value, &lines(&route).join("\n"))
 }
 
-/// A change of the route that goes with other changes. A node has found it sound, and nothing is changed yet.
+/// A change of the route that has passed a dry run, with the route that it would give. Nothing is changed yet.
 pub(crate) struct Checked {
     pub(crate) request: RouteSetRequest,
     pub(crate) new: Shown,
@@ -160,7 +160,7 @@ fn has_port_of_lmtp(primary: &str) -> bool {
     port.is_some_and(|port| port != "25" && port.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// The settings of a route that differ, but for where it leads: that is told as the primary.
+/// The settings that differ: key, old value and new value. `to` is left out, because it is shown as the primary.
 pub(crate) fn changes(old: &Shown, new: &Shown) -> Vec<(String, String, String)> {
     let (old, new) = (as_json(old), as_json(new));
     let all = new.as_object().into_iter().flatten();
@@ -195,7 +195,6 @@ pub(crate) fn secret_in(file: &Path, failed: &str) -> Result<String, Failure> {
     Ok(text.trim_end_matches(['\r', '\n']).to_owned())
 }
 
-/// What a node is asked to change.
 pub(crate) fn request(name: &str, asked: &Route, failed: &str) -> Result<RouteSetRequest, Failure> {
     let secret = match &asked.secret_file {
         Some(file) => secret_in(file, failed)?,

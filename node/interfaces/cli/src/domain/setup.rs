@@ -11,7 +11,7 @@ use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
-/// Columns for a step's text.
+/// The width at which a step's text is wrapped.
 const COLUMNS: usize = 76;
 
 #[derive(Args, Debug)]
@@ -105,7 +105,7 @@ async fn test(
         name: asked.name.clone(),
         address: address.to_owned(),
     };
-    // The primary may take a minute to answer.
+    // This call has no time limit, because the primary may take a minute to answer.
     let tested = client.domain_test(request).await;
     let tested = client::untimed("no test message was sent", tested)?;
     if output.is_json() {
@@ -121,7 +121,7 @@ async fn test(
         output.json("domain-test/v1", &value)?;
     } else {
         output.line(outcome(&tested))?;
-        // If the product is not known, there is nothing special to look for.
+        // The guide fails if the server's product is unknown. Then there are no hints about the header.
         if tested.outcome != "queued"
             && let Ok(guide) = ask_guide(client, asked).await
         {

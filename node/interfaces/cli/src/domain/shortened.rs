@@ -1,4 +1,6 @@
 //! Tells what a shorter queue lifetime does to queued mail, and what to type about it.
+//!
+//! Mail that the new lifetime would end gets a day of grace, in which the operator can undo a mistaken change.
 
 use holdfast_admin_proto::Shortened;
 use holdfast_operations::domains::settings;

@@ -79,7 +79,7 @@ pub(super) async fn list(
     let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
     while let Some(page) = pages.next(failed).await? {
         for domain in &page.domains {
-            list.add(&as_json(domain), row(domain))?;
+            list.add(|| as_json(domain), row(domain))?;
         }
     }
     list.end(if is_all {
@@ -89,7 +89,7 @@ pub(super) async fn list(
     })
 }
 
-/// All domains without the orders, some at a time.
+/// Lists all domains in pages. Domains that are only ordered, and not yet proven, are left out.
 pub(super) async fn pages(
     client: &Client,
     failed: &str,
@@ -112,7 +112,7 @@ fn row(domain: &Shown) -> [String; 7] {
         output::bytes(domain.held_bytes),
         Now(domain.now_ms).age(domain.created_at_ms),
         or_none(&domain.plan),
-        // An older node does not say it.
+        // An older node sends no state.
         domain
             .state
             .as_ref()
@@ -137,11 +137,11 @@ pub(super) fn as_json(domain: &Shown) -> Value {
         "says": domain.says,
         "state": domain.state.as_ref().map(|state| &state.word),
         "colour": domain.state.as_ref().map(|state| &state.colour),
-        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|it| json!({
-            "kind": it.word,
-            "since": output::time(it.since_ms),
-            "what": it.what,
-            "fix": it.fix,
+        "problems": domain.state.iter().flat_map(|state| &state.problems).map(|problem| json!({
+            "kind": problem.word,
+            "since": output::time(problem.since_ms),
+            "what": problem.what,
+            "fix": problem.fix,
         })).collect::<Vec<_>>(),
         "shortened": shortened::as_json(domain.shortened.as_ref()),
         "reference": output::non_empty(&domain.reference),
@@ -154,7 +154,7 @@ pub(super) fn as_json(domain: &Shown) -> Value {
     })
 }
 
-/// A plan as it is typed.
+/// The name of a plan as `--plan` takes it.
 pub(super) fn or_none(plan: &str) -> String {
     match plan {
         "" => "none".to_owned(),

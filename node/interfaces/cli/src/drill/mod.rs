@@ -135,7 +135,7 @@ pub(crate) enum Schedule {
     },
 }
 
-/// Milliseconds from one drill to the next. Senders notice each drill a little.
+/// Parses the time between drills into milliseconds. It has a minimum, because each drill delays some senders.
 fn interval(text: &str) -> Result<u64, String> {
     match values::duration_ms(text)? {
         0..3_600_000 => Err("must be at least 1h".to_owned()),
@@ -223,7 +223,6 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
     show(&drill, asked.html.as_deref(), output)
 }
 
-/// What the drill does.
 fn plan(drill: &DrillRecord, only_asked: bool) -> String {
     let time = output::span(std::time::Duration::from_millis(drill.duration_ms));
     let what = drill::plan(drill, &time);
@@ -316,7 +315,7 @@ async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
             report.doubled.to_string(),
             drill.id.clone(),
         ];
-        list.add(&as_json(drill), row)?;
+        list.add(|| as_json(drill), row)?;
     }
     list.end(NO_DRILL)
 }
@@ -360,8 +359,7 @@ async fn schedule(client: &mut Client, command: Schedule, output: Output) -> Res
     client::answer(&failed, client.drill_schedule_set(set)).await?;
     let value = json!({"name": name, "done": done});
     let text = format!("Schedule {name} {done}.");
-    output.result("drill-schedule-set/v1", &value, &text)?;
-    Ok(())
+    output.result("drill-schedule-set/v1", &value, &text)
 }
 
 async fn schedules(client: &mut Client, output: Output) -> Result<(), Failure> {
@@ -398,7 +396,7 @@ async fn schedules(client: &mut Client, output: Output) -> Result<(), Failure> {
             span(schedule.duration_ms),
             output::rfc3339(schedule.next_at_ms / 1000 * 1000).unwrap_or_default(),
         ];
-        list.add(&value, row)?;
+        list.add(|| value, row)?;
     }
     list.end("No schedule yet. To create one: holdfast drill schedule set weekly --kind region-loss --every 7d")?;
     if output.is_json() {

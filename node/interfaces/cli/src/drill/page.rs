@@ -148,7 +148,7 @@ fn chart(html: &mut String, drill: &Drill, report: &DrillReport) {
         put(format!(
             "<line class=mark x1={at:.1} x2={at:.1} y1={ABOVE} y2={bottom} /><text x={:.1} y={}>{number}</text>",
             at - 3.0,
-            // At two heights, so that simultaneous events stay readable.
+            // Alternate between two heights, so that the numbers of simultaneous events stay readable.
             if number % 2 == 0 {
                 ABOVE - 4
             } else {

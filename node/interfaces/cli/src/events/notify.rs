@@ -145,7 +145,7 @@ fn list(targets: &[Target], output: Output) -> Result<(), Failure> {
     for target in targets {
         let confirmed = if target.confirmed { "yes" } else { "no" };
         let row: [&str; 4] = [&target.id, &target.kind, confirmed, &plain(&target.address)];
-        list.add(&target_json(target), row)?;
+        list.add(|| target_json(target), row)?;
     }
     list.end("No target yet. Add one: holdfast notify add ADDRESS")
 }
@@ -163,7 +163,7 @@ fn log(notices: &[Notice], output: Output) -> Result<(), Failure> {
             &notice.state,
             &notice.reply,
         ];
-        list.add(&notice_json(notice), row.map(|text| plain(text)))?;
+        list.add(|| notice_json(notice), row.map(|text| plain(text)))?;
     }
     list.end("No notice was sent yet.")
 }

@@ -27,7 +27,7 @@ pub(crate) struct Which {
     yes: bool,
 }
 
-/// The options that select mail without another one.
+/// The options for states that are a complete selection, without ids or a filter.
 fn state_group<const N: usize>(options: [&'static str; N]) -> ArgGroup {
     ArgGroup::new("state").multiple(true).args(options)
 }
@@ -181,7 +181,6 @@ async fn dispose(
 ) -> Result<MailDisposeReply, Failure> {
     let failed = format!("no mail was {}", participle(&asked.how));
     let has_states = asked.which.as_ref().is_some_and(|it| !it.states.is_empty());
-    let asked = asked;
     if has_states {
         client::answer(&failed, client.mail_dispose_by_state(asked)).await
     } else {
@@ -189,7 +188,7 @@ async fn dispose(
     }
 }
 
-/// Says how much mail it is, and asks. Narrows `asked` to the mail that the question was about.
+/// Counts the mail in a dry run, and asks for confirmation. Narrows `asked`, so that later mail is not affected.
 async fn is_confirmed(
     client: &mut Client,
     asked: &mut MailDisposeRequest,
@@ -229,7 +228,7 @@ async fn is_confirmed(
     Ok(confirm::confirmed(&question)?)
 }
 
-/// The selected mail that stays as it is, in sentences.
+/// Says how much of the selected mail stays unchanged, and why.
 fn left_out(reply: &MailDisposeReply) -> String {
     let reasons = [
         (reply.without_content, "the content is gone"),
@@ -263,7 +262,7 @@ fn participle(how: &str) -> &'static str {
     }
 }
 
-/// What a person must know afterwards.
+/// The sentence that follows the result of the decision `how`.
 fn advice(how: &str) -> &'static str {
     match how {
         "hold" => " `holdfast mail release` ends the hold.",
@@ -275,7 +274,7 @@ fn advice(how: &str) -> &'static str {
     }
 }
 
-/// Why nothing can be done with messages that exist.
+/// Says why the decision `how` applies to none of the named messages.
 fn why_none(how: &str, decision: &Decision) -> &'static str {
     match how {
         _ if !decision.states.is_empty() => "the mail has no such recipient",

@@ -4,14 +4,14 @@ use holdfast_operations::mail_search::State;
 use holdfast_proto::ledger::{FateCounts, FinishedCountsRow};
 use serde_json::{Value, json};
 
-/// Recipients by the words for programs: each fate, then two counts that are no fates.
+/// The numbers of recipients under their JSON keys: each fate, then `missed` and `reopened`.
 pub(crate) fn recipients(counts: &FateCounts) -> impl Iterator<Item = (&'static str, u64)> + use<> {
     let fates = State::FINISHED.map(|state| (state.word(), state.recipients(counts)));
     let others = [("missed", counts.missed), ("reopened", counts.reopened)];
     fates.into_iter().chain(others)
 }
 
-/// Listed messages by the words for programs.
+/// The numbers of finished messages that are still listed, under their JSON keys.
 pub(crate) fn messages(counts: &FinishedCountsRow) -> [(&'static str, u64); State::FINISHED.len()] {
     State::FINISHED.map(|state| (state.word(), state.messages(counts)))
 }

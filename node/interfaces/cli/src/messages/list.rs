@@ -107,7 +107,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// What to type for a domain, an address, an id or a state that stands alone.
+/// The error for a domain, an address, an id or a state that was typed without its option.
 fn with_option(name: &str) -> String {
     let states = State::OPEN.into_iter().chain(State::FINISHED);
     let words = states.map(State::word).chain(["finished", "missed"]);
@@ -120,7 +120,7 @@ fn with_option(name: &str) -> String {
     format!("{name:?} needs an option. Type: holdfast mail {line}")
 }
 
-/// The states to list. None stands for all open mail.
+/// The states to list. An empty list stands for all open mail.
 fn states(which: &ListMail) -> Vec<String> {
     let mut states = (which.open.others).states(which.open.queued || which.held);
     let finished = which.ended.states();
@@ -153,7 +153,7 @@ fn as_row(mail: &Mail) -> Vec<String> {
         // While a primary cannot be reached, its messages have no attempts of their own.
         mail.attempts.max(mail.tries).to_string(),
         state_in_words(mail, now),
-        output::plain(&last_words(mail)),
+        output::plain(&last_reason(mail)),
     ]
 }
 
@@ -173,7 +173,7 @@ fn state_in_words(mail: &Mail, now: Now) -> String {
 }
 
 /// Why the mail waits or has ended.
-fn last_words(mail: &Mail) -> String {
+fn last_reason(mail: &Mail) -> String {
     let last = mail.fates.iter().max_by_key(|fate| fate.at_ms);
     match last.filter(|fate| fate.fate != State::Delivered.word()) {
         Some(fate) => {
@@ -202,7 +202,7 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "attempts": mail.attempts,
         "last_reply": mail.last_reply,
         "status": word_of(&mail.state).replace(' ', "_"),
-        // The older words for the same.
+        // `state` has the released words for `status`.
         "state": mail.state,
         "discard_at": output::time(mail.discard_at_ms),
         "retry_at": output::time(mail.retry_at_ms),
@@ -210,7 +210,7 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "why": output::non_empty(&mail.why),
         "next_try_at": output::time(mail.next_try_ms),
         "expires_at": expires_at,
-        // The older name for the same.
+        // This is the released name of `expires_at`.
         "given_back_at": expires_at,
         "not_notified": mail.unnotified.iter().map(states::unnotified_as_json).collect::<Vec<_>>(),
         "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),

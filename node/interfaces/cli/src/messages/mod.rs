@@ -211,7 +211,7 @@ async fn now_for(client: &mut Client, times: [Option<Past>; 2]) -> Result<u64, F
     }
 }
 
-/// A message's state in the words of the command line. Nodes use older words between them.
+/// Translates the released names of states in a node's reply into the words of the command line.
 fn word_of(state: &str) -> &str {
     match state {
         "held" => "queued",
@@ -265,7 +265,7 @@ mod tests {
             assert_eq!(reported(verb, text).as_deref(), Some(line));
         }
         assert_eq!(reported("show", "01J8ZQ4T6V0W8X2Y4Z6A8B0C2D"), None);
-        // The node knows what an id looks like.
+        // Other malformed ids are left to the node.
         assert_eq!(reported("show", "nonsense"), None);
     }
 }

@@ -87,7 +87,7 @@ fn sender(mail: &MailShown) -> String {
         "unknown" => "not proven",
         "dns_failed" => "not proven, because the DNS failed",
         "forged" => "looks forged",
-        // An older node.
+        // An older node does not send `proof`.
         _ => "may be forged, so it gets no notifications",
     };
     format!("{proof} ({})", mail.authentication)
@@ -262,7 +262,7 @@ fn as_json(mail: &MailShown) -> Value {
         "recipients": mail.recipients.iter().map(|to| states::with_kept(json!({
             "address": to.address,
             "status": word_of(&to.state).replace(' ', "_"),
-            // The older words for the same.
+            // `state` has the released words for `status`.
             "state": to.state,
             "attempts": to.attempts,
             "last_reply": output::non_empty(&to.last_reply),

@@ -82,7 +82,8 @@ impl FinishedStates {
         ])
     }
 
-    /// Adds the conditions that are no states. The time is a moment, so that it does not move while a question waits.
+    /// Adds `--missed` and `--since` to a request. The time is sent as an absolute one, so that the selection stays the
+    /// same while the operator confirms.
     pub(super) async fn narrow(
         &self,
         client: &mut Client,
@@ -106,7 +107,7 @@ fn chosen(options: [(bool, State); 4]) -> Vec<State> {
     given.map(|(_, state)| state).collect()
 }
 
-/// The states by the words that older nodes know too.
+/// The names of states in a request. Older nodes know "on hold" only as `aside`.
 pub(super) fn words(states: &[State]) -> Vec<String> {
     let word = |state: &State| match state {
         State::OnHold => "aside".to_owned(),
@@ -146,7 +147,7 @@ pub(super) fn unnotified_as_json(unnotified: &MailUnnotified) -> Value {
     json!({"to": unnotified.address, "silence": unnotified.silence, "says": unnotified.says})
 }
 
-/// Adds what is left of a finished message to its object. Open mail has the same fields.
+/// Adds how long a finished message and its content are kept. Open mail gets the same keys, with empty values.
 pub(super) fn with_kept(mut object: Value, kept: Option<&MailKept>) -> Value {
     let until = kept.map(|it| it.content_until_ms).filter(|ms| *ms != 0);
     object["content"] = json!(kept.map(|it| &it.content));

@@ -52,7 +52,7 @@ pub(crate) fn run(command: Config, output: Output) -> Result<Exit, Failure> {
     }
 }
 
-/// Settings that are allowed but may be a mistake. A missing certificate is no fault: it may come later.
+/// Names settings that are valid but may be a mistake. A missing certificate is one: it may be installed later.
 fn warnings(config: &holdfast_config::Config) -> Vec<String> {
     let mut warnings = config.warnings();
     if let (Some(cert), Some(key)) = (&config.smtp.tls_cert, &config.smtp.tls_key)
@@ -66,7 +66,7 @@ fn warnings(config: &holdfast_config::Config) -> Vec<String> {
     warnings
 }
 
-/// The answer for a file without a fault.
+/// The line that is printed for a valid file.
 pub(crate) fn summary(file: &Path, config: &holdfast_config::Config) -> String {
     let listen: Vec<String> = config.smtp.listen.iter().map(ToString::to_string).collect();
     format!(

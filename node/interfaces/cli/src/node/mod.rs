@@ -1,4 +1,5 @@
-//! `holdfast node …`: nodes are stopped and replaced while the cluster goes on taking mail.
+//! `holdfast node …`: drains and replaces nodes while the cluster goes on taking mail. The folder also has what runs on
+//! a node's own machine: `serve`, `config check`, and access to the data of a stopped node.
 
 pub(crate) mod config;
 pub(crate) mod name_use;
@@ -152,7 +153,7 @@ async fn replace(client: &mut Client, asked: Replace, output: Output) -> Result<
         dry_run,
     };
     if !dry_run && must_ask(yes) {
-        // A refusal comes before the question.
+        // Begin with a dry run, so that the operator is not asked to confirm a change that would be refused.
         follow(&failed, client.node_replace(request(true)).await, |_| {}).await?;
         let follows = format!(
             "{with} takes the place of {dead}. The cluster refuses {dead} from then on, and mail that is only on the \

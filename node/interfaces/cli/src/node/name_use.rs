@@ -7,14 +7,13 @@ use crate::failure::Exit;
 use crate::output::progress::on_stderr;
 use crate::output::{self, count};
 
-/// For how long the node goes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Absence {
     ForNow,
     ForGood,
 }
 
-/// It stops no command: a node that is lost must be replaced, whatever the DNS says.
+/// Only warns, and never fails: a lost node must be replaced whatever the DNS says.
 pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
     let asked = client.node_name_use(NodeRequest {
         node: node.to_owned(),
@@ -24,7 +23,7 @@ pub(crate) async fn warn(client: &mut Client, node: &str, absence: Absence) {
         Ok(found) => lines(&found, absence)
             .iter()
             .for_each(|line| on_stderr(&output::plain(line))),
-        // The command itself says so.
+        // The caller's own request reports an unknown node.
         Err(failure) if failure.is(Exit::NotFound) => {}
         Err(failure) => on_stderr(&format!(
             "warning: it is not known which MX records name {node}: {}",

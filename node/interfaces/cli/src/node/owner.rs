@@ -1,4 +1,5 @@
-//! The owner of a node's files. Root gives its own files there to the node's user, who could not use them otherwise.
+//! The user who owns a node's data directory. Files that root creates there must get this owner, or the node cannot use
+//! them.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -51,8 +52,8 @@ impl Owner {
         self.give_all_in(folder.as_fd())
     }
 
-    /// The folder belongs to another user, who may have laid traps. So this follows no links, and skips files with
-    /// a second name.
+    /// Root works here in another user's folder, where links could lead to any file. So this follows no symbolic links,
+    /// and skips files with several hard links.
     fn give_all_in(self, folder: BorrowedFd<'_>) -> io::Result<()> {
         for entry in Dir::read_from(folder)? {
             let entry = entry?;

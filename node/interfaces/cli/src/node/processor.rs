@@ -1,5 +1,5 @@
-//! The instructions that the processor must have. RocksDB is compiled for them (`ops/dev/rocksdb`), and the process would
-//! crash without them.
+//! The instructions that the processor must have. RocksDB is compiled for them (`ops/dev/rocksdb`), and the process
+//! would crash without them.
 
 use crate::failure::Failure;
 

@@ -78,7 +78,7 @@ impl Data {
     }
 
     /// Gives all files to the node's user, also after an error. RocksDB makes files even if it only reads.
-    pub(crate) fn hand_back<T>(&self, done: Result<T, Failure>) -> Result<T, Failure> {
+    pub(crate) fn restore_owner<T>(&self, done: Result<T, Failure>) -> Result<T, Failure> {
         let given = self.owner.give(&self.dir);
         let done = done?;
         given.map_err(|error| self.not_given(&self.dir, &error))?;
@@ -92,7 +92,7 @@ impl Data {
 
     /// Refuses a data directory that cannot be renamed, and says what to type instead.
     pub(crate) fn can_be_replaced(&self, failed: &str) -> Result<(), Failure> {
-        // An old kernel does not say. Then the renaming itself fails.
+        // An old kernel does not report mount points. Then the rename itself fails later.
         let found = statx(CWD, &self.dir, AtFlags::empty(), StatxFlags::empty());
         if !found.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) {
             return Ok(());
@@ -118,7 +118,7 @@ impl Data {
     }
 }
 
-/// Adds the advice that fits the cause.
+/// Turns an error of an offline operation into a failure with an exit code and a fix.
 pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
     let (exit, fix) = match error {
         OfflineError::NoMember(_) => (

@@ -2,17 +2,16 @@
 
 use std::io::{self, IsTerminal, Write};
 
-/// Whether to ask before a change that names what it removes. Scripts are not asked: most are older than the question.
+/// Whether to ask for confirmation. Only a person is asked, because existing scripts may not pass `--yes`.
 pub(crate) fn must_ask(yes: bool) -> bool {
     !yes && is_at_a_terminal()
 }
 
-/// Whether a person can answer.
 pub(crate) fn is_at_a_terminal() -> bool {
     io::stdin().is_terminal() && io::stderr().is_terminal()
 }
 
-/// Asks the person at the terminal. `what` says what follows, in sentences.
+/// Prints the consequences `what`, and returns whether the person at the terminal types yes.
 pub(crate) fn confirmed(what: &str) -> io::Result<bool> {
     eprint!("{what} Type yes: ");
     io::stderr().flush()?;

@@ -36,7 +36,6 @@ impl Output {
         self.format == Format::Json
     }
 
-    /// One line of data.
     pub(crate) fn line(self, text: impl AsRef<str>) -> Result<(), Failure> {
         let mut out = io::stdout().lock();
         let written = out
@@ -44,7 +43,7 @@ impl Output {
             .and_then(|()| out.write_all(b"\n"))
             .and_then(|()| out.flush());
         match written {
-            // The reader needs no more, as `head` does.
+            // The reader has closed the pipe, as `head` does.
             Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
             written => Ok(written?),
         }
@@ -97,9 +96,13 @@ pub(crate) struct List {
 
 impl List {
     /// JSON is printed at once, because a whole list may not fit into memory.
-    pub(crate) fn add(&mut self, value: &Value, row: impl Into<Row>) -> Result<(), Failure> {
+    pub(crate) fn add(
+        &mut self,
+        value: impl FnOnce() -> Value,
+        row: impl Into<Row>,
+    ) -> Result<(), Failure> {
         if self.output.is_json() {
-            return self.output.json(self.schema, value);
+            return self.output.json(self.schema, &value());
         }
         self.table.add_row(row);
         Ok(())

@@ -13,13 +13,17 @@ pub(super) fn sentences(status: &StatusReply) -> Vec<String> {
     let fewest = fewest.map(|copies| format!("Fewest good copies of a message: {copies}."));
     let unreadable = status.unreadable.iter();
     let unreadable = unreadable.map(|id| format!("No node that answers can read {id}."));
-    let damaged = |it: &Damaged| {
-        let domains: Vec<_> = it.domains.iter().map(|name| to_unicode(name)).collect();
+    let damaged = |message: &Damaged| {
+        let domains: Vec<_> = message
+            .domains
+            .iter()
+            .map(|name| to_unicode(name))
+            .collect();
         format!(
             "Damaged for {}: {} from <{}> for {}.",
-            Now(status.now_ms).age(it.since_ms),
-            it.id,
-            output::plain(&it.from),
+            Now(status.now_ms).age(message.since_ms),
+            message.id,
+            output::plain(&message.from),
             domains.join(", ")
         )
     };
@@ -39,16 +43,16 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
         "min": status.copies_min,
         "unreadable": status.unreadable,
         "damaged_messages": status.damaged_messages,
-        "damaged": status.damaged.iter().map(|it| json!({
-            "id": it.id,
-            "since": output::rfc3339(it.since_ms),
-            "from": it.from,
-            "domains": it.domains,
+        "damaged": status.damaged.iter().map(|message| json!({
+            "id": message.id,
+            "since": output::rfc3339(message.since_ms),
+            "from": message.from,
+            "domains": message.domains,
         })).collect::<Vec<_>>(),
     })
 }
 
-/// Has the node read all its bodies. There is no limit to the time, because there is none to the mail.
+/// Makes the node read all its bodies. The call has no time limit, because its time grows with the stored mail.
 pub(super) async fn check(client: &mut Client, output: Output) -> Result<Exit, Failure> {
     let checked = client.check_bodies(Empty {}).await;
     let checked = client::untimed("the bodies could not be checked", checked)?;

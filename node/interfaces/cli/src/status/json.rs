@@ -113,10 +113,10 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "messages": one.messages,
             "last_at": output::rfc3339(one.last_ms),
         })).collect::<Vec<_>>(),
-        "protection": status.protection.map(|it| json!({
-            "unprotected": it.unprotected,
-            "lost": it.lost,
-            "unchecked": it.unchecked,
+        "protection": status.protection.map(|counts| json!({
+            "unprotected": counts.unprotected,
+            "lost": counts.lost,
+            "unchecked": counts.unchecked,
         })),
         "no_room": status.no_room,
         "stalled": status.stalled,

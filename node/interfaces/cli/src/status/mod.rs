@@ -6,8 +6,8 @@ mod text;
 pub(crate) mod top;
 
 use clap::Args;
-use holdfast_admin::{is_joining, judge_for_older_node};
 use holdfast_admin_proto::{Empty, NodeStatus, StatusReply};
+use holdfast_reports::status::{is_joining, judge_for_older_node};
 use serde_json::json;
 
 use crate::cli::Global;
@@ -31,7 +31,6 @@ pub(crate) struct Status {
 pub(crate) enum Part {
     /// Nodes and mail.
     All,
-    /// Nodes only.
     Nodes,
 }
 
@@ -46,7 +45,6 @@ pub(crate) async fn run(global: &Global, asked: Status, output: Output) -> Resul
     }
 }
 
-/// Asks for the cluster's status and prints it.
 pub(crate) async fn show(client: &mut Client, output: Output, part: Part) -> Result<Exit, Failure> {
     let status = ask(client).await?;
     if output.is_json() {
@@ -64,7 +62,6 @@ pub(crate) async fn ask(client: &mut Client) -> Result<StatusReply, Failure> {
     Ok(status)
 }
 
-/// Prints the hash of the node's replicated state.
 async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure> {
     let failed = "the state could not be read";
     let state = client::answer(failed, client.state_hash(Empty {})).await?;
@@ -82,7 +79,8 @@ async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure
     Ok(Exit::Done)
 }
 
-/// Every member answers, takes mail and has its bodies and its links, entries commit, and no incident needs a person.
+/// Whether every member answers, takes mail, has all bodies and reaches its peers, entries commit, and no incident
+/// needs a person.
 pub(crate) fn is_healthy(status: &StatusReply) -> bool {
     !status.cluster_id.is_empty()
         && status.quorum
@@ -93,7 +91,7 @@ pub(crate) fn is_healthy(status: &StatusReply) -> bool {
         && (status.nodes.iter()).all(|node| takes_its_part(node) || is_joining(node))
 }
 
-/// A drained node takes no mail either, which is no problem.
+/// Whether a node does its share of the work. A drained node is not expected to take mail.
 fn takes_its_part(node: &NodeStatus) -> bool {
     node.current
         && node.broken_links.is_empty()

@@ -2,10 +2,9 @@
 
 use std::io::{self, IsTerminal};
 
-use holdfast_admin::is_joining;
-use holdfast_admin::status::blocked;
 use holdfast_admin_proto::{DomainStatus, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
+use holdfast_reports::status::{blocked, is_joining};
 
 use super::{Part, copies, leader};
 use crate::drill;
@@ -31,7 +30,7 @@ pub(super) fn print(status: &StatusReply, output: Output, part: Part) -> Result<
     output.lines(&screen(status, part, columns))
 }
 
-/// Every terminal has at least so many.
+/// The width that every terminal has.
 const COLUMNS: usize = 80;
 
 fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
@@ -171,7 +170,7 @@ pub(super) fn table_lines(table: &comfy_table::Table, columns: usize) -> Vec<Str
     table.trim_fmt().lines().map(cut).collect()
 }
 
-/// The members. Only the table without mail has room for their MX names.
+/// The table of members. Only `cluster status` has room for their MX names.
 fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
     let numbers = ["ID", "LAG", "RTT", "MAIL", "FREE"];
     let columns = match part {
@@ -193,7 +192,7 @@ fn nodes(status: &StatusReply, part: Part) -> comfy_table::Table {
             "LAG" | "RTT" | "MAIL" | "FREE" | "VERSION" if !node.reachable => "-".to_owned(),
             "LAG" => node.lag.to_string(),
             "RTT" => rtt(node.rtt_micros),
-            // In whatever state: every node has all mail.
+            // Every node stores all mail, and this counts it in every state.
             "MAIL" => node.held.to_string(),
             "FREE" => disk(node),
             "VERSION" => node.version.clone(),
@@ -233,7 +232,7 @@ fn queued(domain: &DomainStatus) -> u64 {
     }
 }
 
-/// A domain's state in words. From an older node, the last reply.
+/// A domain's state in words. An older node sends only the primary's last reply.
 fn state_of(domain: &DomainStatus) -> &str {
     if domain.state.is_empty() {
         &domain.last_reply
@@ -251,7 +250,6 @@ fn next(domain: &DomainStatus, now: Now) -> String {
     }
 }
 
-/// What is left to do in an upgrade.
 fn upgrade_advice(status: &StatusReply) -> Option<String> {
     let newest = status.nodes.iter().map(|node| node.level).max()?;
     if newest <= status.level {

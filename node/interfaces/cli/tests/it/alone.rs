@@ -39,7 +39,7 @@ pub(crate) fn free_port() -> u16 {
     (10_000..15_000).find(claim).expect("a port")
 }
 
-/// Starts the node of `file` as systemd does: with `socket` under `name`, and with the socket `notify` beside the file.
+/// Starts the node of `file` as systemd does: with `socket` under `name`, and the socket `notify` beside the file.
 pub(crate) fn serve(
     file: &Path,
     socket: &std::net::TcpListener,
@@ -193,7 +193,7 @@ impl Alone {
 
 impl Drop for Alone {
     fn drop(&mut self) {
-        // A test may have done it.
+        // The test may have killed the node already.
         let _ended = self.node.kill();
         let _ended = self.node.wait();
         let _gone = std::fs::remove_file(self.socket_path());

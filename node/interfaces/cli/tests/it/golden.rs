@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-/// Compares a text with a file. With `BLESS=1`, writes the text into the file instead. Read the change before you commit
-/// it.
+/// Compares a text with a file. With `BLESS=1`, writes the text into the file instead. Read the change before you
+/// commit it.
 pub(crate) fn assert_as_in(file: &str, said: &str) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("tests/it")

@@ -54,7 +54,7 @@ fn add_pages(path: &mut Vec<String>, known: &[String], all: &mut String) {
     }
 }
 
-/// Each in one line, and without headings.
+/// The paragraphs of a page, each in one line, without headings.
 fn paragraphs(help: &str) -> Vec<String> {
     let is_heading = |line: &&str| !line.starts_with(' ') && line.ends_with(':');
     let lines = Vec::from_iter(help.lines().filter(|line| !is_heading(line)));

@@ -103,7 +103,7 @@ fn listed(alone: &Alone) -> BTreeSet<String> {
         .collect()
 }
 
-/// Of a line of JSON.
+/// Reads the name from a line of JSON.
 fn name(line: &str) -> String {
     let row: serde_json::Value = serde_json::from_str(line).expect("JSON");
     row["name"].as_str().expect("a name").to_owned()

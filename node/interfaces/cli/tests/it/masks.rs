@@ -25,7 +25,7 @@ const NUMBERS: [&str; 19] = [
     "term",
 ];
 
-/// Sizes of mail, and none is none.
+/// Sizes of mail. They are masked unless they are zero.
 const SIZES: [&str; 3] = ["bytes", "held_bytes", "quota_used_bytes"];
 
 /// Lines that may be missing: they depend on the free disk space, and on the number of attempts so far.
@@ -43,12 +43,12 @@ const PASSING: [&str; 7] = [
 const TEXTS: [&str; 3] = ["password", "secret", "token"];
 
 pub(crate) struct Masks {
-    /// Texts with their names.
+    /// The texts to hide, each with its placeholder.
     known: Vec<(String, String)>,
     /// Ids and hexadecimal numbers, in the order of their first appearance.
     ids: Vec<String>,
     hexes: Vec<String>,
-    /// Their ids are short, and could be taken for other numbers.
+    /// These ids are short, and could be taken for other numbers.
     has_targets: bool,
 }
 

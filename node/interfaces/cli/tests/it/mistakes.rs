@@ -1,4 +1,4 @@
-//! A slip with a lifetime or a list costs no mail, before and after an upgrade is finalized.
+//! A mistaken change of a lifetime or a list costs no mail, before and after an upgrade is finalized.
 
 use std::fs;
 use std::thread::{scope, sleep};
@@ -91,7 +91,7 @@ fn users(count: u32) -> String {
     (0..count).map(|n| format!("user{n}@a.example\n")).collect()
 }
 
-/// Each command that makes 5 days of 30, and the command that it names for the way back.
+/// Each command that shortens the lifetime from 30 days to 5, and the command that it names to undo that.
 const DOORS: [(&str, &str); 5] = [
     (
         "domain set a.example --plan cheap",

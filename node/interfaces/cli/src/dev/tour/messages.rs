@@ -14,7 +14,8 @@ use crate::demo::connection::Connection;
 
 const MESSAGES: &str = include_str!("messages.txt");
 
-/// Sends the messages to the nodes in turn, as a load balancer at `proxy` would pass them on. The cluster has the first `sent`.
+/// Sends the messages to the nodes in turn, as a load balancer at `proxy` would pass them on. Skips the first `sent`
+/// messages, which the cluster has already.
 pub(super) async fn send(proxy: IpAddr, nodes: &[SocketAddr], sent: usize) -> io::Result<()> {
     let now = Zoned::now();
     let date = rfc2822::to_string(&now).map_err(io::Error::other)?;

@@ -1,7 +1,7 @@
 //! `holdfast dev --tour`: a sandbox with customers, one of them in an outage.
 //!
-//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`messages.rs`), the customers'
-//! servers, and a relay for all other mail. All of it is on loopback.
+//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`messages.rs`), the
+//! customers' servers, and a relay for all other mail. All of it is on loopback.
 
 mod messages;
 mod name_server;
@@ -36,13 +36,13 @@ use crate::output::{self, Output};
 
 /// The customer in the outage.
 const DOMAIN: &str = "riverside.example";
-/// Its account, and the mailbox that gets most of the mail.
+/// That customer's account, and the mailbox that gets most of the mail.
 const ANN: &str = "ann@riverside.example";
 /// Customers whose servers are up.
 const OTHERS: [&str; 2] = ["bakery.example", "harbour-law.example"];
 const OPERATOR: &str = "olga";
 
-/// Addresses of their own, so that no node takes these machines for a node.
+/// These differ from 127.0.0.1, because a node does not deliver to what looks like a node of its own cluster.
 const PROXY: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 2);
 const SERVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 
@@ -76,7 +76,7 @@ pub(super) struct Links {
     console: String,
 }
 
-/// A message that has reached the customer's server, or the world.
+/// A message that has reached the customer's server, or the relay that stands for all other servers.
 struct Arrival {
     is_at_primary: bool,
     to: String,
@@ -87,14 +87,14 @@ pub(super) struct Tour {
     pub(super) links: Links,
     dir: PathBuf,
     plan: TourPlan,
-    /// They end with the tour.
+    /// The tasks of the DNS server and the SMTP servers. Dropping the tour ends them.
     servers: JoinSet<()>,
-    /// While it is up.
+    /// The task of the customer's server, while that server is up.
     primary: Option<AbortHandle>,
     arrivals: (mpsc::Sender<Arrival>, mpsc::Receiver<Arrival>),
 }
 
-/// Makes the plan of a new sandbox that of a tour.
+/// Adds the tour's domain, servers and key to the plan of a new sandbox.
 pub(super) fn plan(plan: Plan) -> Result<Plan, Failure> {
     let mut key = [0; 8];
     getrandom::fill(&mut key).map_err(|error| Failure::new(FAILED, error))?;
@@ -116,8 +116,8 @@ pub(super) fn plan(plan: Plan) -> Result<Plan, Failure> {
 }
 
 impl Tour {
-    /// Starts what the nodes expect around them, if the plan is that of a tour.
-    pub(super) async fn surround(dir: &Path, plan: &Plan) -> Result<Option<Self>, Failure> {
+    /// Starts the DNS server and the relay. Returns `None` if the sandbox is not a tour.
+    pub(super) async fn start(dir: &Path, plan: &Plan) -> Result<Option<Self>, Failure> {
         let (Some(tour), Some(dns), Some(relay)) = (&plan.tour, plan.dns, plan.relay) else {
             return Ok(None);
         };
@@ -153,7 +153,7 @@ impl Tour {
         let arrived = move |to: &str, text: &[u8]| {
             let to = to.to_owned();
             let text = text.to_vec();
-            // The servers end with the receiver.
+            // Sending fails only when the tour is over.
             drop(arrivals.send(Arrival {
                 is_at_primary,
                 to,
@@ -166,8 +166,8 @@ impl Tour {
             .spawn(primary::serve(listener, Arc::new(arrived))))
     }
 
-    /// Adds the customers, sends the mail, and waits until the nodes have noticed the outage. A tour that starts again has
-    /// all that.
+    /// Adds the customers, sends the mail, and waits until the nodes have noticed the outage. A restarted tour skips
+    /// these steps; it knows them to be done by the accounts, which are added last.
     pub(super) async fn prepare(
         &mut self,
         sandbox: &Sandbox,
@@ -184,7 +184,7 @@ impl Tour {
             }
             add_customers(client, plan).await?;
             let ports = Vec::from_iter(plan.nodes.iter().map(|node| loopback(node.smtp_port)));
-            // A first start may have been interrupted.
+            // An interrupted start may have sent some of the messages.
             let known = client::answer(FAILED, client.domain_get(by_name(DOMAIN))).await?;
             messages::send(self.plan.proxy, &ports, known.held_messages as usize)
                 .await
@@ -222,7 +222,7 @@ Mail that arrives is listed here, and saved in {dir}/arrived. Ctrl-C ends the to
     }
 
     /// Starts or stops the customer's server as its file says, and reports the mail that has arrived.
-    pub(super) async fn go_on(&mut self, output: Output) -> Result<(), Failure> {
+    pub(super) async fn tick(&mut self, output: Output) -> Result<(), Failure> {
         let is_up = self.dir.join(PRIMARY_IS_UP).exists();
         if is_up != self.primary.is_some() {
             match self.primary.take() {
@@ -309,7 +309,7 @@ async fn wait_for_outage(client: &mut Client) -> Result<(), Failure> {
     .exit(Exit::Unreachable))
 }
 
-/// Their passwords are not needed.
+/// The generated passwords are thrown away, because visitors sign in by link.
 async fn add_accounts(client: &mut Client) -> Result<(), Failure> {
     let customer = AccountSetRequest {
         name: ANN.to_owned(),
@@ -366,7 +366,7 @@ fn report_state(is_up: bool, output: Output) -> Result<(), Failure> {
     output.result("dev.primary/v1", &json!({ "up": is_up }), &text)
 }
 
-/// `holdfast dev primary`.
+/// Runs `holdfast dev primary`. It only changes the marker file, which the tour's process watches.
 pub(super) fn switch(asked: &Switch, output: Output) -> Result<Exit, Failure> {
     let failed = "the server was not switched";
     if Plan::load(&asked.dir)?.is_none_or(|plan| plan.tour.is_none())

@@ -9,24 +9,24 @@ use tokio::net::UdpSocket;
 
 use super::{DOMAIN, OTHERS, SERVERS};
 
-/// The servers of all honest senders (RFC 5737).
+/// The network that the senders' SPF records permit (RFC 5737).
 const SENDERS: &str = "198.51.100.0/24";
 
 /// How long resolvers keep an answer, seconds.
 const TTL: u32 = 300;
 
-/// `nodes`: their MX names.
+/// Answers queries until the task is dropped. `nodes` has the MX names of the nodes.
 pub(super) async fn serve(socket: UdpSocket, nodes: Vec<String>) {
     let mut bytes = [0; 1500];
     while let Ok((length, from)) = socket.recv_from(&mut bytes).await {
         if let Some(answer) = answer(&bytes[..length], &nodes) {
-            // The node asks again.
+            // If the answer is lost, the node asks again.
             drop(socket.send_to(&answer, from).await);
         }
     }
 }
 
-/// `None`: that is no question.
+/// Returns `None` if the packet is not a DNS query.
 fn answer(question: &[u8], nodes: &[String]) -> Option<Vec<u8>> {
     let asked = Message::from_vec(question).ok()?;
     let query = asked.queries.first()?;

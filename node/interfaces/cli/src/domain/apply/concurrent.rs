@@ -8,21 +8,21 @@ use tokio::task::JoinHandle;
 
 use crate::failure::Failure;
 
-/// Domains at a time. Each waits for the DNS or for a quorum, and changes that wait together share a log entry.
+/// The domains in progress at a time. Each waits for the DNS or a quorum, and simultaneous changes share a log entry.
 const AT_ONCE: usize = 128;
 
-/// Results that may wait for an earlier one. So a domain whose name servers do not answer holds up no other.
+/// So many results may wait for an earlier one, so that a domain with silent name servers does not stall the others.
 const AHEAD: usize = 8192;
 
-/// After a failure, the work that has begun is finished, and no more begins.
-pub(crate) struct SideBySide<I, T> {
+/// Runs the futures of `work` concurrently. After a failure, those that have begun finish, and no others begin.
+pub(crate) struct Concurrent<I, T> {
     work: I,
     /// `None` from a task: its work did not begin.
     tasks: VecDeque<JoinHandle<Option<Result<T, Failure>>>>,
-    turns: Arc<Semaphore>,
+    task_slots: Arc<Semaphore>,
 }
 
-impl<I, T> SideBySide<I, T>
+impl<I, T> Concurrent<I, T>
 where
     I: Iterator<Item: Future<Output = Result<T, Failure>> + Send + 'static>,
     T: Send + 'static,
@@ -31,17 +31,17 @@ where
         Self {
             work,
             tasks: VecDeque::new(),
-            turns: Arc::new(Semaphore::new(AT_ONCE)),
+            task_slots: Arc::new(Semaphore::new(AT_ONCE)),
         }
     }
 
     pub(crate) async fn next(&mut self) -> Option<Result<T, Failure>> {
         loop {
             for work in self.work.by_ref().take(AHEAD - self.tasks.len()) {
-                let turns = Arc::clone(&self.turns);
+                let task_slots = Arc::clone(&self.task_slots);
                 self.tasks.push_back(tokio::spawn(async move {
-                    let _turn = turns.acquire().await.ok()?;
-                    Some(work.await.inspect_err(|_| turns.close()))
+                    let _slot = task_slots.acquire().await.ok()?;
+                    Some(work.await.inspect_err(|_| task_slots.close()))
                 }));
             }
             match self.tasks.pop_front()?.await {
@@ -66,7 +66,7 @@ mod tests {
     #[tokio::test]
     async fn a_slow_domain_holds_up_no_other_and_keeps_its_place() {
         static LAST_IS_DONE: Notify = Notify::const_new();
-        let mut results = SideBySide::new((0..=1000).map(|number| async move {
+        let mut results = Concurrent::new((0..=1000).map(|number| async move {
             match number {
                 0 => LAST_IS_DONE.notified().await,
                 1000 => LAST_IS_DONE.notify_one(),
@@ -83,7 +83,7 @@ mod tests {
     #[tokio::test]
     async fn after_a_failure_all_work_that_began_has_a_result() {
         static BEGUN: AtomicUsize = AtomicUsize::new(0);
-        let mut results = SideBySide::new((0..1000).map(|number| async move {
+        let mut results = Concurrent::new((0..1000).map(|number| async move {
             BEGUN.fetch_add(1, Ordering::Relaxed);
             tokio::task::yield_now().await;
             match number {

@@ -12,7 +12,7 @@ use holdfast_proto::ledger::Policy;
 use holdfast_recipient_files as files;
 
 use crate::client::{self, Client};
-use crate::domain::change::{Subscription, of_plans, send, way_back};
+use crate::domain::change::{Subscription, of_plans, send, undo_options};
 use crate::domain::file::entry::Entry;
 use crate::domain::route::{self, Checked, Route};
 use crate::domain::shortened::former_lifetime;
@@ -30,7 +30,7 @@ pub(crate) struct Change {
     pub(crate) after: String,
 }
 
-/// What a person allows although it can cost mail.
+/// The options with which an operator permits changes that can cost mail.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Allowed {
     pub(crate) expire_now: bool,
@@ -44,7 +44,7 @@ pub(crate) struct Difference {
     pub(crate) changes: Vec<Change>,
     /// The queued mail whose lifetime becomes shorter, and the options of `domain set` that undo it.
     pub(crate) shortened: Option<(Shortened, String)>,
-    /// What becomes of the names that the list loses, or has lost.
+    /// The node's reply about lost names, which `domain/recipients/mod.rs` explains.
     pub(crate) loss: RecipientsSetReply,
     allowed: Allowed,
     domain: Option<DomainSetRequest>,
@@ -54,7 +54,7 @@ pub(crate) struct Difference {
 }
 
 impl Difference {
-    /// Asks a node what would change, and whether it would do it. It changes nothing.
+    /// Compares an entry with its domain, and has the node check the changes in dry runs. Nothing is changed.
     pub(crate) async fn of(
         mut client: Client,
         entry: Entry,
@@ -153,11 +153,11 @@ impl Difference {
             let answer = answer.map_err(|failure| failure.of("plan", plan).in_line(entry.line))?;
             let names_lifetime = entry.settings.hold_ms.is_some();
             self.shortened = answer.shortened.map(|shortened| {
-                let undo = way_back(known, &subscription, names_lifetime, &shortened);
+                let undo = undo_options(known, &subscription, names_lifetime, &shortened);
                 (shortened, undo)
             });
             if !request.primary.is_empty() && answer.primary == before.primary {
-                // The same server in another notation.
+                // The file names the same server in another notation.
                 request.primary.clear();
             } else if !request.primary.is_empty() {
                 self.add("primary", Some(before.primary.clone()), answer.primary);
@@ -205,7 +205,7 @@ impl Difference {
         });
         let mut asked = entry.route.clone();
         if asked.secret_file.is_none() && asked.login.as_ref() == Some(&old.user) {
-            // Its secret stays too.
+            // The login is unchanged, so the cluster keeps its secret.
             asked.login = None;
         }
         if asked.secret_file.is_none() && asked.login.is_some() {
@@ -217,7 +217,7 @@ impl Difference {
         let primary = known.map(|known| &known.primary[..]);
         let Checked { request, new } =
             Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
-        // What the file says of the route goes with a new primary, also if this node takes it to be so already.
+        // Send the route with a new primary even if it seems unchanged: this node's state may be stale.
         let is_part_of_move = has_new_primary && !self.is_new && asked != Route::default();
         if !new.changed {
             self.route = is_part_of_move.then_some(request);
@@ -312,7 +312,7 @@ impl Difference {
                 .map(|local| recipients::understood(local, name))
                 .collect()
         };
-        // One request, so that the cluster sees how much the list loses.
+        // Send all changes in one request, so that the cluster can notice that the list loses most of its names.
         let request = RecipientsSetRequest {
             domain: name.to_owned(),
             add: whole(difference.added),
@@ -327,7 +327,7 @@ impl Difference {
         Ok(())
     }
 
-    /// Makes the domain as the file says.
+    /// Sends the requests that the comparison has prepared.
     pub(crate) async fn make(mut self, mut client: Client) -> Result<Self, Failure> {
         let failed = format!("{} is not yet as the file says", self.name.to_unicode());
         let is_list_first = self.is_list_first();
@@ -342,7 +342,7 @@ impl Difference {
         )
         .await?;
         if self.domain.is_some() {
-            // Mail has come and gone since the comparison.
+            // Report the new counts: the queue may have changed since the dry run.
             let undo = self.shortened.take().map(|(_, undo)| undo);
             self.shortened = made.shortened.map(|shortened| {
                 let undo = undo.unwrap_or_else(|| former_lifetime(&shortened));
@@ -372,7 +372,7 @@ impl Difference {
     }
 }
 
-/// What is asked for of plans and is not so yet.
+/// The plan settings in `asked` that differ from those of the domain.
 fn subscription(asked: &Subscription, before: &Shown) -> Subscription {
     let plan = asked.plan.clone();
     let own = before.own.unwrap_or_default();
@@ -386,9 +386,9 @@ fn subscription(asked: &Subscription, before: &Shown) -> Subscription {
     }
 }
 
-/// The settings that are others than in the file, with their value before and after.
+/// The settings that differ from the file: name, old value and new value.
 fn settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>, String)> {
-    // What was set for the domain may be out of bounds, and is not in force then.
+    // Compare with the domain's own value first. If that is out of bounds, the effective value never equals it.
     let own: BTreeMap<&str, String> = flags::texts(&before.own.unwrap_or_default()).collect();
     let all: BTreeMap<&str, String> = flags::texts(&before.policy.unwrap_or_default()).collect();
     flags::texts(asked)
@@ -418,7 +418,7 @@ mod tests {
                 ("quota", "none"),
                 ("probe", "10s"),
             ])),
-            // Below the least, which is in force instead.
+            // The value is below the minimum, which applies instead.
             own: Some(policy(&[("probe", "1s")])),
             ..Shown::default()
         };
@@ -436,7 +436,7 @@ mod tests {
         assert_eq!(reported(&[("probe", "10s")]), ["probe: 1s -> 10s"]);
     }
 
-    /// Mail for a recipient who is not on the old list would be refused meanwhile.
+    /// Otherwise a recipient who is only on the new list would be rejected between the two requests.
     #[test]
     fn a_list_is_complete_before_only_its_names_are_taken() {
         let mut difference = Difference {

@@ -8,7 +8,7 @@ use holdfast_mail::address::to_unicode;
 use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
 
-use super::concurrent::SideBySide;
+use super::concurrent::Concurrent;
 use super::is_complete;
 use crate::client::{self, Client};
 use crate::domain::file::Value;
@@ -20,8 +20,8 @@ use crate::domain::{flags, pages, recipients, route};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-/// Letters that a spreadsheet takes in one cell. It cuts off the rest in silence.
-const CELL_LETTERS_MAX: usize = 32_767;
+/// The most characters in a spreadsheet's cell. A spreadsheet cuts off the rest without a warning.
+const CELL_CHARS_MAX: usize = 32_767;
 
 #[derive(Args, Debug)]
 pub(crate) struct Export {
@@ -33,14 +33,14 @@ pub(crate) struct Export {
     csv: bool,
 }
 
-/// What the file says of a domain, by key.
+/// The values of one domain, by key.
 pub(crate) type Keys = BTreeMap<String, Value>;
 
 pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Result<(), Failure> {
     let failed = "the domains are not known";
     let mut table = Vec::new();
     let domains = domains(client, &asked.names, failed).await?;
-    let mut read = SideBySide::new(domains.into_iter().map(|shown| {
+    let mut read = Concurrent::new(domains.into_iter().map(|shown| {
         let mut client = client.clone();
         async move {
             is_complete(&shown, failed)?;
@@ -116,7 +116,7 @@ async fn domains(client: &Client, names: &[String], failed: &str) -> Result<Vec<
     Ok(domains)
 }
 
-/// What was set for the domain; what it has by default or from its plan is left out.
+/// The domain's own settings. Defaults and the values of its plan are left out.
 fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
     let mut keys = Keys::new();
     let mut add = |key: &str, text: String| {
@@ -140,7 +140,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
     let set = shown.route.as_ref().map(route::as_json);
     let set = set.iter().filter_map(serde_json::Value::as_object);
     for (key, value) in set.flatten() {
-        // Where the mail goes is told as the primary.
+        // The key `primary` includes `to`: it is `mx` or a server.
         if key != "to" && usual[key] != *value {
             add(key, typed(value));
         }
@@ -161,7 +161,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
     keys
 }
 
-/// A table, with an empty line behind it once it is printed.
+/// One `[[domain]]` table. It ends with a line end, so that printing it leaves an empty line.
 pub(crate) fn as_toml(named: &Keys) -> String {
     let quoted = |text: &String| toml::Value::from(text.as_str()).to_string();
     let mut text = "[[domain]]\n".to_owned();
@@ -174,7 +174,7 @@ pub(crate) fn as_toml(named: &Keys) -> String {
             }
             None => continue,
         };
-        // Programs read the released key.
+        // The key for the lifetime stays `hold`, because programs read it.
         let word = if key == "hold" {
             "  # the lifetime"
         } else {
@@ -185,7 +185,7 @@ pub(crate) fn as_toml(named: &Keys) -> String {
     text
 }
 
-/// The titles that are needed, and a row for each domain.
+/// A row with the keys that any domain has, and a row for each domain.
 fn as_csv(domains: &[Keys]) -> Vec<String> {
     let is_used = |key: &String| domains.iter().any(|domain| domain.contains_key(key));
     let titles: Vec<String> = keys().into_iter().filter(is_used).collect();
@@ -213,7 +213,7 @@ fn cell(domain: &Keys, key: &str, texts: &[String]) -> String {
     {
         cell.insert_str(first.len(), &format!("@{name}"));
     }
-    if cell.chars().count() <= CELL_LETTERS_MAX {
+    if cell.chars().count() <= CELL_CHARS_MAX {
         return cell;
     }
     if let Some(Value::Text(name)) = domain.get("name") {

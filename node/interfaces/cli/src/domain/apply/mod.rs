@@ -19,7 +19,7 @@ use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, progress};
-use concurrent::SideBySide;
+use concurrent::Concurrent;
 use difference::{Allowed, Difference};
 
 /// How often a long comparison says how far it is, in domains.
@@ -56,13 +56,13 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
             entry.primary = asked.primary.as_deref().map(str::to_lowercase);
         }
     }
-    // All is looked at before anything is changed.
+    // Check all domains before changing any, so that a mistake in the file changes nothing.
     let allowed = Allowed {
         expire_now: asked.expire_now,
         confirm_removal: asked.confirm_removal,
     };
     let differences = compare(&client, entries, &mut known, allowed).await?;
-    let mut done = SideBySide::new(differences.into_iter().map(|difference| {
+    let mut done = Concurrent::new(differences.into_iter().map(|difference| {
         let client = client.clone();
         let dry_run = asked.dry_run;
         async move {
@@ -118,7 +118,7 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
             output::plain(&own_columns.join(", "))
         );
     }
-    // Files that it names are beside it.
+    // Relative paths in the file begin at the file's own folder.
     let folder = file.parent().unwrap_or(Path::new(""));
     for entry in &mut entries {
         for named in [&mut entry.listed_file, &mut entry.route.secret_file] {
@@ -143,7 +143,7 @@ async fn known(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
     Ok(known)
 }
 
-/// Refuses what a node of an older version tells: it leaves out what was set for the domain itself.
+/// Fails if the domain comes from an older node, which does not tell the domain's own settings from inherited ones.
 pub(super) fn is_complete(shown: &Shown, failed: &str) -> Result<(), Failure> {
     if shown.own.is_some() {
         return Ok(());
@@ -154,7 +154,7 @@ pub(super) fn is_complete(shown: &Shown, failed: &str) -> Result<(), Failure> {
         .fix("upgrade the node, or ask another one with --node"))
 }
 
-/// The difference for each entry. Only the domains without an entry stay in `known`.
+/// Compares each entry with its domain, and takes that domain out of `known`.
 async fn compare(
     client: &Client,
     entries: Vec<Entry>,
@@ -162,7 +162,7 @@ async fn compare(
     allowed: Allowed,
 ) -> Result<Vec<Difference>, Failure> {
     let all = entries.len();
-    let mut compared = SideBySide::new(entries.into_iter().map(|entry| {
+    let mut compared = Concurrent::new(entries.into_iter().map(|entry| {
         let shown = known.remove(&entry.name);
         Difference::of(client.clone(), entry, shown, allowed)
     }));
@@ -176,7 +176,7 @@ async fn compare(
     Ok(differences)
 }
 
-/// Prints what changes at a domain. Of a domain that stays as it is, people read only about lost names.
+/// Prints the changes of a domain. In text, an unchanged domain appears only if its list has lost names.
 fn print_difference(difference: &Difference, dry_run: bool, output: Output) -> Result<(), Failure> {
     let Difference {
         name,
@@ -252,13 +252,13 @@ fn print_others(others: &BTreeMap<Domain, Shown>, output: Output) -> Result<(), 
     Ok(())
 }
 
-/// Domains by what became of them.
+/// The numbers of domains for the summary.
 #[derive(Default)]
 struct Counts {
     added: u64,
     changed: u64,
     same: u64,
-    /// Domains whose queued mail has a shorter lifetime, and those messages.
+    /// Domains whose queued mail gets a shorter lifetime.
     shortened: u64,
     shortened_messages: u64,
     with_lost_names: u64,
@@ -278,7 +278,7 @@ impl Counts {
         self.with_lost_names += u64::from(difference.loss.lost > 0);
     }
 
-    /// What must not get lost in a long output.
+    /// Repeats the changes that can cost mail, which are easy to overlook in a long output.
     fn warnings(&self) -> impl Iterator<Item = String> {
         let shortened = format!(
             "A shorter queue lifetime affects {} of {}. If that is a mistake, correct the file and apply it.",

@@ -21,17 +21,16 @@ impl Record {
     }
 }
 
-/// Lines that may stand above the titles.
+/// The row of titles must be among so many first lines, without comments and empty ones.
 const ABOVE_MAX: usize = 20;
 
-/// The rows of a table, and what of it is left out.
 pub(crate) struct Table {
     pub(crate) rows: Vec<Row>,
-    /// The titles of the columns that are no settings.
+    /// The titles of the user's own columns, which are not settings and are ignored.
     pub(crate) own_columns: Vec<String>,
 }
 
-/// The first line with a title for the domains, from 0.
+/// Finds the row of titles by the title of the domains' column. Lines count from 0.
 pub(crate) fn title_line(text: &str) -> Option<usize> {
     let has_title = |line: &str| {
         line.split(SEPARATORS)
@@ -64,7 +63,7 @@ pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
         );
         return Err(vec![Mistake::new(first + 1, text)]);
     };
-    // The lines keep their numbers.
+    // Blank the lines above the titles, so that errors still name the right lines.
     let text = "\n".repeat(at) + text.splitn(at + 1, '\n').last().unwrap_or_default();
     let separator = separator_line(line)
         .unwrap_or_else(|| separator_of(text.lines().nth(at).unwrap_or_default()));
@@ -74,7 +73,7 @@ pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
         line: at + 1,
         cells: Vec::new(),
     });
-    // Beside `Domain`, `Name` is the customer's.
+    // In a table with a column `Domain`, a column `Name` has the customer's name.
     let has_domain = titles
         .cells
         .iter()
@@ -107,7 +106,7 @@ pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
     }
 }
 
-/// The cells of a row that say something, each with its title.
+/// Pairs the non-empty cells of a row with their titles. `are_own` marks the columns to ignore.
 fn fields(
     titles: &Record,
     are_own: &[bool],
@@ -141,14 +140,14 @@ fn fields(
     Ok(fields)
 }
 
-/// What spreadsheets write instead of a value: `#NAME?`, `#REF!`, `#N/A`, `####`.
+/// Whether a cell has a spreadsheet's error instead of a value: `#NAME?`, `#REF!`, `#N/A`, `####`.
 fn is_error(cell: &str) -> bool {
     let is_word = !cell.contains(|c: char| c.is_lowercase() || c.is_whitespace());
     let ends = ["!", "?", "#N/A", "#NV", "##"];
     cell.starts_with('#') && is_word && ends.iter().any(|end| cell.ends_with(end))
 }
 
-/// The separator that a line for Excel names: `sep=;`.
+/// Reads Excel's optional first line `sep=;`.
 pub(crate) fn separator_line(line: &str) -> Option<char> {
     let separator = line.trim_start_matches([' ', '"']).to_lowercase();
     let separator = separator.strip_prefix("sep=")?.chars().next()?;
@@ -167,7 +166,7 @@ fn records(text: &str, separator: char) -> Result<Vec<Record>, Mistake> {
     let mut records = Vec::new();
     let mut cells = Vec::new();
     let mut cell = String::new();
-    // The lines in which the open quote began, and the one that was closed in this cell.
+    // For errors: the line of the opening quote. It moves from `quoted` to `closed` at the closing quote.
     let (mut quoted, mut closed): (Option<usize>, Option<usize>) = (None, None);
     let mut line = 1;
     let mut begin = 1;

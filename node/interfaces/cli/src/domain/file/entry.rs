@@ -17,7 +17,7 @@ use crate::domain::change::Subscription;
 use crate::domain::flags;
 use crate::domain::route::{Route, YesNo};
 
-/// Keys before the settings, and those behind them. Files are written in this order.
+/// An exported file has the keys in `FIRST`, then those of [`SETTINGS`], then those in `LAST`.
 const FIRST: [&str; 2] = ["name", "primary"];
 const LAST: [&str; 14] = [
     "plan",
@@ -36,13 +36,13 @@ const LAST: [&str; 14] = [
     "listed",
 ];
 
-/// Instead of `listed`: a file with the names.
+/// The key for a file with the recipients, as an alternative to `listed`.
 const LISTED_FILE: &str = "listed_file";
 
-/// Keys for people, which change nothing.
+/// Keys for free text, which is ignored.
 const REMARKS: [&str; 6] = ["remark", "remarks", "note", "notes", "comment", "comments"];
 
-/// What is to be in force for a domain. What is not named stays as it is.
+/// The wanted settings of one domain. Settings that the file does not name stay as they are.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Entry {
     pub(crate) line: usize,
@@ -66,14 +66,13 @@ pub(crate) fn keys() -> Vec<String> {
     first.chain(settings).chain(last).collect()
 }
 
-/// `quota_messages` is typed as `--quota-messages`.
+/// The key of a setting: `quota_messages` for `--quota-messages`.
 pub(crate) fn key_of(setting: &Setting) -> String {
     setting.name.replace('-', "_")
 }
 
 impl Entry {
-    /// # Errors
-    /// The mistakes in the row.
+    /// Interprets a row, or returns all its mistakes.
     pub(crate) fn of(row: Row) -> Result<Self, Vec<Mistake>> {
         let mut fields: Vec<Field> = row.fields.into_iter().map(with_plain_key).collect();
         fields.retain(|field| !REMARKS.contains(&field.key.as_str()));
@@ -150,9 +149,9 @@ impl Entry {
                     .to_owned(),
             );
         }
-        // In lower case, `1M` would be a minute.
+        // Look for an ambiguous span before the text is lowercased: `1M` may mean a month, and `1m` is a minute.
         let is_span = notation::span(&clean(text));
-        // Names, secrets and files are taken letter by letter.
+        // Plans, logins, pins and paths keep their case.
         let whole = Some(text.to_owned());
         let text = &plain(text);
         if let Some(setting) = SETTINGS.iter().find(|setting| key_of(setting) == key) {
@@ -229,7 +228,7 @@ impl Entry {
         Ok(())
     }
 
-    /// What makes no sense together.
+    /// Says why the entry's keys conflict, if they do.
     fn contradiction(&self) -> Option<&'static str> {
         let has_of_plans = flags::texts(&self.settings)
             .any(|(name, _)| flags::of_plans().any(|of_plans| of_plans == name));
@@ -257,21 +256,22 @@ pub(crate) fn plain_key(key: &str) -> String {
     }
 }
 
-/// Whether a table's column is none of ours. A title that may be a mistyped key is not: its setting would be lost.
+/// Whether a column is the user's own, and is ignored. A title that resembles a key is not ignored, so that a typing
+/// error gives a message and does not lose the setting.
 pub(crate) fn is_own_column(title: &str) -> bool {
     let title = plain_key(title);
     let resembles = |key: &str| {
-        let slips = match key.len().min(title.len()) {
+        let typos_max = match key.len().min(title.len()) {
             0..=3 => 0,
             4..=7 => 1,
             _ => 2,
         };
-        // As `quota_(gb)` and `primary_server`.
+        // The title begins with the key, as `quota_(gb)` and `primary_server` do.
         let goes_on = !["name", "domain"].contains(&key)
             && title
                 .strip_prefix(key)
                 .is_some_and(|rest| rest.starts_with('_'));
-        goes_on || strsim::osa_distance(key, &title) <= slips
+        goes_on || strsim::osa_distance(key, &title) <= typos_max
     };
     let keys = keys();
     !title.is_empty()
@@ -323,7 +323,7 @@ fn name(line: usize, fields: &[Field]) -> Result<Domain, Mistake> {
     })
 }
 
-/// Spreadsheets begin words with a capital letter, and write yes as TRUE.
+/// Normalizes a value. Spreadsheets capitalize words, and write yes as TRUE.
 fn plain(text: &str) -> String {
     match clean(text).trim().to_lowercase().as_str() {
         "true" => "yes".to_owned(),
@@ -332,7 +332,7 @@ fn plain(text: &str) -> String {
     }
 }
 
-/// One of the words that the flag of this name takes.
+/// Parses a value as the option of the same name does.
 fn word<T: ValueEnum>(text: &str) -> Result<T, String> {
     T::from_str(text, true).map_err(|_| {
         let words = T::value_variants().iter();
@@ -342,7 +342,7 @@ fn word<T: ValueEnum>(text: &str) -> Result<T, String> {
     })
 }
 
-/// Networks as the nodes write them.
+/// Checks the networks, and writes them as the nodes do, so that they can be compared.
 fn pickup_acl(texts: &[String]) -> Result<Vec<String>, String> {
     if texts.is_empty() {
         return Err(
@@ -387,7 +387,7 @@ mod tests {
         Entry::of(Row { line: 1, fields })
     }
 
-    /// Something that the key takes.
+    /// A valid value for the key.
     fn example(key: &str) -> &'static str {
         if let Some(setting) = SETTINGS.iter().find(|setting| key_of(setting) == key) {
             let texts = setting.words().iter().chain(&["1d", "1 GB", "7", "-"]);

@@ -1,8 +1,8 @@
-//! Files for `domain apply`: what is to be in force for many domains, in TOML, as a table (CSV or a workbook), or as a
-//! plain list.
+//! Reads a file for `domain apply`: the wanted settings of many domains, in TOML, as a table (CSV or a workbook), or as
+//! a plain list.
 //!
-//! [`toml`], [`csv`] and [`mod@plain`] read them into [`Row`]s, and [`entry`] says what the keys
-//! mean. Values only: no other file is opened here.
+//! `toml.rs`, `csv.rs` and `plain.rs` turn the text into [`Row`]s, and `entry.rs` interprets the keys. Files that the
+//! values name are not opened here.
 
 pub(crate) mod csv;
 pub(crate) mod entry;
@@ -16,10 +16,10 @@ use holdfast_mail::Domain;
 use crate::output::plain;
 use entry::{Entry, plain_key};
 
-/// Mistakes that are told at a time. One often causes the next.
+/// Only the first mistakes are shown, because one often causes the next.
 const MISTAKES_SHOWN: usize = 10;
 
-/// What a file says of one domain, word by word.
+/// The keys and values of one domain, before they are interpreted.
 #[derive(Debug, PartialEq)]
 pub(super) struct Row {
     pub(super) line: usize,
@@ -29,7 +29,7 @@ pub(super) struct Row {
 #[derive(Debug, PartialEq)]
 pub(super) struct Field {
     pub(super) key: String,
-    /// Where the key stands: in a table, above many values.
+    /// The line of the key. In a table, that is the row of titles.
     pub(super) key_line: usize,
     pub(super) value: Value,
     pub(super) line: usize,
@@ -57,7 +57,6 @@ impl Mistake {
     }
 }
 
-/// What a file says.
 #[derive(Debug)]
 pub(super) struct Read {
     pub(super) entries: Vec<Entry>,
@@ -74,14 +73,17 @@ fn text_of(file: &[u8]) -> Result<String, String> {
             .map(|it| it.replace("\r\n", "\n").replace('\r', "\n")),
     );
     if texts.len() > 1 {
-        let is_domain = |it: &Field| {
-            plain_key(&it.key) == "name"
-                && matches!(&it.value, Value::Text(name) if name.contains('.') && Domain::parse(name.trim()).is_ok())
+        let is_domain = |field: &Field| {
+            plain_key(&field.key) == "name"
+                && matches!(&field.value, Value::Text(name) if name.contains('.') && Domain::parse(name.trim()).is_ok())
         };
         // A sheet with a mistake may be the one that is meant.
         let has_domains = |text: &String| {
-            csv::table(text).map_or(true, |it| {
-                it.rows.iter().any(|row| row.fields.iter().any(is_domain))
+            csv::table(text).map_or(true, |table| {
+                table
+                    .rows
+                    .iter()
+                    .any(|row| row.fields.iter().any(is_domain))
             })
         };
         texts.retain(|text| csv::title_line(text).is_some() && has_domains(text));
@@ -145,7 +147,7 @@ pub(crate) fn understood(file: &[u8]) -> Result<usize, String> {
     read(file).map(|entries| entries.len())
 }
 
-/// A table in TOML or a setting is in the first line that says anything; a line of titles is neither.
+/// Whether the first line with content is a TOML table header or an assignment.
 fn is_toml(text: &str) -> bool {
     let mut lines = text.lines().map(str::trim);
     let first = lines.find(|line| !line.is_empty() && !line.starts_with('#'));
@@ -378,7 +380,7 @@ grün.example;;;;;Defer;192.0.2.0/24
         let route = &entries[0].route;
         assert_eq!(route.login.as_deref(), Some("Ann ’“X”"));
         assert_eq!(route.secret_file, Some("North – 1.txt".into()));
-        // Only a file that cannot be read otherwise has other quotes.
+        // Typographic quotes are replaced only in a file that is invalid with them.
         let curly = read("[[domain]]\nname = “a.example”\n".as_bytes()).unwrap();
         assert_eq!(curly[0].name.as_str(), "a.example");
     }

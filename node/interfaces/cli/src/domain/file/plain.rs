@@ -7,13 +7,13 @@ use super::{Field, Mistake, Row, Value};
 /// How Exim's patterns, exceptions, lookups and named lists begin.
 const NOT_A_NAME: [char; 7] = ['*', '^', '!', '+', '@', '/', '.'];
 
-/// A list begins with a domain, and a table with a title.
+/// Whether the text is a plain list. A list begins with a domain, and a table with a title.
 pub(crate) fn is_one(text: &str) -> bool {
     let first = text.lines().find_map(|line| words(line).next());
     first.is_some_and(|word| word.contains('.') && !word.contains([',', ';']))
 }
 
-/// A domain may be there twice. A word behind it says nothing, unless it may be a domain or a server.
+/// Repeated domains are ignored. So are further words in a line, unless one looks like a domain or a server.
 pub(crate) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let mut rows = Vec::new();
     let mut mistakes = Vec::new();
@@ -48,7 +48,7 @@ pub(crate) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     }
 }
 
-/// Without a comment. Exim's `lsearch` has a colon behind the name.
+/// The words of a line before its comment. Exim's `lsearch` has a colon behind the name.
 fn words(line: &str) -> impl Iterator<Item = &str> {
     let content = line.split('#').next().unwrap_or_default();
     let words = content.split(|letter: char| letter.is_whitespace() || ":\"".contains(letter));

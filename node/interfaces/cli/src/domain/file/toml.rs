@@ -8,7 +8,7 @@ const FORM: &str = "begin each domain with [[domain]], and name it below: name =
 
 pub(crate) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let tidied = tidied(text);
-    // In a file without a mistake, these letters belong to its texts.
+    // In a valid file, typographic quotes are part of the values and must stay.
     let text = if DeTable::parse(text).is_ok() {
         text
     } else {
@@ -90,7 +90,7 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
     }
 }
 
-/// What the reader of TOML says, or the line as it should be.
+/// The parser's error, or the corrected line if only quotes are missing.
 fn unreadable(error: &Error, text: &str, lines: &Lines) -> Mistake {
     let line = lines.at(error.span().map_or(0, |span| span.start));
     let written = text.lines().nth(line - 1).unwrap_or_default();
@@ -111,8 +111,7 @@ fn quoted(line: &str) -> Option<String> {
     (is_text && is_wrong && DeTable::parse(&right).is_ok()).then_some(right)
 }
 
-/// Without the quotes and spaces that word processors put in place of the plain ones, and without marks of files that
-/// were put together.
+/// Replaces the quotes and spaces of word processors by plain ones, and removes the byte order marks of joined files.
 fn tidied(text: &str) -> String {
     let text = text.replace(['“', '”', '„'], "\"");
     text.replace('\u{a0}', " ").replace('\u{feff}', "")

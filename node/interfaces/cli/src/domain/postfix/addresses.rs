@@ -32,11 +32,11 @@ pub(super) enum Recipients {
     Listed(Vec<String>),
 }
 
-/// The key of a table.
+/// An address that is a key in one of Postfix's lookup tables.
 struct Key {
-    /// Empty: all of the domain.
+    /// The local part. It is empty for `@domain`, which matches every address.
     local: String,
-    /// The parameter that makes another address of it.
+    /// The parameter whose table rewrites this address.
     rewritten_by: Option<&'static str>,
 }
 
@@ -44,15 +44,15 @@ pub(super) struct Addresses {
     by_domain: BTreeMap<Domain, Vec<Key>>,
     /// Names without a domain.
     bare: Vec<Key>,
-    /// The domain of those. `None`: it may be any.
+    /// The domain of the names in `bare` (`myorigin`). `None`: it is unknown, and may be any domain.
     origin: Option<String>,
-    /// Whether a domain has no address but those of the keys.
+    /// Whether Postfix rejects every address that is not in the tables.
     is_closed: bool,
-    /// Whether the primary decides.
+    /// Whether Postfix verifies recipients at the primary.
     is_verified: bool,
     /// Whether a table that rewrites could not be read.
     has_unknown_aliases: bool,
-    /// Another one than the nodes' own.
+    /// `recipient_delimiter`, if it is not `+`, which the nodes use by default.
     pub(super) delimiter: Option<String>,
 }
 
@@ -93,7 +93,7 @@ impl Addresses {
                 ));
             }
         }
-        // One table may have the domains too.
+        // A table may also serve as the list of domains. Those keys are not local parts.
         let is_domain =
             |name: Domain| domains.is_relayed(&name) || all.by_domain.contains_key(&name);
         all.bare
@@ -131,7 +131,7 @@ impl Addresses {
         self.by_domain.keys()
     }
 
-    /// The domain of names without one.
+    /// `myorigin`, if the tables have names without a domain.
     pub(super) fn origin(&self) -> Option<Domain> {
         domain(self.origin.as_ref()?).filter(|_| !self.bare.is_empty())
     }
@@ -163,7 +163,7 @@ impl Addresses {
     pub(super) fn recipients(&self, name: &Domain, report: &mut Report) -> Recipients {
         self.report_rewritten(name, report);
         if !self.is_closed || self.keys(name).any(|key| key.local.is_empty()) {
-            // Postfix asks the primary about the address that it has made.
+            // Postfix verifies the rewritten address. The nodes would verify the original, which may be unknown there.
             return if self.is_verified && !self.is_rewritten(name) {
                 Recipients::Verified
             } else {
@@ -210,7 +210,7 @@ impl Addresses {
     }
 }
 
-/// Why a list with the keys of the tables would refuse for good what Postfix does not: sentences without full stops.
+/// The reasons why a list of the tables' keys would reject mail that Postfix accepts or defers, without full stops.
 fn beyond_the_tables(postfix: &Postfix<'_>, checks: &Checks) -> Vec<String> {
     let value = |name: &str| postfix.parameters.value(name);
     let mut reasons = Vec::from_iter(checks.unchecked_by.map(str::to_owned));

@@ -16,18 +16,18 @@ const ALIAS: &str = "virtual_alias_domains";
 const FINAL: [&str; 3] = ["mydestination", ALIAS, "virtual_mailbox_domains"];
 
 pub(super) struct Domains {
-    /// Those of `relay_domains`, in its order.
+    /// The domains in `relay_domains`, in their order there.
     named: Vec<Domain>,
     relayed: BTreeSet<Domain>,
     /// Domains whose subdomains are relayed.
     parents: BTreeSet<Domain>,
-    /// `!name`
+    /// Domains that `relay_domains` excludes with `!name`.
     excluded: BTreeSet<Domain>,
     /// Domains that are not relayed, and the parameter that says so.
     kept: BTreeMap<Domain, &'static str>,
 }
 
-/// What a list of domains has.
+/// The expanded value of a parameter that lists domains.
 #[derive(Default)]
 struct List {
     names: Vec<String>,
@@ -158,7 +158,7 @@ pub(super) fn domain(name: &str) -> Option<Domain> {
     domain.filter(|it| !it.is_literal() && it.as_str().contains('.'))
 }
 
-/// Whether it is a name of the Postfix machine itself.
+/// Whether `name` is a name of the Postfix machine itself.
 fn is_machine(name: &str, postfix: &Postfix<'_>) -> bool {
     let host = postfix.parameters.value("myhostname").to_lowercase();
     let first = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
@@ -169,8 +169,8 @@ fn is_machine(name: &str, postfix: &Postfix<'_>) -> bool {
 }
 
 impl List {
-    /// The names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first that matches
-    /// counts, so a name behind its `!name` is none.
+    /// Reads the names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first match counts,
+    /// so a name that follows its `!name` is left out.
     fn of(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
         let mut report_doubt =
             |unread: String| report.problem(format!("{unread}. Its domains are missing."));
@@ -207,7 +207,7 @@ impl List {
             match found {
                 Ok(names) if is_excluded => list.excluded.extend(names),
                 Ok(names) => list.add(names),
-                // Without it, more is taken over.
+                // An unreadable exclusion costs no mail: it only makes the import accept more.
                 Err(_) if is_excluded => {}
                 Err(why) => report_doubt(table::unread(parameter, pattern, &why)),
             }
@@ -215,7 +215,7 @@ impl List {
         list
     }
 
-    /// A table of transports may serve as a list of domains, with its addresses and its `*`.
+    /// Skips addresses and `*`, which occur if a transport table also serves as the list of domains.
     fn add(&mut self, names: Vec<String>) {
         let is_name =
             |name: &String| !self.excluded.contains(name) && !name.contains('@') && name != "*";

@@ -1,5 +1,5 @@
-//! Reads Postfix's files. A Postfix that is installed on this machine is asked instead: `postconf` knows its
-//! defaults, and `postmap` what its compiled tables hold.
+//! Reads Postfix's files. A Postfix that is installed on this machine is asked instead: `postconf` knows its defaults,
+//! and `postmap` can list its compiled tables.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -12,13 +12,13 @@ use super::main_cf::Parameters;
 use super::table::{self, Entries, Tables};
 use crate::domain::recipients::octets_of;
 
-/// The folder that Postfix's own files name.
+/// Postfix's default configuration directory.
 pub(super) const FOLDER: &str = "/etc/postfix";
 
-/// Where Postfix's programs are: in the PATH, or where that of a user does not lead.
+/// Prefixes for Postfix's programs. The PATH of an ordinary user often lacks the sbin folders.
 const PROGRAMS: [&str; 3] = ["", "/usr/sbin/", "/usr/local/sbin/"];
 
-/// What postmap(1) adds to the name of a table's text, and the type of such a table.
+/// The file extension of each compiled table, and its type (postmap(1)).
 const DATABASES: [(&str, &str); 3] = [("db", "hash"), ("lmdb", "lmdb"), ("cdb", "cdb")];
 
 pub(super) struct Machine<'a> {
@@ -27,7 +27,7 @@ pub(super) struct Machine<'a> {
     /// The folder of main.cf.
     folder: Option<PathBuf>,
     is_installed: bool,
-    /// Files that stand for tables.
+    /// The exports that `--table TABLE=FILE` names.
     exports: &'a [(String, PathBuf)],
 }
 
@@ -54,7 +54,7 @@ impl<'a> Machine<'a> {
             Some(folder) if self.is_installed => {
                 let postconf = |option| ask("postconf", Some(folder), &[option]);
                 let mut parameters = Parameters::answered(&postconf("-n")?, &postconf("-x")?);
-                // Debian's Postfix reads it from /etc/mailname.
+                // On Debian, `myorigin` can be the path of a file with the name: /etc/mailname.
                 let origin = parameters.value("myorigin");
                 if let Some(Ok(name)) = origin.starts_with('/').then(|| self.text(&origin)) {
                     parameters.answer("myorigin", name.trim());

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Values of parameters that main.cf need not name, for a Postfix that cannot be asked.
+/// Postfix's defaults, for when `postconf` is not available.
 static DEFAULTS: [(&str, &str); 23] = [
     ("canonical_maps", ""),
     ("compatibility_level", "0"),
@@ -39,14 +39,14 @@ static DEFAULTS: [(&str, &str); 23] = [
     ("virtual_maps", ""),
 ];
 
-/// References that are replaced in one value, and within each other. Files that refer to themselves end here.
+/// Limits for the number and the nesting of `$name` references in one value, so that every expansion ends.
 const REFERENCES_MAX: usize = 10_000;
 const DEPTH_MAX: usize = 100;
 
 pub(super) struct Parameters {
-    /// As main.cf has them.
+    /// The values as main.cf has them, unexpanded.
     written: BTreeMap<String, String>,
-    /// What Postfix itself says, with all references replaced.
+    /// The expanded values from `postconf -x`, if it could be run.
     answers: BTreeMap<String, String>,
 }
 
@@ -55,7 +55,7 @@ impl Parameters {
         Self::answered(text, "")
     }
 
-    /// What `postconf -n` and `postconf -x` print.
+    /// Parses the output of `postconf -n` (`written`) and of `postconf -x` (`answers`).
     pub(super) fn answered(written: &str, answers: &str) -> Self {
         Self {
             written: named(written),
@@ -67,12 +67,11 @@ impl Parameters {
         self.answers.insert(name.to_owned(), value.to_owned());
     }
 
-    /// The names and values in main.cf.
     pub(super) fn written(&self) -> &BTreeMap<String, String> {
         &self.written
     }
 
-    /// The value, with the values that it refers to. Without one it is empty.
+    /// The expanded value of a parameter. An unknown parameter is empty.
     pub(super) fn value(&self, name: &str) -> String {
         Expansion::new(self).value(name)
     }
@@ -86,18 +85,18 @@ impl Parameters {
         }
     }
 
-    /// A value from elsewhere, with the values that it refers to.
+    /// Expands the references in a text, such as an option in master.cf.
     pub(super) fn expanded(&self, text: &str) -> String {
         Expansion::new(self).text(text)
     }
 
-    /// Whether a list has this word.
+    /// Whether the list in parameter `name` has this word.
     pub(super) fn has(&self, name: &str, word: &str) -> bool {
         let words = items(&self.value(name));
         words.iter().any(|it| it.eq_ignore_ascii_case(word))
     }
 
-    /// Why the value may be another one for Postfix: a sentence without its full stop.
+    /// If the value refers to a parameter that only Postfix knows, says so in a sentence without its full stop.
     pub(super) fn doubt(&self, name: &str) -> Option<String> {
         let mut expansion = Expansion::new(self);
         expansion.value(name);
@@ -139,11 +138,11 @@ pub(super) fn references(text: &str) -> impl Iterator<Item = &str> {
 
 struct Expansion<'a> {
     parameters: &'a Parameters,
-    /// What is being replaced. A parameter within itself is empty.
+    /// The parameters that are being expanded. A reference to one of them is a cycle, and gives an empty text.
     open: Vec<String>,
     left: usize,
     depth: usize,
-    /// What was taken for empty, because its value is not known.
+    /// The parameters that were expanded as empty because their values are unknown.
     unknown: BTreeSet<String>,
 }
 
@@ -166,7 +165,7 @@ impl<'a> Expansion<'a> {
         if name.is_empty() || self.open.iter().any(|open| open == name) {
             return String::new();
         }
-        // The machine's own name is no customer's domain.
+        // An unknown `myhostname` in `mydestination` does not matter, because it is no customer's domain.
         let is_own =
             name == "myhostname" && self.open.last().is_some_and(|it| it == "mydestination");
         let Some(raw) = parameters.raw(name).filter(|_| self.left > 0) else {
@@ -199,7 +198,7 @@ impl<'a> Expansion<'a> {
                 .strip_prefix("mydomain")
                 .filter(|_| before.ends_with("localhost."))
             {
-                // Whichever it is, this is a name of the machine itself.
+                // `localhost.$mydomain` is the machine itself, so an unknown `mydomain` does not matter.
                 whole.push_str(self.parameters.raw("mydomain").unwrap_or("localdomain"));
                 rest
             } else if let Some((inside, rest)) = in_brackets(after) {
@@ -214,7 +213,7 @@ impl<'a> Expansion<'a> {
         whole + rest
     }
 
-    /// What stands between `${` and `}`.
+    /// Expands the text between `${` and `}`.
     fn reference(&mut self, inside: &str) -> String {
         let inside = inside.trim();
         let (value, condition) = self.comparison(inside).unwrap_or_else(|| {
@@ -241,7 +240,7 @@ impl<'a> Expansion<'a> {
         }
     }
 
-    /// `{a} <= {b}`: a text that is empty if that is false, and what stands behind it.
+    /// Evaluates a leading `{a} <= {b}`. Returns a text that is empty for false, and the rest of the input.
     fn comparison<'t>(&mut self, text: &'t str) -> Option<(String, &'t str)> {
         let (left, rest) = in_brackets(text)?;
         let (operator, rest) = rest.split_at(rest.find('{')?);
@@ -288,7 +287,7 @@ fn in_brackets(text: &str) -> Option<(&str, &str)> {
     None
 }
 
-/// Lines with those that go on in the next, which begins with a space. Comments and empty lines end none.
+/// Joins continuation lines, which begin with whitespace. Comments and empty lines do not end a logical line.
 pub(super) fn logical_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for line in text.lines() {

@@ -1,4 +1,4 @@
-//! Options in master.cf that overrule main.cf for mail from strangers (master(5)).
+//! Options in master.cf that overrule main.cf for mail from untrusted clients (master(5)).
 
 use super::main_cf::{items, logical_lines};
 use super::table::bare;
@@ -20,7 +20,7 @@ pub(super) struct Override {
 pub(super) fn overrides(master_cf: &str) -> Vec<Override> {
     let mut overrides = Vec::new();
     for line in logical_lines(master_cf) {
-        // Here a comma is part of a word.
+        // In master.cf a comma separates nothing, so hide it from `items`.
         let words = items(&line.replace(',', "\0"));
         let Some(([service, kind, .., command], arguments)) = words.split_first_chunk::<COLUMNS>()
         else {
@@ -46,7 +46,8 @@ pub(super) fn overrides(master_cf: &str) -> Vec<Override> {
     overrides
 }
 
-/// Not for submission, and not where a filter hands mail back. postscreen passes its clients on.
+/// Whether a service gets mail from the Internet: submission and a filter's reinjection port do not. A service of type
+/// `pass` gets its clients from postscreen.
 fn is_public(service: &str, kind: &str) -> bool {
     let (host, port) = service.rsplit_once(':').unwrap_or(("", service));
     let is_loopback = host.starts_with("127.") || ["localhost", "[::1]"].contains(&host);

@@ -1,7 +1,7 @@
 //! `holdfast domain from-postfix`: what a Postfix backup MX protects, as a file for `domain apply`.
 //!
-//! The rule: an address for which Postfix accepts mail from strangers is in the file, or a problem names the setting
-//! that stands in the way. Where a list cannot be complete, the file accepts more.
+//! The rule: an address for which Postfix accepts mail from untrusted clients is in the file, or a problem names the
+//! setting that stands in the way. Where a list cannot be complete, the file accepts more.
 //!
 //! [`machine`] reads files and asks Postfix's programs. All other files only decide, beginning at [`relay`].
 
@@ -40,10 +40,10 @@ pub(crate) struct FromPostfix {
     table: Vec<(String, PathBuf)>,
 }
 
-/// All that is known of a Postfix.
+/// The configuration of a Postfix.
 struct Postfix<'a> {
     parameters: Parameters,
-    /// Empty: it is not known.
+    /// The text of master.cf, or empty if it is not available.
     master_cf: String,
     tables: &'a dyn Tables,
 }

@@ -13,13 +13,13 @@ use super::{Postfix, restrictions, settings};
 use crate::domain::recipients::some;
 use crate::domain::{KeyValue as Value, Keys};
 
-/// Parameters that have a setting of a domain beside them, and the unit of a number without one.
+/// Postfix's parameter, the corresponding setting of a domain, and Postfix's default unit.
 const TIMES: [(&str, &str, char); 2] = [
     ("maximal_queue_lifetime", "hold", 'd'),
     ("delay_warning_time", "delay-notice", 'h'),
 ];
 
-/// What is taken over, and in sentences what is not.
+/// Returns the domains to import, and a report of what cannot be imported.
 pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
     let mut report = Report::default();
     let domains = Domains::of(postfix, &mut report);
@@ -78,7 +78,7 @@ impl Relay<'_> {
         self.report_single_routes(name, transport.as_deref());
         let mut keys = match transport {
             Some(transport) => self.primary(name, &transport)?,
-            // Only the operator knows it, and a file without it is refused.
+            // The primary is unknown. `domain apply` refuses a new domain until the operator names one.
             None => Keys::new(),
         };
         keys.extend([text("name", &shown)]);
@@ -221,7 +221,7 @@ fn usual(postfix: &Postfix<'_>, report: &mut Report) -> Keys {
     keys
 }
 
-/// Of a key that is an address or a domain.
+/// The domain of a table's key, which is an address or a domain.
 fn domain_of(key: &str) -> Option<Domain> {
     domain(key.rsplit('@').next()?)
 }
@@ -230,7 +230,7 @@ fn text(key: &str, text: &str) -> (String, Value) {
     (key.to_owned(), Value::Text(text.to_owned()))
 }
 
-/// The value of a domain's setting, if it can have this one.
+/// Normalizes a value for the domain setting `name`. Returns `None` if the value is invalid.
 pub(super) fn setting(name: &str, text: &str) -> Option<String> {
     let setting = SETTINGS.iter().find(|setting| setting.name == name)?;
     setting.text(&setting.parse(text).ok()?)

@@ -1,4 +1,4 @@
-//! What the operator reads beside the file.
+//! The notes and problems that `domain from-postfix` prints on standard error.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// The nodes do something otherwise than Postfix, but take all its mail.
+    /// Adds a difference from Postfix that costs no mail.
     pub(super) fn note(&mut self, text: impl Into<String>) {
         let text = text.into();
         if self.seen.insert(text.clone()) {
@@ -19,7 +19,7 @@ impl Report {
         }
     }
 
-    /// With the file as it is, mail that Postfix accepts may be refused, or may not arrive.
+    /// Adds a difference by which mail that Postfix accepts may be rejected, or may not arrive.
     pub(super) fn problem(&mut self, text: impl Into<String>) {
         let text = text.into();
         if self.seen.insert(text.clone()) {

@@ -1,4 +1,4 @@
-//! What Postfix's restrictions do with the recipients of strangers (SMTPD_ACCESS_README).
+//! What Postfix's restrictions do with the recipients of untrusted clients (SMTPD_ACCESS_README).
 //!
 //! A recipient must pass two lists. The first word of a list that permits or rejects decides for that list. So a check
 //! is certain only if no word before it can permit.
@@ -11,7 +11,7 @@ use super::table;
 
 const LISTS: [&str; 2] = ["smtpd_relay_restrictions", "smtpd_recipient_restrictions"];
 
-/// Each of them refuses mail for other domains than Postfix's own.
+/// The restrictions that stop relaying to other domains than Postfix's own.
 const GUARDS: [&str; 6] = [
     "reject_unauth_destination",
     "defer_unauth_destination",
@@ -21,8 +21,8 @@ const GUARDS: [&str; 6] = [
     "defer_if_permit",
 ];
 
-/// They permit clients or senders that the operator knows, whatever the recipient is.
-const FOR_FRIENDS: [&str; 5] = [
+/// The restrictions that permit trusted clients, whatever the recipient is.
+const FOR_TRUSTED: [&str; 5] = [
     "permit_inet_interfaces",
     "permit_mynetworks",
     "permit_sasl_authenticated",
@@ -38,15 +38,15 @@ const ABOUT_CLIENTS: [&str; 6] = [
     "sender",
 ];
 
-/// How actions in a table of access(5) begin that permit nothing.
+/// Prefixes of the actions in an access(5) table that permit nothing.
 const NO_PERMIT: [&str; 13] = [
     "reject", "defer", "dunno", "discard", "hold", "filter", "prepend", "redirect", "bcc", "info",
     "warn", "4", "5",
 ];
 
-/// What is certain at every port for strangers.
+/// The checks of recipients that apply on every public SMTP service.
 pub(super) struct Checks {
-    /// `reject_unverified_recipient`
+    /// Whether every recipient must pass `reject_unverified_recipient`.
     pub(super) is_verified: bool,
     /// The setting because of which Postfix does not look recipients up in its tables.
     pub(super) unchecked_by: Option<&'static str>,
@@ -71,7 +71,7 @@ pub(super) fn checks(
     }
     let overrides = overrides(&postfix.master_cf);
     let mut services: Vec<&str> = overrides.iter().map(|it| it.service.as_str()).collect();
-    // A service without options.
+    // The empty name stands for a service without `-o` options.
     services.push("");
     services.dedup();
     let mut checks = Checks {
@@ -112,14 +112,14 @@ pub(super) fn checks(
     checks
 }
 
-/// Without those that only warn.
+/// Parses a list of restrictions, and leaves out those that `warn_if_reject` disarms.
 fn steps(list: &'static str, text: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut words = items(text).into_iter();
     let mut is_warning = false;
     while let Some(word) = words.next() {
         let (word, argument) = match word.to_lowercase() {
-            // A table alone is asked for the recipient.
+            // A bare table is short for `check_recipient_access`.
             _ if word.contains(':') => ("check_recipient_access".to_owned(), word),
             word if has_argument(&word) => (word, words.next().unwrap_or_default()),
             word => (word, String::new()),
@@ -158,11 +158,11 @@ impl Step {
             || ["sleep", "check_relay_domains"].contains(&word)
     }
 
-    /// The keys for which it can permit a stranger's mail. `None`: it may do so for any recipient.
+    /// The table keys for which the restriction permits an untrusted client. `None`: it may permit any recipient.
     fn permits(&self, postfix: &Postfix<'_>) -> Option<Vec<String>> {
         let subject = self.word.strip_prefix("check_").unwrap_or_default();
         let is_about_client = ABOUT_CLIENTS.iter().any(|it| subject.starts_with(it));
-        if self.only_refuses() || is_about_client || FOR_FRIENDS.contains(&self.word.as_str()) {
+        if self.only_refuses() || is_about_client || FOR_TRUSTED.contains(&self.word.as_str()) {
             return Some(Vec::new());
         }
         if self.word != "check_recipient_access" {
@@ -179,7 +179,7 @@ impl Step {
         )
     }
 
-    /// These permit only mail for Postfix's own domains.
+    /// Whether the restriction permits only mail for Postfix's own domains.
     fn is_for_own_domains(&self) -> bool {
         [
             "permit_auth_destination",
@@ -192,7 +192,7 @@ impl Step {
 
 fn can_permit(action: &str) -> bool {
     let action = action.to_lowercase();
-    // A number alone permits, and restrictions may follow each other.
+    // In access(5), a bare number means OK, and a list of restrictions may have one that permits.
     let is_number = action.bytes().all(|byte| byte.is_ascii_digit());
     let is_restriction = action.starts_with("reject_") || action.starts_with("warn_");
     is_number
@@ -200,7 +200,7 @@ fn can_permit(action: &str) -> bool {
         || !NO_PERMIT.iter().any(|it| action.starts_with(it))
 }
 
-/// Whether every recipient that is not refused before comes to this word.
+/// Whether the list has the restriction `word`, and no earlier one can permit an untrusted client.
 fn reaches(steps: &[Step], word: &str, postfix: &Postfix<'_>) -> bool {
     let Some(at) = steps.iter().position(|step| step.word == word) else {
         return false;

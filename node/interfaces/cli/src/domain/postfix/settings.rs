@@ -7,7 +7,7 @@ use super::main_cf::{items, references};
 use super::master_cf::{Override, overrides};
 use super::report::Report;
 
-/// The other files of this folder read these.
+/// The parameters that the import interprets.
 const FOLLOWED: &str = "
     canonical_maps compatibility_level default_database_type mydestination mydomain myhostname myorigin
     parent_domain_matches_subdomains receive_override_options recipient_canonical_maps recipient_delimiter
@@ -15,7 +15,7 @@ const FOLLOWED: &str = "
     smtpd_relay_restrictions soft_bounce transport_maps unknown_relay_recipient_reject_code virtual_alias_domains
     virtual_alias_maps virtual_mailbox_domains virtual_mailbox_maps virtual_maps";
 
-/// These may differ for a service of master.cf. There, `myhostname` is only the name in the greeting.
+/// The parameters that a service in master.cf may override. There, `myhostname` is only the name in the greeting.
 const FOLLOWED_IN_MASTER_CF: [&str; 5] = [
     "myhostname",
     "receive_override_options",
@@ -24,7 +24,7 @@ const FOLLOWED_IN_MASTER_CF: [&str; 5] = [
     "smtpd_relay_restrictions",
 ];
 
-/// Nothing here follows these, and they are harmless only with this value.
+/// Parameters that the import does not interpret, each with its only harmless value.
 const HARMLESS_IF: [(&str, &str); 6] = [
     ("allow_untrusted_routing", "no"),
     ("lmtp_generic_maps", ""),
@@ -34,8 +34,8 @@ const HARMLESS_IF: [(&str, &str); 6] = [
     ("smtpd_command_filter", ""),
 ];
 
-/// With these Postfix accepts no further address of a relay domain. They are about other things, or only refuse mail.
-/// A `*` stands for any beginning or end.
+/// Parameters that cannot make Postfix accept more addresses of a relay domain: they are about other things, or only
+/// reject mail. A `*` stands for any beginning or end.
 const HARMLESS: &str = "
     *_checks *_concurrency *_cost *_delay *_directory *_discount *_expansion_filter *_feedback *_limit *_loan
     *_notice_recipient *_path *_reject_code *_service_name *_slots *_status_filter *_tempfail_action *_time *_timeout
@@ -73,7 +73,7 @@ const HARMLESS: &str = "
     allow_srv_lookup_fallback default_cache_db_type force_mime_input_conversion full_name_encoding_charset
     ignore_srv_lookup_error non_empty_end_of_header_action relocated_prefix_enable smtpd_reject_filter_maps";
 
-/// Parameters with a counterpart that no file for `domain apply` has.
+/// Parameters that are not imported, each with advice for the operator.
 const ELSEWHERE: [(&str, &str); 6] = [
     ("relayhost", "the nodes deliver to the primaries themselves"),
     (
@@ -92,10 +92,10 @@ const ELSEWHERE: [(&str, &str); 6] = [
     ("recipient_bcc_maps", "the nodes send no copies"),
 ];
 
-/// Names the parameters that nothing follows, in main.cf and in master.cf.
+/// Reports the parameters in main.cf and master.cf that are neither interpreted nor known to be harmless.
 pub(super) fn check(postfix: &Postfix<'_>, report: &mut Report) {
     let parameters = &postfix.parameters;
-    // Words of the operator's own count through the parameters that use them. proxymap(8) only lists tables.
+    // A user-defined parameter matters only through those that refer to it. `proxy_*` only lists tables (proxymap(8)).
     let values = parameters.written().iter();
     let values = values.filter(|(name, _)| !name.starts_with("proxy_"));
     let values = values.map(|(_, value)| value).chain([&postfix.master_cf]);

@@ -6,7 +6,7 @@ use super::main_cf::{items, logical_lines};
 /// Types whose text postmap(1) compiles.
 const COMPILED: [&str; 6] = ["btree", "cdb", "dbm", "hash", "lmdb", "sdbm"];
 
-/// Tables within tables.
+/// The limit for nested `unionmap` tables.
 const DEPTH_MAX: usize = 20;
 
 /// Keys in lower case, and their values.
@@ -17,7 +17,7 @@ pub(super) trait Tables {
     /// A file that a parameter names.
     fn text(&self, file: &str) -> Result<String, String>;
 
-    /// What Postfix itself or an export says of a table. `None`: there is only its text.
+    /// The entries of a table from `postmap -s` or from an export. `None`: the caller must parse its source file.
     fn listed(&self, table: &str) -> Option<Result<Entries, String>>;
 }
 
@@ -26,7 +26,7 @@ pub(super) trait Tables {
 pub(super) struct Maps {
     /// In the order in which Postfix asks the tables.
     pub(super) entries: Entries,
-    /// A sentence for each table that is missing there, without its full stop.
+    /// A sentence, without its full stop, for each table that could not be read.
     pub(super) unread: Vec<String>,
 }
 
@@ -58,8 +58,7 @@ pub(super) fn is_compiled(table: &str) -> bool {
     kind.is_some_and(|kind| COMPILED.contains(&kind))
 }
 
-/// # Errors
-/// Why the table has no keys that can be listed, and how to get them.
+/// Lists a table. The error says why that is impossible, and how to export the table.
 pub(super) fn entries(table: &str, tables: &dyn Tables) -> Result<Entries, String> {
     let table = unproxied(table);
     if let Some(listed) = tables.listed(table) {
@@ -106,7 +105,7 @@ pub(super) fn dumped(text: &str) -> Entries {
     entries
 }
 
-/// A file that stands for a table. Its keys need no values.
+/// Parses the export in `--table TABLE=FILE`. Its keys need no values.
 pub(super) fn exported(text: &str) -> Result<Entries, String> {
     let lines = text.lines().map(str::trim);
     let lines = lines.filter(|line| !line.is_empty() && !line.starts_with('#'));

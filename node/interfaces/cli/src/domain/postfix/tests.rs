@@ -1,4 +1,4 @@
-//! Files as people have them (`examples.txt`), and files made by chance.
+//! Realistic configurations (`examples.txt`), and random ones.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use crate::domain::{KeyValue, Keys, as_toml, understood};
 
 const EXAMPLES: &str = include_str!("examples.txt");
 
-/// A parameter's value, or a table, that refers to something.
+/// The pieces of which random configurations are made.
 const WORDS: [&str; 38] = [
     "virtual_alias_maps = ",
     "smtpd_recipient_restrictions = ",
@@ -72,7 +72,7 @@ fn examples() -> Vec<Example<'static>> {
     examples.collect()
 }
 
-/// By their names. One with the name of a table is its export.
+/// The texts of files by name. A file with the name of a table is that table's export.
 pub(super) type Files<'a> = BTreeMap<&'a str, &'a str>;
 
 impl Tables for Files<'_> {
@@ -94,7 +94,7 @@ fn found(files: &Files<'_>) -> (Vec<Keys>, Report) {
     })
 }
 
-/// What is printed, and behind `! ` what is said of the rest.
+/// The printed file, followed by the report with `! ` before each line.
 fn rendered(files: &Files<'_>) -> String {
     let (domains, report) = found(files);
     let lines = report.lines().map(|line| format!("! {line}\n"));

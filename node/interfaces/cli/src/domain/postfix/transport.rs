@@ -23,10 +23,10 @@ const SERVICES: [(&str, u16); 5] = [
     ("smtps", 465),
 ];
 
-/// `transport_maps`, and what counts where they say nothing.
+/// `transport_maps`, and the default for domains that they do not have.
 pub(super) struct Transports {
     pub(super) table: BTreeMap<String, String>,
-    /// `None`: a table could not be read.
+    /// `relay_transport`. `None`: a table could not be read, so the default may not apply.
     usual: Option<String>,
     /// Whether `shop.example` stands for its subdomains too, instead of `.shop.example`.
     is_parent_enough: bool,
@@ -42,7 +42,7 @@ impl Transports {
         }
         let usual = parameters.value("relay_transport");
         Self {
-            // The first of a key counts.
+            // Reversed, so that the first entry of a key wins, as in Postfix.
             table: maps.entries.into_iter().rev().collect(),
             usual: maps.unread.is_empty().then_some(usual),
             is_parent_enough: parameters.has("parent_domain_matches_subdomains", "transport_maps"),
@@ -77,7 +77,7 @@ pub(super) fn is_dead_end(text: &str) -> bool {
 pub(super) struct Destination {
     pub(super) next_hop: NextHop,
     pub(super) lmtp: bool,
-    /// What is not taken over of it.
+    /// Says which part of the transport is not imported.
     pub(super) note: Option<String>,
 }
 
@@ -89,8 +89,7 @@ pub(super) enum NextHop {
     Server(String),
 }
 
-/// # Errors
-/// Why mail goes to no server.
+/// Parses `transport:nexthop`. The error says why the mail goes to no server.
 pub(super) fn destination(text: &str, domain: &str) -> Result<Destination, String> {
     let (transport, next_hops) = text.split_once(':').unwrap_or((text, ""));
     let transport = transport.trim();

@@ -1,4 +1,7 @@
 //! `holdfast domain recipients`: prints the list of a domain's recipients, or changes it.
+//!
+//! If one change removes most names of a long list, the cluster suspects a failed export. It goes on accepting mail for
+//! these *lost names* until a person confirms their removal.
 
 pub(crate) mod source;
 pub(crate) mod verify_cache;
@@ -20,7 +23,7 @@ use crate::client::{self, Client, by_name};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
-/// Names that a sentence shows.
+/// The most names that a sentence lists.
 const SHOWN_MAX: usize = 8;
 
 #[derive(Args, Debug)]
@@ -136,7 +139,6 @@ pub(crate) async fn set(
     dry_run: bool,
     failed: &str,
 ) -> Result<RecipientsSetReply, Failure> {
-    let request = request;
     if !dry_run {
         return client::answer(failed, client.recipients_set(request)).await;
     }
@@ -173,7 +175,7 @@ async fn all(
     Ok(names)
 }
 
-/// Without `names_change`, only a loss is confirmed.
+/// Changes the list. Without `names_change`, it only confirms the removal of lost names.
 async fn change(
     client: &mut Client,
     asked: Recipients,
@@ -219,7 +221,7 @@ async fn change(
         confirm_removal: asked.confirm_removal,
     };
     let changed = set(client, request, asked.dry_run, &failed).await?;
-    // What an import changes was said before.
+    // The changes of an import were printed above.
     let is_import = difference.is_some();
     if output.is_json() {
         let mut value = json!({
@@ -273,7 +275,7 @@ async fn change(
 
 /// A list changes nothing as long as mail for any recipient is taken.
 async fn warn_if_list_is_unused(client: &mut Client, domain: &str) {
-    // The list was changed, whether or not this can be told.
+    // The change has succeeded, so an error here costs only the warning.
     let Ok(shown) = client.domain_get(by_name(domain)).await else {
         return;
     };
@@ -286,7 +288,7 @@ async fn warn_if_list_is_unused(client: &mut Client, domain: &str) {
     }
 }
 
-/// What a file holds, or standard input (`-`). A file that is too large is read as far as that shows.
+/// Reads a file, or standard input for `-`. It stops one byte above the size limit, so that the parser reports that.
 pub(crate) fn octets_of(file: &Path) -> io::Result<Vec<u8>> {
     let limit = FILE_OCTETS_MAX as u64 + 1;
     let mut octets = Vec::new();
@@ -315,7 +317,7 @@ pub(crate) fn read(file: &Path, domain: &str, failed: &str) -> Result<Found, Fai
     })
 }
 
-/// As the list has them. What is no name is refused by the node.
+/// The local parts in lower case, as the list stores them. The node refuses invalid names later.
 fn local_parts(names: &[String]) -> BTreeSet<String> {
     let local = |name: &String| {
         name.rsplit_once('@')
@@ -325,7 +327,7 @@ fn local_parts(names: &[String]) -> BTreeSet<String> {
     names.iter().map(local).collect()
 }
 
-/// The name as a node understands it. One in quotes may have an `@`, and needs its domain.
+/// Adds the domain to a quoted local part with an `@`, which a node would otherwise take for a whole address.
 pub(crate) fn understood(local: String, domain: &str) -> String {
     if local.contains('@') {
         format!("{local}@{domain}")

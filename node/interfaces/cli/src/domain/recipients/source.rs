@@ -98,7 +98,7 @@ pub(crate) async fn run(
                 "{} added, {} removed, {} kept.",
                 changed.added, changed.removed, changed.kept
             ),
-            // The source has the reason, and the next fetch may succeed.
+            // The cluster has recorded the error with the source, which is printed below.
             Err(failure) if failure.detail.not_fetched => {}
             Err(failure) => {
                 let open = format!(

@@ -73,7 +73,7 @@ pub(crate) async fn run(
                 known.status,
                 output::plain(&known.reply),
             ];
-            list.add(&value, row)?;
+            list.add(|| value, row)?;
         }
     }
     list.end("No answer of its primary is stored.")

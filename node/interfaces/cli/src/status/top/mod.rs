@@ -17,7 +17,6 @@ use crate::failure::{Exit, Failure};
 use crate::status;
 use screen::Screen;
 
-/// How often the node is asked.
 const ASK_EVERY: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(client: &mut Client) -> Result<Exit, Failure> {
@@ -28,7 +27,7 @@ pub(crate) async fn run(client: &mut Client) -> Result<Exit, Failure> {
                 .fix("use `holdfast status`, or `holdfast events --follow --json` for changes"),
         );
     }
-    // Before the screen is drawn, so that an error stays readable.
+    // Ask once before taking over the terminal, so that an error stays readable.
     let first = status::ask(client).await?;
     let mut screen = Screen::default();
     screen.show(Ok(first));
@@ -52,7 +51,7 @@ async fn watch(
         terminal.draw(|frame| screen.draw(frame))?;
         tokio::select! {
             _ = ticks.tick(), if !screen.is_paused() => {
-                // A node that hangs must not hold up the keys.
+                // Keys must work while the node does not answer.
                 tokio::select! {
                     asked = status::ask(client) => screen.show(asked.map_err(|why| why.to_string())),
                     key = keys.recv() => if acts(screen, key) { return Ok(()) },

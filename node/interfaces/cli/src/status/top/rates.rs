@@ -7,8 +7,8 @@ use holdfast_admin_proto::StatusReply;
 /// The time over which a rate is measured, in milliseconds.
 const SPAN_MS: u64 = 10_000;
 
-/// One each second, and some more for a clock that jumps.
-const LOOKS_MAX: usize = 32;
+/// There is one sample each second. This bound matters only if the clock jumps or stands still.
+const SAMPLES_MAX: usize = 32;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 pub(super) struct Rate {
@@ -18,10 +18,10 @@ pub(super) struct Rate {
 
 #[derive(Default)]
 pub(super) struct Rates {
-    looks: VecDeque<Look>,
+    samples: VecDeque<Sample>,
 }
 
-struct Look {
+struct Sample {
     at_ms: u64,
     /// Accepted and delivered, by node.
     counts: BTreeMap<u64, (u64, u64)>,
@@ -30,26 +30,27 @@ struct Look {
 impl Rates {
     pub(super) fn add(&mut self, status: &StatusReply) {
         let answering = status.nodes.iter().filter(|node| node.reachable);
-        let look = Look {
+        let sample = Sample {
             at_ms: status.now_ms,
             counts: answering
                 .map(|node| (node.id, (node.accepted, node.delivered)))
                 .collect(),
         };
-        let is_old = |first: &Look| first.at_ms + SPAN_MS < look.at_ms || first.at_ms > look.at_ms;
-        // A comparison needs at least one earlier look.
-        while self.looks.len() > 1 && self.looks.front().is_some_and(is_old) {
-            self.looks.pop_front();
+        let is_old =
+            |first: &Sample| first.at_ms + SPAN_MS < sample.at_ms || first.at_ms > sample.at_ms;
+        // A comparison needs at least one earlier sample.
+        while self.samples.len() > 1 && self.samples.front().is_some_and(is_old) {
+            self.samples.pop_front();
         }
-        self.looks.push_back(look);
-        if self.looks.len() > LOOKS_MAX {
-            self.looks.pop_front();
+        self.samples.push_back(sample);
+        if self.samples.len() > SAMPLES_MAX {
+            self.samples.pop_front();
         }
     }
 
-    /// None while the node does not answer, and until two looks are there after its start.
+    /// A node's rate. It is `None` while the node does not answer, and shortly after a restart has reset its counters.
     pub(super) fn of(&self, node: u64) -> Option<Rate> {
-        let (first, last) = (self.looks.front()?, self.looks.back()?);
+        let (first, last) = (self.samples.front()?, self.samples.back()?);
         let seconds = last.at_ms.checked_sub(first.at_ms)? as f64 / 1000.0;
         let (was, is) = (first.counts.get(&node)?, last.counts.get(&node)?);
         let rate = |was: u64, is: u64| Some(is.checked_sub(was)? as f64 / seconds);
@@ -60,9 +61,9 @@ impl Rates {
         })
     }
 
-    /// Of all nodes whose rate is known.
+    /// The sum over all nodes whose rate is known.
     pub(super) fn total(&self) -> Option<Rate> {
-        let last = self.looks.back()?;
+        let last = self.samples.back()?;
         let rates = last.counts.keys().filter_map(|node| self.of(*node));
         rates.reduce(|a, b| Rate {
             accepted: a.accepted + b.accepted,
@@ -77,7 +78,7 @@ mod tests {
 
     use super::*;
 
-    fn look(now_ms: u64, nodes: &[(u64, u64, u64)]) -> StatusReply {
+    fn sample(now_ms: u64, nodes: &[(u64, u64, u64)]) -> StatusReply {
         let node = |(id, accepted, delivered): &(u64, u64, u64)| NodeStatus {
             id: *id,
             reachable: true,
@@ -103,22 +104,22 @@ mod tests {
     fn a_rate_is_of_the_last_seconds_and_unknown_where_a_node_started_again() {
         let mut rates = Rates::default();
         assert_eq!(rates.total(), None);
-        rates.add(&look(1000, &[(1, 100, 0), (2, 7, 7)]));
-        assert_eq!(rates.of(1), None, "one look is not enough");
-        rates.add(&look(3000, &[(1, 110, 4), (2, 7, 9)]));
+        rates.add(&sample(1000, &[(1, 100, 0), (2, 7, 7)]));
+        assert_eq!(rates.of(1), None, "one sample is not enough");
+        rates.add(&sample(3000, &[(1, 110, 4), (2, 7, 9)]));
         assert_eq!(rates.of(1), Some(rate(5.0, 2.0)));
         assert_eq!(rates.total(), Some(rate(5.0, 3.0)));
-        rates.add(&look(5000, &[(1, 0, 0), (2, 9, 9)]));
+        rates.add(&sample(5000, &[(1, 0, 0), (2, 9, 9)]));
         assert_eq!(rates.of(1), None);
         assert_eq!(rates.total(), Some(rate(0.5, 0.5)));
         // Only the last seconds count.
         for second in 0..20 {
-            rates.add(&look(6000 + second * 1000, &[(1, second, 0)]));
+            rates.add(&sample(6000 + second * 1000, &[(1, second, 0)]));
         }
         assert_eq!(rates.of(1), Some(rate(1.0, 0.0)));
         assert_eq!(rates.of(2), None);
         // A clock that jumps back gives no negative rate.
-        rates.add(&look(1, &[(1, 30, 0)]));
+        rates.add(&sample(1, &[(1, 30, 0)]));
         assert_eq!(rates.of(1), None);
     }
 }

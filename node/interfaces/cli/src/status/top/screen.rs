@@ -11,7 +11,6 @@ use super::rates::Rates;
 use crate::output::{self, Now};
 use crate::status::{self, text};
 
-/// The last line.
 const KEYS: &str = "q quit  space pause  ↑↓ PgUp PgDn domains";
 
 #[derive(Default)]
@@ -21,7 +20,7 @@ pub(super) struct Screen {
     /// Why the node did not answer. Then the data on the screen is old.
     error: Option<String>,
     is_paused: bool,
-    /// Domains above the first one on the screen.
+    /// The scroll position: the number of domains above the first visible one.
     above: usize,
 }
 
