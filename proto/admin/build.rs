@@ -5,13 +5,19 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    for file in ["ledger.proto", "admin.proto"] {
+    for file in ["ledger.proto", "report.proto", "admin.proto"] {
         println!("cargo:rerun-if-changed=../{file}");
     }
-    tonic_prost_build::configure()
-        .bytes(".")
+    let files = protox::compile(["admin.proto"], [".."])?;
+    let mut builder = tonic_prost_build::configure().bytes(".");
+    let reports = files.file.iter().filter(|it| it.name() == "report.proto");
+    for name in reports.flat_map(|it| &it.message_type).map(|it| it.name()) {
+        let path = format!("::holdfast_report_proto::{name}");
+        builder = builder.extern_path(format!(".holdfast.admin.v1.{name}"), path);
+    }
+    builder
         .extern_path(".holdfast.ledger.v1", "::holdfast_proto::ledger")
-        .compile_fds(protox::compile(["admin.proto"], [".."])?)?;
+        .compile_fds(files)?;
     let out = std::env::var("OUT_DIR")?;
     Ok(std::fs::write(Path::new(&out).join("roles.rs"), roles()?)?)
 }

@@ -1,4 +1,6 @@
-//! The operators' API: the messages and the service of `admin.proto`. Only the doors use it.
+//! The operators' API: the messages and the service of `admin.proto`.
+
+pub use holdfast_report_proto::*;
 
 include!(concat!(env!("OUT_DIR"), "/holdfast.admin.v1.rs"));
 

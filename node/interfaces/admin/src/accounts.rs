@@ -12,9 +12,9 @@ use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::change::{self, Change, hashed, parse};
 use holdfast_operations::accounts::{Enrolment, NewToken};
+use holdfast_reports::Pieces;
 
 use super::{Call, pages};
-use crate::Pieces;
 
 /// Accounts read from the state at a time.
 const PAGE: usize = 256;

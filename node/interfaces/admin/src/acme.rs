@@ -12,8 +12,8 @@ use holdfast_ledger::{Command, query};
 use holdfast_mail::Timestamp;
 use holdfast_net::authority;
 use holdfast_net::tls::Authorities;
-use holdfast_operations::acme::{Plan, TlsaRecords};
-use holdfast_operations::{Error, acme, is_no_rehearsal};
+use holdfast_operations::acme::{self, Plan, TlsaRecords};
+use holdfast_operations::{Error, is_no_rehearsal};
 
 use super::Call;
 

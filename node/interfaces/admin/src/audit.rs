@@ -3,9 +3,9 @@
 use holdfast_admin_proto as wire;
 use holdfast_ledger::query;
 use holdfast_operations::Error;
+use holdfast_reports::Pieces;
 
 use super::Call;
-use crate::Pieces;
 use crate::pages;
 
 /// Entries in one page. An entry has at most 13 kB, with the ids of all messages of a command, and gRPC clients accept

@@ -13,19 +13,15 @@ mod accounts;
 mod acme;
 mod audit;
 mod brand;
-pub mod domains;
-pub mod drills;
+mod domains;
+mod drills;
 mod error;
-pub mod events;
-pub mod mail;
+mod mail;
 pub mod members;
 mod notices;
 mod pages;
 mod plans;
-pub mod reports;
 mod service;
-pub mod status;
-pub mod trace;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -43,10 +39,9 @@ use holdfast_operations::{Error, Person};
 use tokio::sync::{mpsc, oneshot};
 
 use access::authentication::{Gate, Way};
-pub use error::text_for_operators;
 use members::missing_data::Missing;
-pub use status::copies::DAMAGED_COUNTED;
-pub use status::health::{is_joining, judge_for_older_node};
+
+pub use error::text_for_operators;
 
 /// A remote operator's connection that answers no ping has failed. Its long answers end.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(30);
@@ -91,9 +86,6 @@ pub struct Admin {
     pub authenticator: Arc<Authenticator>,
     pub surveys: Arc<Surveys>,
 }
-
-/// The answer of a call that comes in pieces. An error ends it.
-pub type Pieces<T> = mpsc::Receiver<Result<T, Error>>;
 
 impl Admin {
     /// Serves the API on the socket at `path` until the process ends. Fails if the socket cannot be made.
@@ -214,9 +206,4 @@ pub fn taken() -> Error {
         "this node belongs to a cluster already; nothing was changed\nfix: see `holdfast status`. If that cluster was \
          created by mistake, and has no other node and no mail: stop the node, empty its data_dir, start it, and join",
     )
-}
-
-/// Lower-case hexadecimal.
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

@@ -2,10 +2,9 @@
 
 use holdfast_ledger::KvError;
 use holdfast_operations::Error;
+use holdfast_reports::Pieces;
 use prost::Message;
 use tokio::sync::mpsc;
-
-use super::Pieces;
 
 /// Pages that are ready before the client has taken the one before.
 const PAGES_AHEAD: usize = 4;

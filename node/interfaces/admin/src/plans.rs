@@ -7,8 +7,9 @@ use holdfast_operations::domains::names;
 use holdfast_operations::provider::plans::{self, Wanted};
 use holdfast_operations::provider::usage;
 use holdfast_proto::with_plan_settings;
+use holdfast_reports::Pieces;
 
-use super::{Call, Pieces, domains, pages};
+use super::{Call, domains, pages};
 
 /// Domains whose usage is sent at a time.
 const PAGE: usize = 256;

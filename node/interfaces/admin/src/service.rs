@@ -3,22 +3,23 @@
 use futures::stream::{BoxStream, poll_fn};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_admin_proto::*;
+use holdfast_context::Cluster;
 use holdfast_ledger::{Brand, Command};
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::{cancellation, orders, retired};
 use holdfast_operations::domains::{change, recipient_source};
+use holdfast_reports::{drill, events, hex, status, trace};
 use tonic::{Request, Response, Status};
 
 use super::notices::Owner;
 use super::{
-    Admin, Call, NodeState, access, accounts, acme, audit, brand, domains, drills, error, events,
-    hex, mail, members, pages, plans, status, trace,
+    Admin, Call, NodeState, access, accounts, acme, audit, brand, domains, drills, error, mail,
+    members, pages, plans,
 };
 use crate::access::operator_tokens;
 use crate::domains::{recipients, route, setup, signing, source, verify_cache, zone};
 use crate::mail::{listing, message};
 use crate::members::{drain, replace, rotation, snapshot, transfer, upgrade};
-use crate::status::copies;
 
 /// Makes the service. A body has the [`Call`] and the request under the two names in front, and may use `?`.
 macro_rules! calls {
@@ -66,7 +67,7 @@ calls! {
     answers {
         status(Empty) -> StatusReply = any_status(call).await?;
         state_hash(Empty) -> StateHashReply = state_hash(call).await?;
-        check_bodies(Empty) -> CheckBodiesReply = copies::check(&call.cluster()?).await?;
+        check_bodies(Empty) -> CheckBodiesReply = check_bodies(&call.cluster()?).await?;
         init(InitRequest) -> InitReply = members::init(call).await?;
         invite(InviteRequest) -> InviteReply = members::invite(call, &it).await?;
         nodes_back(Empty) -> NodesBackReply = snapshot::nodes_back(call).await?;
@@ -74,7 +75,7 @@ calls! {
         node_name_use(NodeRequest) -> NameUse = zone::name_use(call, &it.node).await?;
         cluster_dns(ClusterDnsRequest) -> ClusterDnsReply = setup::cluster_dns(call, &it).await?;
 
-        drill_list(Empty) -> DrillList = drills::list(&call.cluster()?)?;
+        drill_list(Empty) -> DrillList = drill::list(&call.cluster()?)?;
         drill_stop(Empty) -> Drill = drills::stop(&call.cluster()?, &call.person).await?;
         drill_schedule_set(DrillSchedule) -> Empty = drills::set_schedule(&call.cluster()?, &call.person, it).await.map(empty)?;
 
@@ -184,7 +185,7 @@ calls! {
         deliver_pages(DeliverRequest) -> DeliverPagesStream<DeliverReply> =
             pages::ready(mail::in_pages(mail::deliver(call, it).await?));
         mail_trace_pages(MailTraceRequest) -> MailTracePagesStream<MailTraceReply> =
-            pages::ready(trace::in_pages(trace::trace(call.cluster()?, &it).await?));
+            pages::ready(mail::trace_in_pages(trace::trace(call.cluster()?, &it).await?));
     }
 }
 
@@ -214,5 +215,21 @@ async fn state_hash(call: &Call) -> Result<StateHashReply, Error> {
         applied: state.applied,
         rows: state.rows,
         hash: hex(&state.hash),
+    })
+}
+
+/// Reads all bodies of this node.
+async fn check_bodies(cluster: &Cluster) -> Result<CheckBodiesReply, Error> {
+    let checked = cluster
+        .check_bodies()
+        .await
+        .map_err(|error| Error::broken(format!("this node cannot check its bodies: {error}")))?;
+    Ok(CheckBodiesReply {
+        node_id: cluster.me().id.0,
+        applied: checked.applied,
+        good: checked.good,
+        hash: hex(&checked.hash),
+        bad: checked.bad,
+        first_bad: checked.first_bad.iter().map(ToString::to_string).collect(),
     })
 }

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Command, PERSON_NAME_OCTETS_MAX, Role, is_person_name, query};
-use holdfast_net::authority;
-use holdfast_net::authority::Authority;
+use holdfast_net::authority::{self, Authority};
 use holdfast_operations::Error;
 
 use super::Call;

@@ -13,22 +13,21 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
-use holdfast_ledger::{
-    Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, Refusal, Route, level, query,
-};
+use holdfast_ledger::{Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, Route, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::domains::change::{self, Change, Changed};
 use holdfast_operations::domains::check;
 use holdfast_operations::domains::contract::retired;
-use holdfast_operations::domains::explain::{self, BY_MX, REFUSED_MAX};
+use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX};
 use holdfast_operations::domains::lifetime::Shortened;
 use holdfast_operations::domains::names::{current_record, parse, parse_primary, record};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::self_service::Act;
 use holdfast_operations::{Error, erasure};
+use holdfast_reports::{Pieces, domain as report};
 
-use super::{Call, Pieces, pages};
+use super::{Call, pages};
 
 pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
     let problems = state.problems.iter().map(|it| wire::Problem {
@@ -46,6 +45,7 @@ pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::Domai
 
 fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError> {
     let mut domain = wire::Domain {
+        says: report::sentences(view, &summary)?,
         name: summary.name.own_name().to_string(),
         state: Some(state_to_wire(&summary.name, &summary.state)),
         primary: summary.primary,
@@ -70,10 +70,6 @@ fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError>
                 by_mx,
                 ..Route::default()
             }));
-            domain.says = vec![format!(
-                "A billing system has ordered it as {:?}.",
-                domain.reference
-            )];
             domain.proof = Some(setup::record(proof));
             return Ok(domain);
         }
@@ -86,7 +82,6 @@ fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError>
         lost_names: query::loss(view, name)?.map_or(0, |loss| loss.names),
         quota_used_messages: used.messages,
         quota_used_bytes: used.bytes,
-        says: explain::sentences(view, &record, Audience::Operator)?,
         refused_messages: query::refused(view, name, REFUSED_MAX)?.len() as u64,
         route: Some(route::to_wire(&query::route(view, name)?)),
         paused_until_ms: query::policy(view, name)?
@@ -125,9 +120,8 @@ fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupA
     }
 }
 
-pub async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
-    let summary = Summary::of(cluster, name).await;
-    let summary = summary.map_err(|error| retired::explain(cluster, name, error))?;
+pub(super) async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
+    let summary = report::summary(cluster, name).await?;
     // A running grace has the domain's whole queue read.
     Ok(cluster.read_long(|view| to_wire(view, summary)).await?)
 }
@@ -325,12 +319,9 @@ fn reader(
     }
 }
 
-pub fn outages(cluster: &Cluster, name: &str) -> Result<wire::OutageList, Error> {
-    if cluster.level() < level::EVENTS {
-        return Err(Refusal::NotFinalized.into());
-    }
-    let all = query::outages(&cluster.view(), &record(cluster, name)?.name)?;
-    let outages = all.into_iter().rev().map(|it| wire::Outage {
+pub(super) fn outages(cluster: &Cluster, name: &str) -> Result<wire::OutageList, Error> {
+    let all = report::outages(cluster, name)?;
+    let outages = all.into_iter().map(|it| wire::Outage {
         since_ms: it.since.0,
         until_ms: it.until.map_or(0, |until| until.0),
         down_ms: it.downtime(now()).as_millis() as u64,

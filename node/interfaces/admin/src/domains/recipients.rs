@@ -4,10 +4,11 @@ use holdfast_admin_proto as wire;
 use holdfast_ledger::{KvError, KvRead, Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::Error;
-use holdfast_operations::domains::recipients::{Change, Changed};
-use holdfast_operations::domains::{names, recipients};
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::recipients::{self, Change, Changed};
+use holdfast_reports::Pieces;
 
-use crate::{Call, Pieces, pages};
+use crate::{Call, pages};
 
 /// Names sent at a time.
 const PAGE: usize = 1_000;

@@ -4,8 +4,9 @@ use holdfast_admin_proto as wire;
 use holdfast_ledger::Source;
 use holdfast_operations::Error;
 use holdfast_operations::domains::recipient_source::change::{self, NewSource, Shown};
+use holdfast_reports::hex;
 
-use crate::{Call, domains, hex};
+use crate::{Call, domains};
 
 pub(crate) async fn set(
     call: &Call,

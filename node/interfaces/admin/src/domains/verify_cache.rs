@@ -5,8 +5,9 @@ use holdfast_cluster::now;
 use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::{names, recipients};
+use holdfast_reports::Pieces;
 
-use crate::{Call, Pieces, pages};
+use crate::{Call, pages};
 
 /// Names sent at a time.
 const PAGE: usize = 500;

@@ -7,16 +7,17 @@ use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, q
 use holdfast_mail::{Domain, Envelope};
 use holdfast_operations::mail_search::{Found, Listed, State, Walk};
 use holdfast_operations::{Error, mail_action};
+use holdfast_reports::{Pieces, status};
 use tokio::sync::mpsc;
 
 use super::PAGE;
-use crate::{Pieces, mail, status};
+use crate::mail;
 
 /// A search reports its progress after so many messages.
 const PROGRESS_EVERY: u64 = 10_000;
 
 /// The selected mail of one domain or of all. In each domain, the oldest comes first.
-pub async fn list(
+pub(crate) async fn list(
     cluster: Cluster,
     request: &wire::MailListRequest,
 ) -> Result<Pieces<wire::Mail>, Error> {

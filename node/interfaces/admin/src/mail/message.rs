@@ -12,11 +12,13 @@ use holdfast_mail::{
     BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof, Recipient, Ret,
 };
 use holdfast_message::{Header, Mailbox};
-use holdfast_operations::mail_search::Listed;
-use holdfast_operations::{Error, mail_search};
+use holdfast_operations::Error;
+use holdfast_operations::mail_search::{self, Listed};
+use holdfast_reports::trace::message_id;
+use holdfast_reports::{hex, status};
 
 use super::listing;
-use crate::{Call, hex, mail, status};
+use crate::{Call, mail};
 
 /// How long another node may take to send the message's header.
 const HEADER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -26,7 +28,7 @@ const VALUE_CHARS_MAX: usize = 1000;
 
 pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Error> {
     let cluster = call.cluster()?;
-    let id = mail::id(text)?;
+    let id = message_id(text)?;
     let view = cluster.view();
     let finished = query::finished_message(&view, id)?;
     let Some(envelope) = query::envelope(&view, id)? else {

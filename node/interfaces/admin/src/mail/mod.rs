@@ -1,6 +1,6 @@
 //! What operators do with mail, and how they select it.
 
-pub mod listing;
+pub(crate) mod listing;
 pub(crate) mod message;
 
 use std::collections::BTreeSet;
@@ -14,6 +14,7 @@ use holdfast_operations::domains::names;
 use holdfast_operations::mail_action::{self, Action, Selection};
 use holdfast_operations::mail_search::{self, Found, State, Walk, Wanted};
 use holdfast_operations::{Error, is_no_rehearsal};
+use holdfast_reports::trace::message_id;
 
 use super::{Call, pages};
 
@@ -83,7 +84,7 @@ fn named(
 ) -> Result<Vec<MessageId>, Error> {
     let view = cluster.view();
     let known = |text: &String| {
-        let id = id(text)?;
+        let id = message_id(text)?;
         let is_open = !mail_search::places(&view, id)?.is_empty();
         let is_finished = !query::finished_message(&view, id)?.is_empty();
         if is_open || is_finished && may_be_finished {
@@ -98,14 +99,6 @@ fn named(
         }
     };
     ids.iter().map(known).collect()
-}
-
-pub(super) fn id(text: &str) -> Result<MessageId, Error> {
-    text.parse::<MessageId>().map_err(|_| {
-        Error::wrong(format!(
-            "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
-        ))
-    })
 }
 
 /// The cluster does not have the message.
@@ -258,4 +251,17 @@ pub(super) fn in_pages(reply: wire::DeliverReply) -> Vec<wire::DeliverReply> {
         domains,
     };
     pages::cut(reply.domains).into_iter().map(page).collect()
+}
+
+/// A trace in pages. The last page says what may be missing.
+pub(super) fn trace_in_pages(mut reply: wire::MailTraceReply) -> Vec<wire::MailTraceReply> {
+    let story = pages::cut(std::mem::take(&mut reply.story));
+    let page = |story| wire::MailTraceReply {
+        story,
+        now_ms: reply.now_ms,
+        ..wire::MailTraceReply::default()
+    };
+    let mut pages: Vec<_> = story.into_iter().map(page).collect();
+    pages.push(reply);
+    pages
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use holdfast_admin_proto as wire;
-use holdfast_cluster::membership::{Fitness, Unfit};
-use holdfast_cluster::{Duties, membership};
+use holdfast_cluster::Duties;
+use holdfast_cluster::membership::{self, Fitness, Unfit};
 use holdfast_context::Cluster;
 use holdfast_ledger::Command;
 use holdfast_mail::NodeId;

@@ -18,9 +18,10 @@ use holdfast_context::Cluster;
 use holdfast_mail::NodeId;
 use holdfast_operations::Error;
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_reports::{hex, status};
 use tokio::sync::{mpsc, oneshot};
 
-use super::{Call, MembershipRequest, hex, status};
+use super::{Call, MembershipRequest};
 use progress::{Reporter, Steps};
 
 /// How long an invitation is valid when the operator does not say.

@@ -3,9 +3,8 @@
 use holdfast_admin_proto as wire;
 use holdfast_mail::NodeId;
 use holdfast_operations::Error;
+use holdfast_reports::Pieces;
 use tokio::sync::mpsc;
-
-use crate::Pieces;
 
 /// The last step has `done` set. A failure ends the steps.
 pub(crate) type Steps = Pieces<wire::Progress>;

@@ -1,8 +1,7 @@
 //! `holdfast node replace`: finds the nodes, and reports the progress.
 
 use holdfast_admin_proto as wire;
-use holdfast_cluster::membership::replace;
-use holdfast_cluster::membership::replace::{Plan, Stage};
+use holdfast_cluster::membership::replace::{self, Plan, Stage};
 use holdfast_context::Cluster;
 use holdfast_ledger::query;
 use holdfast_mail::NodeId;

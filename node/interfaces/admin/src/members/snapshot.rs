@@ -6,9 +6,10 @@ use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, level, query};
 use holdfast_operations::{Error, is_no_rehearsal};
+use holdfast_reports::Pieces;
 use tokio::sync::mpsc;
 
-use crate::{Call, Pieces};
+use crate::Call;
 
 /// Octets of one piece.
 const PIECE_BYTES: usize = 256 << 10;

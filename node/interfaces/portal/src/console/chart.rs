@@ -1,9 +1,8 @@
 //! Accepted and delivered messages over time, as pairs of bars in SVG. The labels are HTML, so that they keep their size
 //! on a phone.
 
-use holdfast_mail::readable::grouped;
-
 use askama::Template;
+use holdfast_mail::readable::grouped;
 
 /// The room of a pair of bars, and the height of the chart, in units of the SVG.
 const SLOT: usize = 10;

@@ -5,19 +5,24 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use holdfast_admin::domains;
-use holdfast_admin::mail::listing;
-use holdfast_admin::reports::plain;
-use holdfast_admin_proto::{self as wire, MailListRequest};
+use holdfast_cluster::now;
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::readable::{bytes, count, grouped};
+use holdfast_mail::readable::{bytes, count, grouped, span_in_words};
+use holdfast_mail::{Advised, Domain};
 use holdfast_operations::Error;
-use holdfast_operations::domains::state::{Colour, Kind};
+use holdfast_operations::domains::explain::REFUSED_MAX;
+use holdfast_operations::domains::names;
+use holdfast_operations::domains::state::{self, Audience};
+use holdfast_operations::domains::summary::{Stage, Summary};
+use holdfast_operations::mail_search::{Found, Walk, Wanted};
+use holdfast_reports::{domain as report, plain};
 
 use super::Console;
 use super::markdown::Prose;
-use super::page::{Answer, Frame, Refusal, age, encoded, label, lasting, moment, render};
+use super::page::{Answer, Frame, Refusal, age, encoded, label, moment, render};
 use super::session::SignedIn;
+use super::trace::{recipients, sender};
 
 /// Messages, and outages, that are listed.
 const ROWS_MAX: usize = 20;
@@ -27,7 +32,7 @@ const ROWS_MAX: usize = 20;
 struct Page {
     frame: Frame,
     name: String,
-    colour: String,
+    colour: &'static str,
     state: String,
     problems: Vec<Problem>,
     facts: Vec<(&'static str, String)>,
@@ -71,119 +76,124 @@ pub(super) async fn show(
     who: SignedIn,
     Path(name): Path<String>,
 ) -> Answer {
-    let domain = match domains::get(&console.cluster, &name).await {
+    let domain = match report::summary(&console.cluster, &name).await {
         Ok(domain) => domain,
         Err(error) if error.kind == holdfast_operations::Kind::NotFound => {
-            let text = format!(
-                "{name} is not a customer's domain\nfix: if customers send mail to it, or it is a host of a customer, \
-                 look for its mail under Trace"
+            let text = Advised::new(
+                format!("{name} is not a customer's domain"),
+                "if customers send mail to it, or it is a host of a customer, look for its mail under Trace",
             );
-            return Err(Refusal::new(StatusCode::NOT_FOUND, &text));
+            return Err(Refusal::new(StatusCode::NOT_FOUND, text));
         }
         Err(error) => return Err(error.into()),
     };
-    let outages = match domains::outages(&console.cluster, &name) {
+    let outages = match report::outages(&console.cluster, &name) {
         // A domain that is only ordered has no outages. Nor has a cluster whose upgrade is not finalized.
         Err(error) if error.reason.is_some() => Vec::new(),
-        list => list?.outages,
+        list => list?,
     };
-    let mail = match domain.held_messages {
+    let name = domain.name.own_name().to_string();
+    let mail = match domain.open.messages {
         0 => Vec::new(),
-        _ => open_mail(&console, &domain.name).await?,
+        _ => open_mail(&console, &name).await?,
     };
-    let state = domain.state.clone().unwrap_or_default();
-    render(&Page {
-        frame: Frame::of(&who, "/domains"),
-        name: to_unicode(&domain.name).into_owned(),
-        state: label(&state.word),
-        problems: state.problems.iter().map(problem).collect(),
-        colour: state.colour,
-        facts: facts(&domain),
-        says: domain
-            .says
-            .iter()
-            .map(|it| Prose::with_commands(it))
-            .collect(),
-        trace: format!("/trace?to={}", encoded(&format!("@{}", domain.name))),
-        mail: mail.into_iter().map(message).collect(),
-        outages: outages.iter().take(ROWS_MAX).map(outage).collect(),
-    })
+    let page = console.cluster.read_long(move |view| {
+        let problems = domain.state.problems.iter();
+        Ok(Page {
+            frame: Frame::of(&who, "/domains"),
+            name: to_unicode(&name).into_owned(),
+            state: label(domain.state.word()),
+            problems: problems.map(|it| problem(&domain.name, it)).collect(),
+            colour: domain.state.colour().word(),
+            facts: facts(view, &domain)?,
+            says: report::sentences(view, &domain)?
+                .iter()
+                .map(|it| Prose::with_commands(it))
+                .collect(),
+            trace: format!("/trace?to={}", encoded(&format!("@{name}"))),
+            mail,
+            outages: outages.iter().take(ROWS_MAX).map(outage).collect(),
+        })
+    });
+    render(&page.await?)
 }
 
-async fn open_mail(console: &Console, domain: &str) -> Result<Vec<wire::Mail>, Error> {
-    let request = MailListRequest {
-        domain: domain.to_owned(),
-        limit: ROWS_MAX as u64,
-        ..MailListRequest::default()
-    };
-    let mut rows = listing::list(console.cluster.clone(), &request).await?;
-    let mut all = Vec::new();
-    while let Some(row) = rows.recv().await {
-        all.push(row?);
+async fn open_mail(console: &Console, domain: &str) -> Result<Vec<Mail>, Error> {
+    let cluster = &console.cluster;
+    let mut walk = Walk::new(Wanted::default(), Some(names::parse(cluster, domain)?));
+    let mut rows = Vec::new();
+    while rows.len() < ROWS_MAX
+        && let Some(page) = walk.next_in(cluster, ROWS_MAX - rows.len()).await?
+    {
+        rows.extend(page.iter().filter_map(message));
     }
-    Ok(all)
+    rows.truncate(ROWS_MAX);
+    Ok(rows)
 }
 
-fn facts(domain: &wire::Domain) -> Vec<(&'static str, String)> {
-    let plan = if domain.plan.is_empty() {
-        "None"
-    } else {
-        &domain.plan
+fn facts(view: &dyn KvRead, domain: &Summary) -> Result<Vec<(&'static str, String)>, KvError> {
+    let plan = match domain.plan.as_str() {
+        "" => "None",
+        plan => plan,
     };
-    let open = count(domain.held_messages, "message");
+    let refused = match &domain.stage {
+        Stage::Proven(record) => query::refused(view, &record.name, REFUSED_MAX)?.len(),
+        Stage::Ordered(_) => 0,
+    };
+    let open = count(domain.open.messages, "message");
     let mut facts = vec![
         ("Primary", domain.primary.clone()),
         ("Plan", plan.to_owned()),
-        ("Open mail", format!("{open}, {}", bytes(domain.held_bytes))),
-        ("Refused", count(domain.refused_messages, "message")),
-        ("Added", format!("{} UTC", moment(domain.created_at_ms))),
+        ("Open mail", format!("{open}, {}", bytes(domain.open.bytes))),
+        ("Refused", count(refused as u64, "message")),
+        ("Added", format!("{} UTC", moment(domain.created_at.0))),
     ];
     facts.extend((!domain.reference.is_empty()).then(|| ("Order", plain(&domain.reference))));
-    facts
+    Ok(facts)
 }
 
-fn problem(problem: &wire::Problem) -> Problem {
-    let known = Kind::WORDS
-        .into_iter()
-        .find(|(word, _)| *word == problem.word);
+fn problem(domain: &Domain, problem: &state::Problem) -> Problem {
+    let since = problem.since.filter(|since| since.0 > 0);
     Problem {
-        colour: known.map_or(Colour::Grey, |(_, colour)| colour).word(),
-        name: label(&problem.word),
-        age: if problem.since_ms > 0 {
-            age(problem.since_ms)
-        } else {
-            String::new()
-        },
-        what: Prose::with_commands(&problem.what),
-        fix: Prose::with_commands(&problem.fix),
+        colour: problem.kind.colour().word(),
+        name: label(problem.kind.word()),
+        age: since.map(|since| age(since.0)).unwrap_or_default(),
+        what: Prose::with_commands(&problem.kind.what(now())),
+        fix: Prose::with_commands(&problem.kind.fix(domain, Audience::Operator)),
     }
 }
 
-fn message(mail: wire::Mail) -> Mail {
-    Mail {
-        received: moment(mail.received_at_ms),
-        from: super::trace::sender(&mail.reverse_path),
-        to: super::trace::recipients(&mail.recipients),
-        state: match mail.state.as_str() {
-            "held" => "Queued".to_owned(),
-            "kept back" => "On hold".to_owned(),
-            state => label(state),
-        },
-        reply: plain(&mail.last_reply),
-        id: mail.id,
-    }
+fn message(found: &Found) -> Option<Mail> {
+    let (envelope, to, state, reply) = match found {
+        Found::Mail { mail, .. } => {
+            let to = Vec::from_iter(mail.recipients());
+            (&mail.envelope, to, mail.state.word(), &mail.row.last_reply)
+        }
+        Found::Notification {
+            report, envelope, ..
+        } => {
+            let to = envelope.recipients.iter().map(|to| to.address.to_string());
+            (envelope, to.collect(), "notification", &report.last_reply)
+        }
+        Found::Finished { .. } => return None,
+    };
+    Some(Mail {
+        id: envelope.id.to_string(),
+        received: moment(envelope.received_at.0),
+        from: sender(envelope.reverse_path.as_str()),
+        to: recipients(&to),
+        state: label(state),
+        reply: plain(reply),
+    })
 }
 
-fn outage(outage: &wire::Outage) -> Outage {
-    let so_far = if outage.until_ms == 0 { " so far" } else { "" };
+fn outage(outage: &holdfast_ledger::Outage) -> Outage {
+    let so_far = outage.until.map_or(" so far", |_| "");
+    let [delivered, all] = [outage.delivered, outage.messages()].map(grouped);
     Outage {
-        since: moment(outage.since_ms),
-        lasted: format!("{}{so_far}", lasting(outage.down_ms)),
-        mail: format!(
-            "{} of {}",
-            grouped(outage.delivered),
-            grouped(outage.messages)
-        ),
+        since: moment(outage.since.0),
+        lasted: format!("{}{so_far}", span_in_words(outage.downtime(now()))),
+        mail: format!("{delivered} of {all}"),
         why: plain(&outage.why),
     }
 }

@@ -7,15 +7,14 @@ use askama::Template;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect};
-use holdfast_admin::drills;
-use holdfast_admin::reports::drill::{RATE, figures, plan, seconds, state_word};
-use holdfast_admin::reports::plain;
-use holdfast_admin_proto::{Drill, DrillRunRequest, DrillSchedule};
 use holdfast_config::notation;
+use holdfast_ledger::drill::{DrillKind, DrillPlan, DrillVerdict};
 use holdfast_ledger::members::drill::{KINDS, kind};
-use holdfast_operations::Error;
-use holdfast_operations::drill::plan::{cuts_off, takes_node};
+use holdfast_operations::drill::control;
+use holdfast_operations::drill::plan::{DrillRequest, cuts_off, takes_node};
 use holdfast_proto::ledger::DrillReport;
+use holdfast_reports::drill::{self, RATE, figures, plan, seconds, state_word};
+use holdfast_reports::{Drill, DrillSchedule, plain};
 
 use super::Console;
 use super::chart::{Chart, Flow};
@@ -94,7 +93,7 @@ struct Report {
 }
 
 pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
-    let (known, members) = (drills::list(&console.cluster)?, console.cluster.members());
+    let (known, members) = (drill::list(&console.cluster)?, console.cluster.members());
     render(&List {
         frame: Frame::of(&who, "/drills"),
         kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
@@ -110,7 +109,7 @@ pub(super) async fn report(
     who: SignedIn,
     Path(id): Path<String>,
 ) -> Answer {
-    let drill = drills::list(&console.cluster)?
+    let drill = drill::list(&console.cluster)?
         .drills
         .into_iter()
         .find(|it| it.id == id);
@@ -143,19 +142,19 @@ pub(super) async fn ask(
     who: SignedIn,
     Query(mut asked): Query<Asked>,
 ) -> Answer {
-    let drill = run(&console, &who, &asked, true).await?;
-    asked.target = match (kind(&drill.kind), drill.nodes.first()) {
-        (Some(kind), Some(node)) if takes_node(kind) => format!("node:{node}"),
+    let planned = prepare(&console, &who, &asked).await?;
+    let drill = drill::planned(&console.cluster, &planned);
+    asked.target = match drill.nodes.first() {
+        Some(node) if takes_node(planned.kind()) => format!("node:{node}"),
         _ if !drill.region.is_empty() => format!("region:{}", drill.region),
         _ => String::new(),
     };
-    let is_cut_off = kind(&drill.kind).is_some_and(cuts_off);
     render(&Question {
         frame: Frame::of(&who, "/drills"),
         asked,
         title: title(&drill),
         plan: plan(&drill, &lasting(drill.duration_ms)),
-        fails_here: is_cut_off && drill.nodes.contains(&who.node),
+        fails_here: cuts_off(planned.kind()) && drill.nodes.contains(&who.node),
     })
 }
 
@@ -166,48 +165,31 @@ pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -
         target: field("target"),
         duration: field("duration"),
     };
-    let drill = run(&console, &posted.who, &asked, false).await?;
+    let planned = prepare(&console, &posted.who, &asked).await?;
+    let id = control::begin(&console.cluster, &posted.who.person(), planned).await?;
+    let drill = drill::find(&console.cluster, id)?;
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
 }
 
 pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
     posted.who.may_act()?;
-    let drill = drills::stop(&console.cluster, &posted.who.person()).await?;
+    let drill = control::stop(&console.cluster, &posted.who.person()).await?;
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
 }
 
-/// Returns when the drill has begun.
-async fn run(
-    console: &Console,
-    who: &SignedIn,
-    asked: &Asked,
-    dry_run: bool,
-) -> Result<Drill, Refusal> {
+async fn prepare(console: &Console, who: &SignedIn, asked: &Asked) -> Result<DrillPlan, Refusal> {
     who.may_act()?;
     let wrong =
         |why: notation::NoSpan| Problem::Wrong(why.or("the duration is not a time such as 5m"));
-    let duration = notation::span(&asked.duration).map_err(wrong)?;
-    let target = |prefix: &str| {
-        asked
-            .target
-            .strip_prefix(prefix)
-            .unwrap_or_default()
-            .to_owned()
-    };
-    let request = DrillRunRequest {
-        kind: asked.kind.clone(),
-        region: target("region:"),
-        node: target("node:"),
-        duration_ms: u64::try_from(duration.as_millis()).unwrap_or(u64::MAX),
+    let target = |prefix: &str| asked.target.strip_prefix(prefix).unwrap_or_default();
+    let request = DrillRequest {
+        kind: kind(&asked.kind).unwrap_or(DrillKind::Unspecified),
+        region: target("region:").to_owned(),
+        node: target("node:").to_owned(),
+        lasts: notation::span(&asked.duration).map_err(wrong)?,
         rate: RATE,
-        dry_run,
     };
-    let mut changes = drills::run(console.cluster.clone(), &who.person(), request).await?;
-    let first = changes.recv().await;
-    let unknown = || {
-        Error::unavailable("it is not known whether the drill has begun: see the list of drills")
-    };
-    Ok(first.ok_or_else(unknown)??)
+    Ok(control::prepare(&console.cluster, &request).await?)
 }
 
 /// `Region loss: eu`
@@ -220,19 +202,19 @@ fn title(drill: &Drill) -> String {
 }
 
 fn summary(drill: &Drill) -> Summary {
-    let (report, result) = (drill.report.as_ref(), state_word(drill));
+    let report = drill.report.as_ref();
     let unknown = || "–".to_owned();
     Summary {
         id: drill.id.clone(),
         title: title(drill),
         began: moment(drill.began_at_ms),
-        colour: match result {
-            "passed" => "green",
-            "failed" => "red",
+        colour: match report.map(DrillReport::verdict) {
+            Some(DrillVerdict::Passed) => "green",
+            Some(DrillVerdict::Failed) => "red",
             _ if drill.under_way => "yellow",
             _ => "grey",
         },
-        result: capital(result),
+        result: capital(state_word(drill)),
         gap: report
             .and_then(|it| it.accept_gap_ms)
             .map_or_else(unknown, seconds),

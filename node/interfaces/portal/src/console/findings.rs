@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::State;
-use holdfast_admin::events::events;
-use holdfast_admin_proto::Event;
 use holdfast_cluster::now;
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::grouped;
 use holdfast_operations::Error;
+use holdfast_reports::Event;
+use holdfast_reports::events::events;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout};
 

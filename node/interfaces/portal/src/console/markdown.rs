@@ -1,8 +1,7 @@
 //! Reads the part of Markdown that the runbooks use. The templates escape all text.
 
 use askama::Template;
-
-use holdfast_admin::reports::plain;
+use holdfast_reports::plain;
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Block {

@@ -2,10 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_admin::is_joining;
-use holdfast_admin::reports::plain;
-use holdfast_admin_proto::NodeStatus;
 use holdfast_mail::readable::{bytes, count, grouped};
+use holdfast_reports::status::is_joining;
+use holdfast_reports::{NodeStatus, plain};
 
 use super::page::capital;
 
@@ -20,6 +19,7 @@ pub(super) struct Node {
     pub(super) name: String,
     pub(super) smtp_name: String,
     pub(super) role: String,
+    pub(super) is_leader: bool,
     pub(super) colour: &'static str,
     pub(super) state: &'static str,
     /// Why it does not answer. Then the fields below are not known.
@@ -70,6 +70,7 @@ impl Node {
             name: node.name.clone(),
             smtp_name: node.smtp_name.clone(),
             role: capital(&node.role),
+            is_leader: node.role == "leader",
             colour,
             state,
             silent: (!node.reachable).then(|| plain(&node.error)),

@@ -4,13 +4,13 @@ use std::sync::Arc;
 
 use askama::Template;
 use axum::extract::{Query, State};
-use holdfast_admin::reports::plain;
-use holdfast_admin_proto::{DomainStatus, StatusReply};
 use holdfast_cluster::now;
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{bytes, count, grouped};
+use holdfast_reports::status::{self, Health, Verdict};
+use holdfast_reports::{DomainStatus, StatusReply, plain};
 
 use super::chart::Chart;
 use super::domains::{self, Facet};
@@ -70,12 +70,12 @@ pub(super) async fn show(
     who: SignedIn,
     Query(asked): Query<Asked>,
 ) -> Answer {
-    let status = holdfast_admin::status::status(&console.cluster, &console.surveys);
+    let status = status::with_health(&console.cluster, &console.surveys);
     let (status, findings) = tokio::join!(status, console.finder.recent());
-    let status = status?;
+    let (status, health) = status?;
     let period = PERIODS.into_iter().find(|it| it.word == asked.period);
     let period = period.unwrap_or(PERIODS[0]);
-    let (colour, headline, health) = health(&status);
+    let (colour, headline, health) = banner(&status, health);
     let survey = console.surveys.last();
     let more = status.domains.len().saturating_sub(QUEUES_SHOWN) as u64 + status.domains_more;
     render(&Page {
@@ -113,20 +113,20 @@ pub(super) async fn show(
 }
 
 /// The colour, a headline, and the sentences of `holdfast status`.
-fn health(status: &StatusReply) -> (&'static str, &'static str, String) {
-    let (colour, headline, says) = match status.health.split_once(' ') {
+fn banner(status: &StatusReply, health: Health) -> (&'static str, &'static str, String) {
+    let all = health.to_string();
+    match health.verdict {
         // The other nodes may have one.
-        _ if !status.quorum => ("red", "This node has no quorum", &*status.health),
-        _ if status.stalled || status.no_room => ("red", "No mail is accepted", &*status.health),
-        Some(("Healthy.", rest)) => ("green", "The cluster is healthy", rest),
-        Some(("Works.", rest)) => ("yellow", "The cluster works", rest),
-        _ => (
+        _ if !status.quorum => ("red", "This node has no quorum", all),
+        _ if status.stalled || status.no_room => ("red", "No mail is accepted", all),
+        Verdict::Healthy => ("green", "The cluster is healthy", health.details),
+        Verdict::NoSpare => ("yellow", "The cluster works", health.details),
+        Verdict::Impaired => (
             "yellow",
             "The cluster accepts mail, and needs attention",
-            &*status.health,
+            all,
         ),
-    };
-    (colour, headline, says.to_owned())
+    }
 }
 
 fn figures(status: &StatusReply) -> [Figure; 4] {

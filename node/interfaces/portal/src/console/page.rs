@@ -6,12 +6,12 @@ use std::time::Duration;
 use askama::Template;
 use axum::http::{StatusCode, header};
 use axum::response::{Html, IntoResponse, Redirect, Response};
-use holdfast_admin::reports::plain;
 use holdfast_cluster::now;
 use holdfast_ledger::KvError;
-use holdfast_mail::Timestamp;
 use holdfast_mail::readable::span_in_words;
+use holdfast_mail::{Advised, Timestamp};
 use holdfast_operations::{Error, Kind};
+use holdfast_reports::plain;
 
 use super::session::SignedIn;
 use crate::web::{self, FOR_EVER, Problem, with_retry};
@@ -110,8 +110,9 @@ pub(super) struct Refusal {
 }
 
 impl Refusal {
-    pub(super) fn new(status: StatusCode, text: &str) -> Self {
-        let lines = text.split("\nfix: ").map(sentence).collect();
+    pub(super) fn new(status: StatusCode, text: impl Into<Advised>) -> Self {
+        let Advised { why, fix } = text.into();
+        let lines = [why].iter().chain(&fix).map(|it| sentence(it)).collect();
         Self { status, lines }
     }
 
@@ -127,7 +128,7 @@ impl Refusal {
 
 impl From<Problem> for Refusal {
     fn from(problem: Problem) -> Self {
-        Self::new(problem.status(), &problem.text())
+        Self::new(problem.status(), problem.text())
     }
 }
 
@@ -143,16 +144,16 @@ impl From<Error> for Refusal {
         let code = match error.kind {
             Kind::NotFound => StatusCode::NOT_FOUND,
             Kind::Wrong => StatusCode::UNPROCESSABLE_ENTITY,
-            Kind::Conflict => StatusCode::CONFLICT,
+            Kind::Conflict | Kind::NotFetched => StatusCode::CONFLICT,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
         let text = match error.reason {
             Some(holdfast_ledger::Refusal::DrillUnderWay) => {
-                format!("{error}\nfix: wait for its end, or stop it under Drills")
+                Advised::new(error.why, "wait for its end, or stop it under Drills")
             }
-            _ => holdfast_admin::text_for_operators(&error),
+            _ => error.for_operators(),
         };
-        Self::new(code, &text)
+        Self::new(code, text)
     }
 }
 
@@ -242,7 +243,7 @@ mod tests {
 
     #[test]
     fn the_advice_of_an_operation_is_a_sentence_of_its_own() {
-        let refusal = Refusal::from(Error::conflict("n2 is drained\nfix: repair it"));
+        let refusal = Refusal::from(Error::conflict("n2 is drained").operator_fix("repair it"));
         assert_eq!(refusal.status, StatusCode::CONFLICT);
         assert_eq!(refusal.lines, ["n2 is drained.", "Repair it."]);
     }

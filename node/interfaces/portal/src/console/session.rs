@@ -13,7 +13,7 @@ use holdfast_ledger::customers::account::{Account, AccountChange};
 use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Person;
 use holdfast_operations::accounts::{
-    Attempt, Door, NotSignedIn, SESSION_TIME, Session, SessionKey,
+    Attempt, Interface, NotSignedIn, SESSION_TIME, Session, SessionKey,
 };
 use holdfast_operations::audit::commit;
 use tokio::time::Instant;
@@ -153,7 +153,7 @@ pub(super) async fn sign_in(
         password: fields.exact("password"),
         code: fields.get("code"),
         from,
-        door: Door::Console,
+        interface: Interface::Console,
     };
     let account = console
         .authenticator
@@ -199,7 +199,7 @@ pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted
     };
     let text =
         format!("This browser is signed out, but the account's other sessions may go on: {why}");
-    let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, &text);
+    let refusal = Refusal::new(StatusCode::SERVICE_UNAVAILABLE, text);
     with_cookie("", Duration::ZERO, refusal)
 }
 

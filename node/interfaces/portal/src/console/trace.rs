@@ -6,9 +6,8 @@ use std::sync::Arc;
 use askama::Template;
 use axum::extract::{Query, State};
 use axum::response::IntoResponse;
-use holdfast_admin::reports::{plain, trace};
-use holdfast_admin_proto::{MailTraceReply, MailTraceRequest, Traced};
 use holdfast_mail::readable::{bytes, grouped};
+use holdfast_reports::{MailTraceReply, MailTraceRequest, Traced, plain, trace};
 
 use super::Console;
 use super::page::{Answer, Frame, Refusal, capital, moment, render};
@@ -85,7 +84,7 @@ pub(super) async fn show(
         return render(&page);
     };
     let is_one = !request.ids.is_empty();
-    match holdfast_admin::trace::trace(console.cluster.clone(), &request).await {
+    match trace::trace(console.cluster.clone(), &request).await {
         Ok(reply) => {
             page.fill(&reply, is_one);
             render(&page)

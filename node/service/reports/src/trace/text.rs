@@ -1,9 +1,9 @@
 //! The history of a message in words.
 
-use holdfast_admin_proto::{MailTraceReply, Traced};
 use holdfast_mail::readable::count;
+use holdfast_report_proto::{MailTraceReply, Traced};
 
-use super::plain;
+use crate::plain;
 
 /// Says what may be missing. `narrow` says how to ask for less.
 #[must_use]

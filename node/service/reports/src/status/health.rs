@@ -1,16 +1,66 @@
 //! What the cluster can lose, and the sentences of `holdfast status` about its health.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
-use holdfast_admin_proto as wire;
 use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
 use holdfast_ledger::level;
 use holdfast_mail::readable::count;
+use holdfast_report_proto as report;
+
+pub struct Health {
+    pub verdict: Verdict,
+    /// Whole sentences.
+    pub details: String,
+}
+
+#[derive(Clone, Copy)]
+pub enum Verdict {
+    Healthy,
+    /// Nothing is wrong, but no node may fail.
+    NoSpare,
+    /// The details begin with what is wrong.
+    Impaired,
+}
+
+impl Health {
+    pub(super) fn impaired(details: String) -> Self {
+        let verdict = Verdict::Impaired;
+        Self { verdict, details }
+    }
+
+    /// Mail that expired without a bounce needs an operator, because its sender does not know of the loss.
+    pub(super) fn add_missed(&mut self, missed: u64) {
+        let says = format!(
+            "{} expired, and no sender was notified (holdfast mail list --missed).",
+            count(missed, "message")
+        );
+        self.add_concern((missed > 0).then_some(says));
+    }
+
+    pub(super) fn add_concern(&mut self, what: Option<String>) {
+        let Some(what) = what else { return };
+        *self = Self::impaired(match self.verdict {
+            Verdict::Impaired => format!("{} Needs attention: {what}", self.details),
+            _ => format!("Needs attention: {what} {}", self.details),
+        });
+    }
+}
+
+impl fmt::Display for Health {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.verdict {
+            Verdict::Healthy => write!(f, "Healthy. {}", self.details),
+            Verdict::NoSpare => write!(f, "Works. {}", self.details),
+            Verdict::Impaired => f.write_str(&self.details),
+        }
+    }
+}
 
 /// Fills in `current` and `spare` if the node that has answered is of a release without these fields.
-pub fn judge_for_older_node(status: &mut wire::StatusReply) {
+pub fn judge_for_older_node(status: &mut report::StatusReply) {
     let is_older =
-        |node: &wire::NodeStatus| node.id == status.node_id && node.level < level::BLOCKS;
+        |node: &report::NodeStatus| node.id == status.node_id && node.level < level::BLOCKS;
     if !status.nodes.iter().any(is_older) || status.nodes.iter().any(|node| node.current) {
         return;
     }
@@ -22,17 +72,17 @@ pub fn judge_for_older_node(status: &mut wire::StatusReply) {
 
 /// Whether a new node is still copying the cluster's data. What it lacks meanwhile is no fault.
 #[must_use]
-pub fn is_joining(node: &wire::NodeStatus) -> bool {
+pub fn is_joining(node: &report::NodeStatus) -> bool {
     node.role == "learner" && node.reachable && !node.disk_low
 }
 
 /// Whether a member that the cluster should be able to count on is no spare.
-pub(crate) fn has_lost_some(nodes: &[wire::NodeStatus]) -> bool {
+pub(crate) fn has_lost_some(nodes: &[report::NodeStatus]) -> bool {
     nodes.iter().any(|node| !node.spare && !is_joining(node))
 }
 
 /// How many more voters may fail before the quorum is lost.
-pub(crate) fn spare_voters(nodes: &[wire::NodeStatus]) -> u32 {
+pub(crate) fn spare_voters(nodes: &[report::NodeStatus]) -> u32 {
     Tolerance::of(nodes, None).nodes
 }
 
@@ -51,8 +101,8 @@ pub(crate) struct Tolerance {
 }
 
 impl Tolerance {
-    pub(crate) fn of(nodes: &[wire::NodeStatus], copies: Option<u32>) -> Self {
-        let voters: Vec<&wire::NodeStatus> =
+    pub(crate) fn of(nodes: &[report::NodeStatus], copies: Option<u32>) -> Self {
+        let voters: Vec<&report::NodeStatus> =
             nodes.iter().filter(|node| node.role != "learner").collect();
         let majority = voters.len() / 2 + 1;
         let alive = voters.iter().filter(|node| node.spare).count();
@@ -108,14 +158,14 @@ impl Tolerance {
 }
 
 /// Whether the voters with disk space are no quorum. Then every node answers 452.
-pub(crate) fn lacks_room(nodes: &[wire::NodeStatus]) -> bool {
+pub(crate) fn lacks_room(nodes: &[report::NodeStatus]) -> bool {
     let voters = || nodes.iter().filter(|node| node.role != "learner");
     let with_room = voters().filter(|node| node.reachable && !node.disk_low);
     voters().any(|node| node.disk_low) && with_room.count() <= voters().count() / 2
 }
 
-pub(crate) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolerance) -> String {
-    let named = |which: fn(&wire::NodeStatus) -> bool| {
+pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tolerance) -> Health {
+    let named = |which: fn(&report::NodeStatus) -> bool| {
         let nodes = nodes.iter().filter(|node| !is_joining(node) && which(node));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
     };
@@ -123,20 +173,20 @@ pub(crate) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     let links = broken_links(nodes);
     if !quorum && !links.is_empty() {
         let silent = down.iter().map(|name| format!("{name} does not answer"));
-        return format!(
+        return Health::impaired(format!(
             "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {}.",
             Vec::from_iter(links.into_iter().chain(silent)).join("; ")
-        );
+        ));
     }
     if !quorum {
-        return format!(
+        return Health::impaired(format!(
             "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. Not answering: {}.",
             if down.is_empty() {
                 "none; a leader is being elected".into()
             } else {
                 down.join(", ")
             }
-        );
+        ));
     }
     let placement = if tolerance.placement_safe || nodes.len() < 3 {
         ""
@@ -160,11 +210,11 @@ pub(crate) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
         } else {
             format!(" Not answering: {}.", down.join(", "))
         };
-        return format!(
+        return Health::impaired(format!(
             "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
              is lost. The disk is nearly full at {}.{silent}{placement}{drained}",
             low.join(", ")
-        );
+        ));
     }
     let closed = named(|node| node.closed && !node.drained);
     let fetching = named(|node| node.bodies_missing > 0);
@@ -183,27 +233,30 @@ pub(crate) fn health(quorum: bool, nodes: &[wire::NodeStatus], tolerance: Tolera
     let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
     let faults = faults.map(|(nodes, what)| format!("{} {what}", nodes.join(", ")));
     let faults = Vec::from_iter(links.into_iter().chain(faults));
-    let well = match (faults.is_empty(), tolerance.nodes) {
-        (false, _) => format!("Degraded: {}.", faults.join("; ")),
-        (true, 0) => "Works.".to_owned(),
-        (true, _) => "Healthy.".to_owned(),
-    };
     let spare = tolerance.says(has_lost_some(nodes));
     let cluster = if tolerance.has_exceptions && tolerance.nodes > 0 {
         "For all other mail, the cluster"
     } else {
         "The cluster"
     };
-    format!("{well} {cluster} {spare}.{placement}{drained}{joining}")
+    let details = format!("{cluster} {spare}.{placement}{drained}{joining}");
+    let verdict = match (faults.is_empty(), tolerance.nodes) {
+        (false, _) => {
+            return Health::impaired(format!("Degraded: {}. {details}", faults.join("; ")));
+        }
+        (true, 0) => Verdict::NoSpare,
+        (true, _) => Verdict::Healthy,
+    };
+    Health { verdict, details }
 }
 
-fn broken_links(nodes: &[wire::NodeStatus]) -> Vec<String> {
+fn broken_links(nodes: &[report::NodeStatus]) -> Vec<String> {
     let links = nodes.iter().flat_map(|node| &node.broken_links);
     links.map(|link| link.text.clone()).collect()
 }
 
 /// There is a quorum, and entries do not commit.
-pub(crate) fn stall(nodes: &[wire::NodeStatus]) -> String {
+pub(crate) fn stall(nodes: &[report::NodeStatus]) -> Health {
     let newest = nodes.iter().map(|node| node.last_log).max();
     let late = nodes
         .iter()
@@ -217,54 +270,37 @@ pub(crate) fn stall(nodes: &[wire::NodeStatus]) -> String {
     } else {
         format!("Behind or not answering: {}.", late.join(", "))
     };
-    format!(
+    Health::impaired(format!(
         "Stalled: the nodes have a leader, but entries do not commit. No mail is accepted (senders keep it and try \
          again) or delivered. {who}"
-    )
-}
-
-/// A cluster is not simply healthy while mail has expired and only this says so.
-pub(crate) fn with_missed(health: String, missed: u64) -> String {
-    let says = format!(
-        "{} expired, and no sender was notified (holdfast mail list --missed).",
-        count(missed, "message")
-    );
-    with_attention(health, (missed > 0).then_some(says))
-}
-
-pub(crate) fn with_attention(health: String, what: Option<String>) -> String {
-    let Some(what) = what else {
-        return health;
-    };
-    let says = format!("Needs attention: {what}");
-    match health.split_once(' ') {
-        Some(("Healthy." | "Works.", rest)) => format!("{says} {rest}"),
-        _ => format!("{health} {says}"),
-    }
+    ))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn node(region: &str, reachable: bool) -> wire::NodeStatus {
-        wire::NodeStatus {
+    fn text(nodes: &[report::NodeStatus]) -> String {
+        health(true, nodes, Tolerance::of(nodes, None)).to_string()
+    }
+
+    fn node(region: &str, reachable: bool) -> report::NodeStatus {
+        report::NodeStatus {
             region: region.into(),
             reachable,
             current: reachable,
             spare: reachable,
             role: "voter".into(),
-            ..wire::NodeStatus::default()
+            ..report::NodeStatus::default()
         }
     }
 
     #[test]
     fn a_cluster_whose_disks_leave_no_quorum_says_that_no_mail_is_taken() {
-        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+        let mut nodes = ["eu", "us", "ap"].map(|region| report::NodeStatus {
             name: region.into(),
             ..node(region, true)
         });
-        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
         assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
         (nodes[0].disk_low, nodes[0].spare) = (true, false);
         let one = text(&nodes);
@@ -289,7 +325,6 @@ mod tests {
 
     #[test]
     fn it_is_said_what_the_cluster_can_lose() {
-        let text = |nodes: &[wire::NodeStatus]| health(true, nodes, Tolerance::of(nodes, None));
         let three = ["eu", "us", "ap"].map(|region| node(region, true));
         assert_eq!(
             text(&three),
@@ -305,7 +340,7 @@ mod tests {
         let mut slow = three.clone();
         (slow[2].name, slow[2].current, slow[2].spare) = ("n3".into(), false, false);
         assert!(text(&slow).starts_with("Degraded: n3 behind the log. The cluster has no spare"));
-        let new = wire::NodeStatus {
+        let new = report::NodeStatus {
             name: "n4".into(),
             role: "learner".into(),
             bodies_missing: 7,
@@ -327,12 +362,14 @@ mod tests {
 
     #[test]
     fn a_node_can_be_lost_only_if_every_message_has_a_copy_elsewhere() {
-        let mut nodes = ["eu", "us", "ap"].map(|region| wire::NodeStatus {
+        let mut nodes = ["eu", "us", "ap"].map(|region| report::NodeStatus {
             name: region.into(),
             ..node(region, true)
         });
         nodes[0].bodies_missing = 20;
-        let text = |nodes: &[_], copies| health(true, nodes, Tolerance::of(nodes, Some(copies)));
+        let text = |nodes: &[_], copies| {
+            health(true, nodes, Tolerance::of(nodes, Some(copies))).to_string()
+        };
         assert_eq!(
             text(&nodes, 2),
             "Degraded: eu fetching missing bodies. The cluster can lose 1 node, or 1 region."
@@ -355,7 +392,9 @@ mod tests {
     fn a_cluster_with_mail_that_expired_unseen_is_not_called_healthy() {
         let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
         let text = |nodes: &[_], missed| {
-            with_missed(health(true, nodes, Tolerance::of(nodes, None)), missed)
+            let mut health = health(true, nodes, Tolerance::of(nodes, None));
+            health.add_missed(missed);
+            health.to_string()
         };
         assert!(text(&nodes, 0).starts_with("Healthy."));
         let says = "Needs attention: 2 messages expired, and no sender was notified (holdfast mail list --missed).";
@@ -369,17 +408,17 @@ mod tests {
     #[test]
     fn the_answer_of_a_release_is_judged_by_its_count_of_entries() {
         let at = |level| {
-            let node = |(id, lag)| wire::NodeStatus {
+            let node = |(id, lag)| report::NodeStatus {
                 id,
                 lag,
                 level,
                 reachable: true,
-                ..wire::NodeStatus::default()
+                ..report::NodeStatus::default()
             };
-            let mut status = wire::StatusReply {
+            let mut status = report::StatusReply {
                 node_id: 1,
                 nodes: [(1, 0), (2, 5_000)].map(node).into(),
-                ..wire::StatusReply::default()
+                ..report::StatusReply::default()
             };
             judge_for_older_node(&mut status);
             Vec::from_iter(status.nodes.iter().map(|node| node.spare))

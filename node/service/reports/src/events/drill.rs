@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::{self, DrillVerdict};
 use holdfast_mail::Timestamp;
 use holdfast_operations::Error;
+use holdfast_report_proto as report;
 
 use super::Events;
 use crate::drills;
@@ -26,11 +26,11 @@ pub(super) struct Drill {
 /// The stored drills by id.
 pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error> {
     let all = drill::drills(&cluster.view())?.into_iter();
-    let listed = all.map(|drill| drills::to_wire(cluster, drill));
+    let listed = all.map(|drill| crate::drill::of(cluster, drill));
     Ok(listed.map(|drill| (drill.id.clone(), of(&drill))).collect())
 }
 
-fn of(drill: &wire::Drill) -> Drill {
+fn of(drill: &report::Drill) -> Drill {
     let nodes = if drill.nodes.is_empty() {
         String::new()
     } else {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_admin_proto as wire;
+use holdfast_report_proto as report;
 
 use super::{Events, Fault};
 
@@ -19,7 +19,7 @@ pub(super) struct Copies {
 }
 
 impl Copies {
-    pub(super) fn of(status: &wire::StatusReply) -> Self {
+    pub(super) fn of(status: &report::StatusReply) -> Self {
         let fetching = status.nodes.iter().filter(|node| node.bodies_missing > 0);
         let fetching: Vec<_> = fetching.map(|node| node.name.clone()).collect();
         Self {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_admin_proto as wire;
 use holdfast_mail::Timestamp;
+use holdfast_report_proto as report;
 
 use super::Events;
 
@@ -16,7 +16,7 @@ const STEADY: Duration = Duration::from_secs(60);
 pub(super) struct Links(BTreeMap<(String, String), (String, Timestamp)>);
 
 impl Links {
-    pub(super) fn of(nodes: &[wire::NodeStatus], before: Option<&Self>, at: Timestamp) -> Self {
+    pub(super) fn of(nodes: &[report::NodeStatus], before: Option<&Self>, at: Timestamp) -> Self {
         let mut links = before.cloned().unwrap_or_default().0;
         let is_silent = |name: &str| nodes.iter().any(|it| it.name == name && !it.reachable);
         links.retain(|(from, to), (_, seen)| {
@@ -58,10 +58,10 @@ mod tests {
         let (mut told, mut before) = (Vec::new(), Links::default());
         for second in 0..400 {
             let is_broken = second < 300 && second % 30 < 10;
-            let node = wire::NodeStatus {
+            let node = report::NodeStatus {
                 reachable: true,
-                broken_links: Vec::from_iter(is_broken.then(wire::BrokenLink::default)),
-                ..wire::NodeStatus::default()
+                broken_links: Vec::from_iter(is_broken.then(report::BrokenLink::default)),
+                ..report::NodeStatus::default()
             };
             let (at, list) = (Timestamp(second * 1000), Vec::new());
             let (mut events, now) = (Events { at, list }, Links::of(&[node], Some(&before), at));

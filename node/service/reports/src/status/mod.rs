@@ -1,18 +1,18 @@
 //! The answer to `holdfast status`.
 
 pub mod blocked;
-pub(crate) mod copies;
+pub mod certificates;
+mod copies;
 pub(crate) mod health;
-pub(crate) mod incidents;
-pub(crate) mod oldest_mail;
+mod incidents;
+mod oldest_mail;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use holdfast_admin_proto as wire;
-use holdfast_cluster::membership::{Fitness, Unfit};
-use holdfast_cluster::{BrokenLink, NodeReport, broken_links, membership, now};
+use holdfast_cluster::membership::{self, Fitness, Unfit};
+use holdfast_cluster::{BrokenLink, NodeReport, broken_links, now};
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{KvError, KvRead, level};
@@ -22,17 +22,28 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::state::DomainState;
 use holdfast_operations::mail_search::{Tally, finished};
 use holdfast_operations::watch::Surveys;
+use holdfast_report_proto as report;
 
-use super::{drills, hex};
-use crate::members::rotation;
+use super::hex;
 use copies::Copies;
-use health::{Tolerance, has_lost_some, health, lacks_room, stall, with_attention, with_missed};
+use health::{Tolerance, has_lost_some, health, lacks_room, stall};
 use oldest_mail::OldestMail;
+
+pub use copies::DAMAGED_COUNTED;
+pub use health::{Health, Verdict, is_joining, judge_for_older_node};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;
 
-pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::StatusReply, Error> {
+pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<report::StatusReply, Error> {
+    Ok(with_health(cluster, surveys).await?.0)
+}
+
+/// The status, and the parts of its text `health`.
+pub async fn with_health(
+    cluster: &Cluster,
+    surveys: &Surveys,
+) -> Result<(report::StatusReply, Health), Error> {
     let members: BTreeMap<NodeId, _> = cluster
         .members()
         .into_iter()
@@ -65,7 +76,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         let blocked = blocked.iter().filter(|it| it.node == place.id.0);
         let member = members.get(&place.id);
         let from_here = links.iter().filter(|link| link.from.id == place.id);
-        let mut node = wire::NodeStatus {
+        let mut node = report::NodeStatus {
             id: place.id.0,
             name: place.name.clone(),
             region: place.region.clone(),
@@ -86,7 +97,7 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
             bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
             blocked: blocked.map(blocked_at).collect(),
             broken_links: from_here.map(broken_link).collect(),
-            ..wire::NodeStatus::default()
+            ..report::NodeStatus::default()
         };
         match status {
             Ok(status) => {
@@ -137,34 +148,38 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
     let missed = missed.await?.into_iter();
     let has_fates = cluster.level() >= level::FATES;
     let finished = query::finished_total(&view)?;
-    let health = if quorum && stalled {
+    let mut health = if quorum && stalled {
         stall(&nodes)
     } else {
         health(quorum, &nodes, tolerance)
     };
-    let health = with_attention(with_missed(health, finished.missed), copies.attention());
+    health.add_missed(finished.missed);
+    health.add_concern(copies.attention());
     let incidents = incidents::of(&reports);
-    let health = with_attention(health, incidents::attention(&incidents));
+    health.add_concern(incidents::attention(&incidents));
     let survey = surveys.recent(cluster).await?;
     let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
     let lost = lost.map(|lost| {
         let domains = count_is(lost, "domain");
         format!("{domains} no longer protected (holdfast domain list --state unprotected).")
     });
-    let mut health = with_attention(health, lost);
+    health.add_concern(lost);
     let rehearsal = query::is_rehearsal(&view)?;
     if rehearsal {
-        health = format!(
+        health = Health::impaired(format!(
             "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
-        );
+        ));
     }
     let drill = cluster.drill_under_way()?;
     let drill = drill.map_or_else(String::new, |drill| {
-        running_drill(&drills::to_wire(cluster, drill))
+        running_drill(&crate::drill::of(cluster, drill))
     });
     let rotation = query::rotation(&view)?;
-    let certificates = rotation::health(rotation.as_ref(), &nodes, holdfast_system::now());
-    Ok(wire::StatusReply {
+    let certificates = certificates::health(rotation.as_ref(), &nodes, holdfast_system::now());
+    for sentence in [drill, certificates].iter().filter(|it| !it.is_empty()) {
+        health.details.extend([" ", sentence]);
+    }
+    let status = report::StatusReply {
         cluster_id: hex(&cluster.cluster_id()),
         node_id: cluster.me().id.0,
         leader: leader.map_or(0, |node| node.0),
@@ -180,12 +195,8 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         unreadable: copies.unreadable,
         damaged: copies.damaged,
         damaged_messages: copies.damaged_count,
-        health: [health, drill, certificates]
-            .into_iter()
-            .filter(|sentence| !sentence.is_empty())
-            .collect::<Vec<_>>()
-            .join(" "),
-        rotation: rotation.as_ref().map(rotation::to_wire),
+        health: health.to_string(),
+        rotation: rotation.as_ref().map(certificates::progress),
         nodes,
         held_messages: total.messages,
         held_bytes: total.bytes,
@@ -195,11 +206,11 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         waiting_messages: held.waiting.min(total.messages),
         returned: returned(&reports),
         clients_unknown: clients_unknown(&reports),
-        drills: drills::last_of_each(cluster)?,
+        drills: crate::drill::last_of_each(cluster)?,
         placement_safe: tolerance.placement_safe,
         now_ms: now().0,
         level: cluster.level(),
-        protection: survey.map(|it| wire::Protection {
+        protection: survey.map(|it| report::Protection {
             unprotected: it.unprotected,
             lost: it.lost,
             unchecked: it.unchecked,
@@ -207,12 +218,13 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<wire::Status
         finished: has_fates.then_some(finished),
         fates: has_fates.then_some(query::fates(&view)?),
         missed: missed
-            .map(|(domain, messages)| wire::Missed {
+            .map(|(domain, messages)| report::Missed {
                 domain: domain.to_string(),
                 messages,
             })
             .collect(),
-    })
+    };
+    Ok((status, health))
 }
 
 /// Whether the cluster commits entries, and under which leader.
@@ -250,8 +262,8 @@ impl Consensus {
     }
 }
 
-fn broken_link(link: &BrokenLink) -> wire::BrokenLink {
-    wire::BrokenLink {
+fn broken_link(link: &BrokenLink) -> report::BrokenLink {
+    report::BrokenLink {
         to: link.to.name.clone(),
         lack: link.lack().into(),
         text: link.to_string(),
@@ -259,8 +271,8 @@ fn broken_link(link: &BrokenLink) -> wire::BrokenLink {
     }
 }
 
-fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> wire::BlockedAt {
-    wire::BlockedAt {
+fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> report::BlockedAt {
+    report::BlockedAt {
         destination: block.destination.clone(),
         why: block.why.clone(),
         since_ms: block.since_ms,
@@ -272,7 +284,7 @@ fn of_domain(
     view: &dyn KvRead,
     reports: &[NodeReport],
     (oldest, domain, known, tally): (QueueEntry, Domain, DomainState, Tally),
-) -> Result<wire::DomainStatus, KvError> {
+) -> Result<report::DomainStatus, KvError> {
     let (now, domain) = (now(), &domain);
     let counts = query::counts(view, domain)?;
     // No node tries to deliver for a domain that has only mail on hold.
@@ -288,7 +300,7 @@ fn of_domain(
         state = format!("not reached{and}{state}: {}", tried.why);
     }
     let expiring = known.expiring();
-    Ok(wire::DomainStatus {
+    Ok(report::DomainStatus {
         domain: domain.to_string(),
         messages: counts.messages,
         bytes: counts.bytes,
@@ -310,17 +322,18 @@ fn of_domain(
 
 /// The tries of all nodes to reach a domain's primary.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tried {
+pub struct Tried {
     /// Failed tries since the last session.
-    pub(super) failed: u32,
+    pub failed: u32,
     /// The error of the node with the most tries.
-    pub(super) why: String,
+    pub why: String,
     /// 0: now, or not known.
-    pub(super) next_ms: u64,
+    pub next_ms: u64,
 }
 
 impl Tried {
-    pub(super) fn of(reports: &[NodeReport], domain: &Domain) -> Self {
+    #[must_use]
+    pub fn of(reports: &[NodeReport], domain: &Domain) -> Self {
         let answered = reports
             .iter()
             .filter_map(|report| report.status.as_ref().ok());
@@ -338,7 +351,7 @@ impl Tried {
 }
 
 /// Expired mail that was given back. The domains with the latest expiry come first.
-fn returned(reports: &[NodeReport]) -> Vec<wire::Returned> {
+fn returned(reports: &[NodeReport]) -> Vec<report::Returned> {
     let mut of: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
     let answered = reports
         .iter()
@@ -350,7 +363,7 @@ fn returned(reports: &[NodeReport]) -> Vec<wire::Returned> {
     }
     let list = of
         .into_iter()
-        .map(|(domain, (messages, last_ms))| wire::Returned {
+        .map(|(domain, (messages, last_ms))| report::Returned {
             domain: domain.to_owned(),
             messages,
             last_ms,
@@ -362,13 +375,13 @@ fn returned(reports: &[NodeReport]) -> Vec<wire::Returned> {
 }
 
 /// The primaries that do not learn the original clients of their mail, each with one node's reason.
-fn clients_unknown(reports: &[NodeReport]) -> Vec<wire::ClientUnknown> {
+fn clients_unknown(reports: &[NodeReport]) -> Vec<report::ClientUnknown> {
     let answered = reports
         .iter()
         .filter_map(|report| report.status.as_ref().ok());
     let all = answered.flat_map(|status| &status.clients_unknown);
     let by_domain: BTreeMap<&str, &str> = all.map(|one| (&*one.domain, &*one.why)).collect();
-    let to_wire = |(domain, why): (&str, &str)| wire::ClientUnknown {
+    let to_wire = |(domain, why): (&str, &str)| report::ClientUnknown {
         domain: domain.to_owned(),
         why: why.to_owned(),
     };
@@ -388,7 +401,7 @@ fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
 }
 
 /// Says that a drill is running, because its failures look like real ones.
-fn running_drill(drill: &wire::Drill) -> String {
+fn running_drill(drill: &report::Drill) -> String {
     let nodes = if drill.nodes.is_empty() {
         String::new()
     } else {
@@ -401,16 +414,12 @@ fn running_drill(drill: &wire::Drill) -> String {
 }
 
 /// What would follow if `node` left. An error says why the leader would refuse to remove the node.
-pub(super) async fn without(
-    cluster: &Cluster,
-    surveys: &Surveys,
-    node: NodeId,
-) -> Result<String, Error> {
+pub async fn without(cluster: &Cluster, surveys: &Surveys, node: NodeId) -> Result<String, Error> {
     membership::may_go(cluster, node)
         .await
         .map_err(Error::conflict)?;
     let now = status(cluster, surveys).await?;
-    let mut nodes: Vec<wire::NodeStatus> = now
+    let mut nodes: Vec<report::NodeStatus> = now
         .nodes
         .into_iter()
         .filter(|other| other.id != node.0)
@@ -429,7 +438,7 @@ pub(super) async fn without(
 
 /// Whether the data of a node that has left may be deleted. It may have the last copy of some mail while another node does
 /// not answer or is behind.
-pub(super) async fn left(cluster: &Cluster, node: NodeId) -> String {
+pub async fn left(cluster: &Cluster, node: NodeId) -> String {
     let reports = cluster.reports().await;
     let is_whole = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
     if is_whole && membership::others_have_all(&reports, node) {
@@ -488,10 +497,10 @@ mod tests {
 
     #[test]
     fn a_running_drill_is_named_with_its_nodes() {
-        let drill = |nodes: &[&str]| wire::Drill {
+        let drill = |nodes: &[&str]| report::Drill {
             kind: "node-loss".into(),
             nodes: nodes.iter().map(|node| (*node).to_owned()).collect(),
-            ..wire::Drill::default()
+            ..report::Drill::default()
         };
         let text = running_drill(&drill(&["n2", "n3"]));
         assert!(

@@ -1,6 +1,6 @@
 //! Events about what single nodes have seen.
 
-use holdfast_admin_proto::Incident;
+use holdfast_report_proto::Incident;
 
 use super::Events;
 

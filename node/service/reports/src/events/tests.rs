@@ -401,16 +401,16 @@ fn mail_that_was_given_back_is_reported_once() {
 
 #[test]
 fn a_node_that_a_server_refuses_is_named_with_that_server() {
-    let well = wire::NodeStatus {
+    let well = report::NodeStatus {
         role: "voter".into(),
         version: "0.1.0".into(),
         reachable: true,
         current: true,
-        ..wire::NodeStatus::default()
+        ..report::NodeStatus::default()
     };
     let mut nodes = [well.clone(), well];
     nodes[1].name = "n2".into();
-    nodes[1].blocked.push(wire::BlockedAt {
+    nodes[1].blocked.push(report::BlockedAt {
         destination: "example.org".into(),
         why: "554 listed".into(),
         is_refused: true,

@@ -2,15 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_admin_proto as wire;
 use holdfast_cluster::{NodeReport, membership};
-use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::MessageId;
 use holdfast_mail::readable::count;
-use holdfast_operations::Error;
-
-use crate::hex;
+use holdfast_report_proto as report;
 
 /// Messages that are named.
 const SHOWN: usize = 20;
@@ -19,17 +15,17 @@ const SHOWN: usize = 20;
 pub const DAMAGED_COUNTED: usize = 1000;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Copies {
+pub(super) struct Copies {
     /// The fewest good copies of a message that is not damaged. `None`: there is no mail.
-    pub(crate) fewest: Option<u32>,
+    pub(super) fewest: Option<u32>,
     /// No node that answers can read these, and they are not marked as damaged.
-    pub(crate) unreadable: Vec<String>,
-    pub(crate) damaged: Vec<wire::Damaged>,
-    pub(crate) damaged_count: u64,
+    pub(super) unreadable: Vec<String>,
+    pub(super) damaged: Vec<report::Damaged>,
+    pub(super) damaged_count: u64,
 }
 
 impl Copies {
-    pub(crate) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
+    pub(super) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
         let answered = reports
             .iter()
             .filter_map(|report| report.status.as_ref().ok());
@@ -40,7 +36,7 @@ impl Copies {
         let all = query::damaged(view, None, DAMAGED_COUNTED)?;
         let mut damaged = Vec::new();
         for (id, since) in all.iter().take(SHOWN) {
-            damaged.extend(query::envelope(view, *id)?.map(|envelope| wire::Damaged {
+            damaged.extend(query::envelope(view, *id)?.map(|envelope| report::Damaged {
                 id: id.to_string(),
                 since_ms: since.0,
                 from: envelope.reverse_path.as_str().to_owned(),
@@ -60,13 +56,13 @@ impl Copies {
     }
 
     /// The fewest good copies of any message.
-    pub(crate) fn min(&self) -> Option<u32> {
+    pub(super) fn min(&self) -> Option<u32> {
         let has_none = self.damaged_count > 0 || !self.unreadable.is_empty();
         has_none.then_some(0).or(self.fewest)
     }
 
     /// What a person must look at, if anything.
-    pub(crate) fn attention(&self) -> Option<String> {
+    pub(super) fn attention(&self) -> Option<String> {
         if let Some(first) = self.unreadable.first() {
             let others = if self.unreadable.len() > 1 {
                 " and others"
@@ -87,20 +83,4 @@ impl Copies {
             if is_all { "" } else { " or more" }
         ))
     }
-}
-
-/// Reads all bodies of this node.
-pub(crate) async fn check(cluster: &Cluster) -> Result<wire::CheckBodiesReply, Error> {
-    let checked = cluster
-        .check_bodies()
-        .await
-        .map_err(|error| Error::broken(format!("this node cannot check its bodies: {error}")))?;
-    Ok(wire::CheckBodiesReply {
-        node_id: cluster.me().id.0,
-        applied: checked.applied,
-        good: checked.good,
-        hash: hex(&checked.hash),
-        bad: checked.bad,
-        first_bad: checked.first_bad.iter().map(ToString::to_string).collect(),
-    })
 }

@@ -1,10 +1,9 @@
 //! Events about the nodes.
 
-use holdfast_admin_proto as wire;
+use holdfast_report_proto as report;
 
 use super::{Events, Fault};
-use crate::is_joining;
-use crate::status::blocked;
+use crate::status::{blocked, is_joining};
 
 /// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
 const DISK_FREE_MIN: u64 = 15;
@@ -34,7 +33,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    pub(super) fn of(node: &wire::NodeStatus, all: &[wire::NodeStatus]) -> Self {
+    pub(super) fn of(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Self {
         Self {
             is_voter: node.role != "learner",
             smtp_name: node.smtp_name.clone(),

@@ -20,7 +20,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_mail::Timestamp;
@@ -29,6 +28,7 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
 use holdfast_operations::mail_search::finished;
 use holdfast_operations::watch::Surveys;
+use holdfast_report_proto as report;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -65,7 +65,7 @@ struct ClusterState {
     nodes_may_fail: u32,
     copies: Copies,
     links: Links,
-    incidents: Vec<wire::Incident>,
+    incidents: Vec<report::Incident>,
     /// The feature level, and the one that could be finalized.
     level: u32,
     next_level: Option<u32>,
@@ -92,7 +92,7 @@ enum Authority {
     HasMoved,
 }
 
-pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<wire::Event> {
+pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<report::Event> {
     let (out, events) = mpsc::channel(64);
     tokio::spawn(async move {
         let watch = Watch::begin(&cluster);
@@ -181,12 +181,12 @@ async fn look(
 }
 
 /// The level above the cluster's that every node knows, if there is one.
-fn next_level(status: &wire::StatusReply) -> Option<u32> {
+fn next_level(status: &report::StatusReply) -> Option<u32> {
     let known = status.nodes.iter().map(|node| node.level).min()?;
     (known > status.level).then_some(known)
 }
 
-fn authority(rotation: Option<&wire::Rotation>) -> Authority {
+fn authority(rotation: Option<&report::Rotation>) -> Authority {
     match rotation {
         None => Authority::Stays,
         Some(it) if it.not_trusting.is_empty() && it.not_using.is_empty() => Authority::HasMoved,
@@ -251,7 +251,7 @@ impl ClusterState {
 /// Collects the events of one look.
 struct Events {
     at: Timestamp,
-    list: Vec<wire::Event>,
+    list: Vec<report::Event>,
 }
 
 /// A fault of a node or a domain, and the event for its begin and for its end.
@@ -265,20 +265,20 @@ struct Fault {
 }
 
 impl Events {
-    fn add(&mut self, kind: &str, is_good: bool, text: String) -> &mut wire::Event {
-        self.list.push(wire::Event {
+    fn add(&mut self, kind: &str, is_good: bool, text: String) -> &mut report::Event {
+        self.list.push(report::Event {
             at_ms: self.at.0,
             kind: kind.into(),
             good: is_good,
             text,
-            ..wire::Event::default()
+            ..report::Event::default()
         });
         let last = self.list.len() - 1;
         &mut self.list[last]
     }
 
     /// The event, if the fault has just begun or ended.
-    fn of_fault(&mut self, fault: Fault) -> Option<&mut wire::Event> {
+    fn of_fault(&mut self, fault: Fault) -> Option<&mut report::Event> {
         match (fault.was, fault.is) {
             (false, true) => {
                 let (kind, alert, text) = fault.begins;
@@ -395,7 +395,7 @@ impl Events {
 }
 
 /// What differs, the cluster first.
-fn differences(before: &ClusterState, after: &ClusterState) -> Vec<wire::Event> {
+fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event> {
     let mut events = Events {
         at: after.at,
         list: Vec::new(),

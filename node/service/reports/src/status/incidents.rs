@@ -1,10 +1,10 @@
 //! The nodes' incidents, with the words for programs and the alerts that belong to them.
 
-use holdfast_admin_proto as wire;
 use holdfast_cluster::NodeReport;
 use holdfast_cluster_proto::{Incident, IncidentKind};
+use holdfast_report_proto as report;
 
-pub(crate) fn of(reports: &[NodeReport]) -> Vec<wire::Incident> {
+pub(crate) fn of(reports: &[NodeReport]) -> Vec<report::Incident> {
     let to_wire = |incident: Incident| {
         let (kind, alert) = match incident.kind() {
             IncidentKind::NodeSetBack => ("node_set_back", ""),
@@ -16,7 +16,7 @@ pub(crate) fn of(reports: &[NodeReport]) -> Vec<wire::Incident> {
             IncidentKind::Unknown => ("incident", ""),
         };
         let about = reports.iter().find(|it| it.member.id.0 == incident.node);
-        wire::Incident {
+        report::Incident {
             kind: kind.into(),
             alert: alert.into(),
             node: about.map(|it| it.member.name.clone()).unwrap_or_default(),
@@ -30,7 +30,7 @@ pub(crate) fn of(reports: &[NodeReport]) -> Vec<wire::Incident> {
 }
 
 /// The sentence of `status` about those that need a person.
-pub(crate) fn attention(incidents: &[wire::Incident]) -> Option<String> {
+pub(crate) fn attention(incidents: &[report::Incident]) -> Option<String> {
     let urgent = incidents.iter().filter(|it| !it.alert.is_empty());
     let texts = Vec::from_iter(urgent.map(|it| it.text.as_str()));
     (!texts.is_empty()).then(|| format!("{}.", texts.join("; ")))

@@ -1,9 +1,9 @@
 //! What operators read about a node that some servers take no mail from: in `status`, `events` and `doctor`.
 
-use holdfast_admin_proto::{BlockedAt, NodeStatus};
 use holdfast_mail::readable::count;
+use holdfast_report_proto::{BlockedAt, NodeStatus};
 
-use crate::reports::plain;
+use crate::plain;
 
 /// Servers that are named. `status --json` has all.
 const NAMED_MAX: usize = 3;

@@ -1,8 +1,9 @@
 //! `holdfast mail trace`: what each node saw of a message, what operators did with it, and how it ended.
 
+mod text;
+
 use std::collections::{BTreeSet, HashSet};
 
-use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::Cluster;
@@ -10,21 +11,22 @@ use holdfast_context::history::{self, NodeHistory};
 use holdfast_ledger::query;
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_operations::Error;
+use holdfast_report_proto as report;
 
-use super::{mail, pages};
+pub use text::{gaps, words};
 
 /// Messages that are traced after a search by address.
 const MESSAGES_MAX: usize = 500;
 
 pub async fn trace(
     cluster: Cluster,
-    request: &wire::MailTraceRequest,
-) -> Result<wire::MailTraceReply, Error> {
+    request: &report::MailTraceRequest,
+) -> Result<report::MailTraceReply, Error> {
     let at = now();
     let ago = |ms: u64| Timestamp(at.0.saturating_sub(ms));
     let mut ids = BTreeSet::new();
     for id in &request.ids {
-        ids.insert(mail::id(id)?);
+        ids.insert(message_id(id)?);
     }
     if ids.is_empty()
         && [
@@ -93,17 +95,12 @@ pub async fn trace(
     Ok(story.into_reply(acts, at))
 }
 
-/// The story in pages. The last page says what may be missing.
-pub(super) fn in_pages(mut reply: wire::MailTraceReply) -> Vec<wire::MailTraceReply> {
-    let story = pages::cut(std::mem::take(&mut reply.story));
-    let page = |story| wire::MailTraceReply {
-        story,
-        now_ms: reply.now_ms,
-        ..wire::MailTraceReply::default()
-    };
-    let mut pages: Vec<_> = story.into_iter().map(page).collect();
-    pages.push(reply);
-    pages
+pub fn message_id(text: &str) -> Result<MessageId, Error> {
+    text.parse::<MessageId>().map_err(|_| {
+        Error::wrong(format!(
+            "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
+        ))
+    })
 }
 
 fn wire_ids(ids: &BTreeSet<MessageId>) -> Vec<bytes::Bytes> {
@@ -119,7 +116,7 @@ struct Story {
     seen: Vec<(String, TraceEvent)>,
     /// The ends that the lists of finished mail have.
     listed: Vec<TraceEvent>,
-    silent: Vec<wire::Silent>,
+    silent: Vec<report::Silent>,
     cut: BTreeSet<String>,
     /// By node, because each answer has the node's total.
     lost: std::collections::BTreeMap<String, u64>,
@@ -139,7 +136,7 @@ impl Story {
                 }
                 Err(why) => {
                     if !self.silent.iter().any(|silent| silent.node == node) {
-                        self.silent.push(wire::Silent { node, why });
+                        self.silent.push(report::Silent { node, why });
                     }
                 }
             }
@@ -174,7 +171,7 @@ impl Story {
         .filter(|asked| !asked.domains.is_empty())
     }
 
-    fn into_reply(self, acts: Vec<wire::Traced>, at: Timestamp) -> wire::MailTraceReply {
+    fn into_reply(self, acts: Vec<report::Traced>, at: Timestamp) -> report::MailTraceReply {
         let seen = self.seen.into_iter();
         let (noted, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
         let ends = noted.into_iter().map(|(_, end)| end).chain(self.listed);
@@ -182,10 +179,10 @@ impl Story {
         let ends = once(ends, &seen).into_iter();
         let ends = ends.map(|end| traced(String::new(), end));
         let seen = seen.into_iter().map(|(node, seen)| traced(node, seen));
-        let mut story: Vec<wire::Traced> = acts.into_iter().chain(seen).chain(ends).collect();
+        let mut story: Vec<report::Traced> = acts.into_iter().chain(seen).chain(ends).collect();
         // The sort is stable: the events of one node stay in their order.
         story.sort_by_key(|event| event.at_ms);
-        let mut unique: Vec<wire::Traced> = Vec::with_capacity(story.len());
+        let mut unique: Vec<report::Traced> = Vec::with_capacity(story.len());
         for event in story {
             let same_time = unique
                 .iter()
@@ -195,7 +192,7 @@ impl Story {
                 unique.push(event);
             }
         }
-        wire::MailTraceReply {
+        report::MailTraceReply {
             story: unique,
             silent: self.silent,
             now_ms: at.0,
@@ -232,10 +229,10 @@ fn once(ends: impl Iterator<Item = TraceEvent>, seen: &[(String, TraceEvent)]) -
     unique
 }
 
-fn traced(node: String, seen: TraceEvent) -> wire::Traced {
+fn traced(node: String, seen: TraceEvent) -> report::Traced {
     let id =
         |bytes: &[u8]| MessageId::from_bytes(bytes).map_or_else(String::new, |id| id.to_string());
-    wire::Traced {
+    report::Traced {
         at_ms: seen.at_ms,
         node,
         kind: seen.kind,
@@ -257,17 +254,17 @@ fn traced(node: String, seen: TraceEvent) -> wire::Traced {
 }
 
 /// What operators and customers did with the messages, from the audit.
-fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<wire::Traced>, Error> {
+fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Traced>, Error> {
     let mut acts = Vec::new();
     for entry in query::audit(&cluster.view())? {
         for message in entry.messages.iter().filter(|id| ids.contains(id)) {
-            acts.push(wire::Traced {
+            acts.push(report::Traced {
                 at_ms: entry.at.0,
                 kind: entry.what.clone(),
                 id: message.to_string(),
                 domain: entry.domain.clone(),
                 by: entry.by.clone(),
-                ..wire::Traced::default()
+                ..report::Traced::default()
             });
         }
     }
@@ -319,7 +316,7 @@ mod tests {
             end(5, "expired", "bounced", &["c"]),
         ];
         let story = story.into_reply(Vec::new(), Timestamp(10)).story;
-        let words = |it: &wire::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
+        let words = |it: &report::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
         assert_eq!(
             story.iter().map(words).collect::<Vec<_>>(),
             [
@@ -358,10 +355,10 @@ mod tests {
         assert_eq!(waits.domains, ["example.org"]);
         assert_eq!((waits.since_ms, waits.until_ms), (1, 9));
         story.seen[0].1.to.clear();
-        let by_hand = wire::Traced {
+        let by_hand = report::Traced {
             at_ms: 3,
             kind: "release".to_owned(),
-            ..wire::Traced::default()
+            ..report::Traced::default()
         };
         let reply = story.into_reply(vec![by_hand], Timestamp(10));
         let words: Vec<(u64, &str, &str)> = reply

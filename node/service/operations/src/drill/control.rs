@@ -1,0 +1,73 @@
+//! How an operator plans, begins and stops a drill.
+
+use std::time::Duration;
+
+use holdfast_cluster::{now, random_id};
+use holdfast_context::Cluster;
+use holdfast_context::fault_injector::DRILL_LEASE;
+use holdfast_ledger::Command;
+use holdfast_ledger::drill::{Drill, DrillPlan, drills};
+use holdfast_mail::MessageId;
+use tokio::time::{Instant, sleep};
+
+use super::plan::{self, DrillRequest, kind_name};
+use crate::{Error, Fix, Kind, Person, is_no_rehearsal};
+
+/// How long this node may take to apply what the cluster has committed.
+const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
+const POLL_EVERY: Duration = Duration::from_millis(200);
+
+/// Chooses the nodes that fail, and checks that the cluster can spare them. Changes nothing.
+pub async fn prepare(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
+    is_no_rehearsal(cluster)?;
+    plan::make(cluster, request).await.map_err(|mut error| {
+        if error.kind == Kind::Conflict {
+            error.why = format!("no drill was begun, nothing was changed: {}", error.why);
+        }
+        error
+    })
+}
+
+/// Commits the drill, waits for this node to apply it, and returns its id.
+pub async fn begin(
+    cluster: &Cluster,
+    person: &Person,
+    plan: DrillPlan,
+) -> Result<MessageId, Error> {
+    let id = MessageId::new(now(), random_id());
+    let command = Command::BeginDrill { id, plan };
+    person.propose(cluster, command).await?;
+    let until = Instant::now() + APPLY_TIME_MAX;
+    while !drills(&cluster.view())?.iter().any(|it| it.id == id) && Instant::now() < until {
+        sleep(POLL_EVERY).await;
+    }
+    Ok(id)
+}
+
+/// Ends the failure at every node that answers.
+pub async fn stop(cluster: &Cluster, person: &Person) -> Result<Drill, Error> {
+    let open = cluster.drill_under_way()?;
+    let drill =
+        open.ok_or_else(|| Error::not_found("No drill is running.").with(Fix::NotNeeded))?;
+    let members = cluster.members();
+    let stops = members
+        .iter()
+        .map(|member| cluster.inject_at(member.id, drill.id, Duration::ZERO));
+    let done = futures::future::join_all(stops).await;
+    let failed: Vec<String> = members
+        .iter()
+        .zip(done)
+        .filter_map(|(member, done)| Some(format!("{}: {}", member.name, done.err()?)))
+        .collect();
+    let stopped = format!("drill {} stopped", kind_name(drill.plan.kind()));
+    person.notes(cluster, stopped).await;
+    if !failed.is_empty() {
+        return Err(Error::unavailable(format!(
+            "not every node was reached ({}). These nodes end the drill by themselves, {} s after they last heard from \
+                 the node that runs it",
+            failed.join("; "),
+            DRILL_LEASE.as_secs()
+        )));
+    }
+    Ok(drill)
+}

@@ -1,0 +1,34 @@
+//! One domain, as operators see it.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::{KvError, KvRead, Outage, Refusal, level, query};
+use holdfast_operations::Error;
+use holdfast_operations::domains::contract::retired;
+use holdfast_operations::domains::explain;
+use holdfast_operations::domains::names::record;
+use holdfast_operations::domains::state::Audience;
+use holdfast_operations::domains::summary::{Stage, Summary};
+
+/// If the domain is retired, the error says so.
+pub async fn summary(cluster: &Cluster, name: &str) -> Result<Summary, Error> {
+    let summary = Summary::of(cluster, name).await;
+    summary.map_err(|error| retired::explain(cluster, name, error))
+}
+
+/// What happens to the domain's mail now, and why.
+pub fn sentences(view: &dyn KvRead, summary: &Summary) -> Result<Vec<String>, KvError> {
+    let order = &summary.reference;
+    Ok(match &summary.stage {
+        Stage::Proven(record) => explain::sentences(view, record, Audience::Operator)?,
+        Stage::Ordered(_) => vec![format!("A billing system has ordered it as {order:?}.")],
+    })
+}
+
+/// The outages of the domain's primary, the newest first.
+pub fn outages(cluster: &Cluster, name: &str) -> Result<Vec<Outage>, Error> {
+    if cluster.level() < level::EVENTS {
+        return Err(Refusal::NotFinalized.into());
+    }
+    let all = query::outages(&cluster.view(), &record(cluster, name)?.name)?;
+    Ok(all.into_iter().rev().collect())
+}

@@ -1,0 +1,170 @@
+//! Drills and their schedules, and the words for their plans and results.
+
+use holdfast_cluster::now;
+use holdfast_context::Cluster;
+use holdfast_ledger::drill::{
+    self as stored, DrillPlan, DrillReport, DrillVerdict, drills, schedules,
+};
+use holdfast_mail::{MessageId, NodeId};
+use holdfast_operations::Error;
+use holdfast_operations::drill::plan::kind_name;
+use holdfast_operations::drill::schedule;
+use holdfast_report_proto::{Drill, DrillList, DrillSchedule};
+
+/// Canaries per second, unless an operator asks for another number.
+pub const RATE: u32 = 5;
+
+pub fn list(cluster: &Cluster) -> Result<DrillList, Error> {
+    let view = cluster.view();
+    let all = drills(&view)?;
+    let schedules = schedules(&view)?.into_iter();
+    Ok(DrillList {
+        drills: all.into_iter().map(|drill| of(cluster, drill)).collect(),
+        schedules: schedules
+            .map(|(name, schedule)| of_schedule(name, schedule))
+            .collect(),
+    })
+}
+
+pub fn find(cluster: &Cluster, id: MessageId) -> Result<Drill, Error> {
+    let all = drills(&cluster.view())?;
+    let found = all.into_iter().find(|drill| drill.id == id);
+    let found = found.ok_or_else(|| Error::not_found("the drill is not known any more"))?;
+    Ok(of(cluster, found))
+}
+
+/// A drill that has not begun.
+#[must_use]
+pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
+    let members = cluster.members();
+    let name = |node: u64| {
+        let member = members.iter().find(|member| member.id == NodeId(node));
+        member.map_or_else(|| NodeId(node).to_string(), |member| member.name.clone())
+    };
+    Drill {
+        kind: kind_name(plan.kind()).to_owned(),
+        nodes: plan.nodes.iter().map(|node| name(*node)).collect(),
+        conductor: name(plan.coordinator),
+        region: plan.region.clone(),
+        duration_ms: plan.duration_ms,
+        rate: plan.rate,
+        ..Drill::default()
+    }
+}
+
+#[must_use]
+pub fn of(cluster: &Cluster, drill: stored::Drill) -> Drill {
+    let under_way = drill.is_under_way(now());
+    let mut events = drill.events;
+    // The events come from several nodes and may arrive in another order.
+    events.sort_by_key(|event| event.at_ms);
+    Drill {
+        id: drill.id.to_string(),
+        began_at_ms: drill.began_at.0,
+        under_way,
+        events,
+        report: drill.report,
+        ..planned(cluster, &drill.plan)
+    }
+}
+
+/// The last drill of each kind and region, for the status.
+pub(super) fn last_of_each(cluster: &Cluster) -> Result<Vec<Drill>, Error> {
+    let all = drills(&cluster.view())?;
+    let mut last: Vec<stored::Drill> = Vec::new();
+    for drill in all.into_iter().rev() {
+        let of = |drill: &stored::Drill| (drill.plan.kind, drill.plan.region.clone());
+        if !last.iter().any(|known| of(known) == of(&drill)) {
+            last.push(drill);
+        }
+    }
+    Ok(last.into_iter().map(|drill| of(cluster, drill)).collect())
+}
+
+fn of_schedule(name: String, schedule: stored::DrillSchedule) -> DrillSchedule {
+    let time = schedule.time.as_ref();
+    DrillSchedule {
+        name,
+        kind: kind_name(schedule.kind()).to_owned(),
+        at: time.map(schedule::clock).unwrap_or_default(),
+        days: time.map(schedule::days).unwrap_or_default(),
+        region: schedule.region,
+        every_ms: schedule.every_ms,
+        next_at_ms: schedule.next_at_ms,
+        duration_ms: schedule.duration_ms,
+        rate: schedule.rate,
+        not_run: schedule.not_run,
+        not_run_at_ms: schedule.not_run_at_ms,
+    }
+}
+
+/// What the drill does. `time` is its duration in words.
+#[must_use]
+pub fn plan(drill: &Drill, time: &str) -> String {
+    let what = match drill.kind.as_str() {
+        "primary-outage" => "The primary of the canaries is down".to_owned(),
+        "disk-full" => format!("The disk of {} counts as full", drill.nodes.join(", ")),
+        "node-blocked" => format!(
+            "The primary of the canaries refuses {}",
+            drill.nodes.join(", ")
+        ),
+        "partition" => format!("{} cut off from the other nodes", drill.nodes.join(", ")),
+        _ => format!("{} cut off from nodes and senders", drill.nodes.join(", ")),
+    };
+    format!(
+        "{what} for {time}, with {} canaries per second. {} runs the drill.",
+        drill.rate, drill.conductor
+    )
+}
+
+/// The measurements.
+#[must_use]
+pub fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
+    let mut figures = Vec::new();
+    let mut time = |name, ms: Option<u64>| {
+        if let Some(ms) = ms {
+            figures.push((name, seconds(ms)));
+        }
+    };
+    time("new leader after", report.leader_ms);
+    time(
+        "longest time without an accepted canary",
+        report.accept_gap_ms,
+    );
+    time("delivery by another node after", report.takeover_ms);
+    time("queue empty after", report.drain_ms);
+    figures.push((
+        "canaries",
+        format!(
+            "{} sent, {} accepted, {} delivered, {} lost, {} delivered twice",
+            report.sent, report.accepted, report.delivered, report.lost, report.doubled
+        ),
+    ));
+    figures.push(("deferred attempts", report.put_off.to_string()));
+    figures
+}
+
+#[must_use]
+pub fn verdict(verdict: DrillVerdict) -> &'static str {
+    match verdict {
+        DrillVerdict::Passed => "passed",
+        DrillVerdict::Failed => "failed",
+        DrillVerdict::Stopped => "stopped",
+        DrillVerdict::Unknown | DrillVerdict::Unspecified => "unknown",
+    }
+}
+
+/// A drill's state, as programs read it too.
+#[must_use]
+pub fn state_word(drill: &Drill) -> &'static str {
+    match &drill.report {
+        Some(report) => verdict(report.verdict()),
+        None if drill.under_way => "under way",
+        None => "unknown",
+    }
+}
+
+#[must_use]
+pub fn seconds(ms: u64) -> String {
+    format!("{}.{}s", ms / 1000, ms % 1000 / 100)
+}

@@ -1,0 +1,41 @@
+//! What operators read about the cluster, at the command line and in the console. Nothing here changes the state.
+//!
+//! - `status/`: the nodes, the cluster's health, and the oldest mail.
+//! - `events/`: the problems that begin and end.
+//! - `trace/`: the history of a message.
+//! - `domain.rs`, `drill.rs`: one domain; the drills and their schedules.
+//!
+//! The result types are declared once, in `proto/report.proto`, so that no interface has to copy them.
+
+pub mod domain;
+pub mod drill;
+pub mod events;
+pub mod status;
+pub mod trace;
+
+pub use holdfast_report_proto::*;
+
+/// A streamed result. An error ends it.
+pub type Pieces<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
+
+/// A text of a stranger without the characters that [`controls`] names.
+#[must_use]
+pub fn plain(text: &str) -> String {
+    text.chars()
+        .map(|c| if controls(c) { ' ' } else { c })
+        .collect()
+}
+
+/// Control characters, and marks that change the direction of writing: with them, one address could look like
+/// another.
+#[must_use]
+pub fn controls(c: char) -> bool {
+    c.is_control()
+        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
+}
+
+/// Lower-case hexadecimal.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
