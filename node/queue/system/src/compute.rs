@@ -1,8 +1,8 @@
-//! Threads for computing whose amount a stranger or a customer chooses.
+//! Threads for CPU-bound work whose amount a remote client controls.
 //!
 //! On the threads of the runtime, such work would hold up the mail of all other senders. Each kind of work has a
-//! [`Pool`] of its own, so that one kind cannot keep another out. A pool borrows its few threads from those that wait
-//! for a disk, of which there are hundreds.
+//! [`Pool`] of its own, so that one kind cannot keep another out. A pool borrows its few threads from tokio's blocking
+//! pool, which has hundreds.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
@@ -30,7 +30,7 @@ impl Pool {
         }
     }
 
-    /// Runs `work`. If the caller gives up, work that waits is dropped, and work that has begun keeps its thread.
+    /// Runs `work`. If the caller stops waiting, work that waits is dropped, and work that has begun keeps its thread.
     pub async fn run<T: Send + 'static>(
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -75,8 +75,7 @@ impl Pool {
             return Ok(work());
         }
         let thread = self.threads.acquire().await.map_err(|_| Busy)?;
-        // The permit goes with the work. Otherwise a client that connects and disconnects could use any number of
-        // threads.
+        // The work owns the permit. Otherwise a client that connects and disconnects could use any number of threads.
         let working = tokio::task::spawn_blocking(move || {
             let _thread = thread;
             work()

@@ -1,4 +1,5 @@
-//! The machine below the program: clock, random bytes, threads for disks and for computing, open files, the log.
+//! Access to the machine. This file has the clock, random bytes and blocking work. The modules have thread pools
+//! (`compute.rs`), periodic work (`ticker.rs`), the limit on open files (`open_files.rs`) and the log (`log.rs`).
 //!
 //! A simulation can replace the machine behind these functions. A test thread with a simulated machine gets the
 //! time and the random numbers of that machine; every other thread gets the real ones. Elapsed time comes from

@@ -1,4 +1,4 @@
-//! The way of the log to standard error.
+//! Writes the log to standard error.
 //!
 //! The reader of the log may stall. So a thread of its own writes, and other threads only add to a bounded backlog. If
 //! the backlog is full, lines are dropped, and the log later says how many.
@@ -6,11 +6,11 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
+use parking_lot::{Condvar, Mutex};
 
 use crate::pace::Pace;
 
-/// The lines that may wait, octets: those of some thousand messages. The writer may have as many again in its hands.
+/// The lines that may wait, octets: those of some thousand messages. The writing thread may have taken as much again.
 const BACKLOG_OCTETS_MAX: usize = 1 << 20;
 
 /// Further room that only errors get, so that the reason for the end of the process is not dropped.
@@ -80,7 +80,7 @@ impl Backlog {
 
     fn add(&self, event: &[u8], is_error: bool) {
         let room = BACKLOG_OCTETS_MAX + if is_error { ERROR_OCTETS_MAX } else { 0 };
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.octets < room {
             state.octets += event.len();
             state.events.push(event.to_vec());
@@ -95,7 +95,7 @@ impl Backlog {
 
     /// Waits for events, and writes them. `report` logs the number of those that were dropped behind them.
     fn write_some(&self, out: &mut impl Write, report: impl Fn(u64)) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         self.has_events.wait_while(&mut state, |it| !it.is_busy);
         let events = std::mem::take(&mut state.events);
         let dropped = std::mem::take(&mut state.dropped);
@@ -109,7 +109,7 @@ impl Backlog {
             // There is no other place to report this.
             let _reader_is_gone = out.write_all(&event);
         }
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.is_busy = !state.events.is_empty();
         drop(state);
         self.is_written.notify_all();
@@ -117,11 +117,7 @@ impl Backlog {
 
     fn flush(&self, time_max: Duration) {
         let is_busy = |state: &mut State| state.is_busy;
-        (self.is_written).wait_while_for(&mut self.lock(), is_busy, time_max);
-    }
-
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
+        (self.is_written).wait_while_for(&mut self.state.lock(), is_busy, time_max);
     }
 }
 
@@ -132,7 +128,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_reader_that_stalls_holds_up_nobody_and_learns_what_it_missed() {
+    fn a_reader_that_stalls_blocks_no_thread_and_learns_what_it_missed() {
         const LINES: usize = 50_000;
         static BACKLOG: Backlog = Backlog::new();
         let (reader, mut writer) = io::pipe().unwrap();
@@ -145,12 +141,14 @@ mod tests {
         for number in 0..LINES {
             BACKLOG.add(format!("{number:099}\n").as_bytes(), false);
         }
-        assert!(BACKLOG.lock().octets <= BACKLOG_OCTETS_MAX + ERROR_OCTETS_MAX);
+        assert!(BACKLOG.state.lock().octets <= BACKLOG_OCTETS_MAX + ERROR_OCTETS_MAX);
         BACKLOG.add(b"this node stops\n", true);
         BACKLOG.flush(Duration::from_millis(10));
 
         let mut lines = BufReader::new(reader).lines().map(Result::unwrap);
-        let (mut written, mut dropped, mut has_reason) = (Vec::new(), 0, false);
+        let mut written = Vec::new();
+        let mut dropped = 0;
+        let mut has_reason = false;
         while written.len() + dropped < LINES || !has_reason {
             let line = lines.next().unwrap();
             match line.strip_prefix("dropped ") {
@@ -171,7 +169,7 @@ mod tests {
         std::thread::scope(|scope| {
             scope.spawn(|| backlog.write_some(&mut out, |_| unreachable!()));
             backlog.flush(Duration::from_secs(60));
-            assert!(!backlog.lock().is_busy);
+            assert!(!backlog.state.lock().is_busy);
         });
         assert_eq!(out, b"stopped\n");
     }

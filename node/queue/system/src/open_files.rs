@@ -52,11 +52,9 @@ pub fn raise_limit() -> io::Result<()> {
 }
 
 /// Checks whether so many clients may be connected at a time.
-///
-/// # Errors
-/// The connections do not fit beside the databases.
 pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
-    let (connections, limit) = (u64::from(connections), limit());
+    let connections = u64::from(connections);
+    let limit = limit();
     if connections + OWN <= limit {
         Ok(())
     } else {

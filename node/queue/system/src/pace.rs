@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-/// After so many turns within [`SPAN`], each further one is followed by [`DELAY`].
+/// After this many turns within [`SPAN`], each further one is followed by [`DELAY`].
 const TURNS_MAX: u32 = 50;
 const SPAN: Duration = Duration::from_secs(1);
 const DELAY: Duration = Duration::from_millis(10);
@@ -16,7 +16,7 @@ pub struct Pace {
 }
 
 impl Pace {
-    /// Call it after each turn. It sleeps for a moment if there were many.
+    /// Call this after each turn. It sleeps for a moment if there were many turns.
     pub fn after_turn(&mut self) {
         if self.note_and_check_hurry(Instant::now()) {
             std::thread::sleep(DELAY);
@@ -25,7 +25,8 @@ impl Pace {
 
     fn note_and_check_hurry(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| now >= since + SPAN) {
-            (self.since, self.turns) = (Some(now), 0);
+            self.since = Some(now);
+            self.turns = 0;
         }
         self.turns += 1;
         self.turns > TURNS_MAX
@@ -38,7 +39,8 @@ mod tests {
 
     #[test]
     fn only_a_thread_with_many_turns_in_a_second_sleeps() {
-        let (mut pace, now) = (Pace::default(), Instant::now());
+        let mut pace = Pace::default();
+        let now = Instant::now();
         assert!((0..TURNS_MAX).all(|_| !pace.note_and_check_hurry(now)));
         assert!(pace.note_and_check_hurry(now));
         assert!(!pace.note_and_check_hurry(now + SPAN));

@@ -1,7 +1,8 @@
-//! Ticker of periodic work, which a sandbox can ask for at once and wait for.
+//! Ticker for periodic work. In a sandbox, which is a test cluster, a test can trigger a pass of all tasks and wait for
+//! its end.
 //!
 //! A test that wants to show that nothing happens must know that every task has had its chance. So each periodic task
-//! waits through its [`Ticker`]. Outside a sandbox no round is ever asked for, and the tasks keep their own times.
+//! waits through its [`Ticker`]. Outside a sandbox no pass is ever asked for, and the tasks keep their own times.
 
 use std::collections::BTreeSet;
 use std::future::pending;
@@ -21,32 +22,33 @@ static OF_THE_PROCESS: OnceLock<Tasks> = OnceLock::new();
 /// The periodic tasks of a sandbox's node.
 #[derive(Default)]
 pub struct Tasks {
-    /// The number of the last round that was asked for.
+    /// The number of the last pass that was asked for.
     asked: watch::Sender<u64>,
     all: Mutex<Vec<Weak<Progress>>>,
 }
 
 struct Progress {
     task: &'static str,
-    /// The number of the last round that the task has finished.
+    /// The number of the last pass that the task has finished.
     finished: AtomicU64,
 }
 
 impl Tasks {
-    /// Those of this process. It knows only the tasks that start after the first call.
+    /// The tasks of this process. Only tasks that start after the first call are registered.
     pub fn of_the_process() -> &'static Self {
         OF_THE_PROCESS.get_or_init(Self::default)
     }
 
-    /// Has every task begin a round, and waits for its end. Returns the tasks that have not finished within `limit`.
+    /// Makes every task begin a pass, and waits for its end. Returns the tasks that have not finished within `limit`.
     pub async fn run_a_pass(&self, limit: Duration) -> BTreeSet<&'static str> {
-        let (mut round, begun) = (0, Instant::now());
+        let mut pass = 0;
+        let begun = Instant::now();
         self.asked.send_modify(|asked| {
             *asked += 1;
-            round = *asked;
+            pass = *asked;
         });
         loop {
-            let unfinished = self.unfinished(round);
+            let unfinished = self.unfinished(pass);
             if unfinished.is_empty() || begun.elapsed() >= limit {
                 return unfinished;
             }
@@ -54,14 +56,14 @@ impl Tasks {
         }
     }
 
-    fn unfinished(&self, round: u64) -> BTreeSet<&'static str> {
+    fn unfinished(&self, pass: u64) -> BTreeSet<&'static str> {
         let all = self.all.lock();
         let running = all.iter().filter_map(Weak::upgrade);
-        let behind = running.filter(|it| it.finished.load(Ordering::Acquire) < round);
+        let behind = running.filter(|it| it.finished.load(Ordering::Acquire) < pass);
         behind.map(|it| it.task).collect()
     }
 
-    fn add(&self, task: &'static str) -> Member {
+    fn add(&self, task: &'static str) -> Registration {
         let finished = AtomicU64::new(0);
         let progress = Arc::new(Progress { task, finished });
         let mut all = self.all.lock();
@@ -69,7 +71,7 @@ impl Tasks {
             all.retain(|it| it.strong_count() > 0);
         }
         all.push(Arc::downgrade(&progress));
-        Member {
+        Registration {
             progress,
             asked: self.asked.subscribe(),
             begun: 0,
@@ -77,31 +79,32 @@ impl Tasks {
     }
 }
 
-/// Where a periodic task waits between its rounds. A short task never waits here, so its end is waited for.
-pub struct Ticker(Option<Member>);
+/// Where a periodic task waits between its passes. A one-off task only keeps a ticker, and a sandbox then waits until
+/// the task ends.
+pub struct Ticker(Option<Registration>);
 
-struct Member {
+struct Registration {
     progress: Arc<Progress>,
     asked: watch::Receiver<u64>,
-    /// The number of the last round that the task has begun.
+    /// The number of the last pass that the task has begun.
     begun: u64,
 }
 
 impl Ticker {
-    /// `task` names it if it does not finish a round.
+    /// `task` is the name that is reported if the task does not finish a pass.
     #[must_use]
     pub fn of(task: &'static str) -> Self {
         Self(OF_THE_PROCESS.get().map(|tasks| tasks.add(task)))
     }
 
-    /// Whether a sandbox waits for the end of this task's round.
+    /// Whether a sandbox waits for the end of this task's pass.
     #[must_use]
     pub fn is_awaited(&self) -> bool {
-        let is_open = |it: &Member| it.progress.finished.load(Ordering::Relaxed) < it.begun;
+        let is_open = |it: &Registration| it.progress.finished.load(Ordering::Relaxed) < it.begun;
         self.0.as_ref().is_some_and(is_open)
     }
 
-    /// Waits for the end of `delay`, or until a round is asked for. The round before is finished.
+    /// Waits for the end of `delay`, or until a pass is asked for. The call marks the previous pass as finished.
     pub async fn after(&mut self, delay: impl Future) {
         tokio::select! {
             biased;
@@ -110,19 +113,19 @@ impl Ticker {
         }
     }
 
-    /// Waits until a round is asked for. The round before is finished, unless the task `is_busy` with work that it has
-    /// handed to other tasks. Safe to cancel.
+    /// Waits until a pass is asked for. The call marks the previous pass as finished, unless the task `is_busy` with
+    /// work that it has handed to other tasks. Safe to cancel.
     pub async fn asked(&mut self, is_busy: bool) {
-        let Some(member) = &mut self.0 else {
+        let Some(task) = &mut self.0 else {
             return pending().await;
         };
-        let begun = member.begun;
+        let begun = task.begun;
         if !is_busy {
-            member.progress.finished.store(begun, Ordering::Release);
+            task.progress.finished.store(begun, Ordering::Release);
         }
-        let asked = member.asked.wait_for(|asked| *asked > begun).await;
+        let asked = task.asked.wait_for(|asked| *asked > begun).await;
         match asked.map(|asked| *asked) {
-            Ok(asked) => member.begun = asked,
+            Ok(asked) => task.begun = asked,
             Err(_) => pending().await,
         }
     }
@@ -136,14 +139,16 @@ mod tests {
     const SECOND: Duration = Duration::from_secs(1);
 
     #[tokio::test(start_paused = true)]
-    async fn a_round_that_was_under_way_does_not_count() {
-        let (tasks, done) = (Tasks::default(), Arc::new(AtomicU64::new(0)));
-        let (mut rounds, count) = (Ticker(Some(tasks.add("slow"))), done.clone());
+    async fn a_pass_that_was_under_way_does_not_count() {
+        let tasks = Tasks::default();
+        let done = Arc::new(AtomicU64::new(0));
+        let mut ticker = Ticker(Some(tasks.add("slow")));
+        let count = done.clone();
         tokio::spawn(async move {
             loop {
                 sleep(10 * SECOND).await;
                 count.fetch_add(1, Ordering::Relaxed);
-                rounds.after(sleep(HOUR)).await;
+                ticker.after(sleep(HOUR)).await;
             }
         });
         sleep(SECOND).await;
@@ -156,10 +161,10 @@ mod tests {
         let tasks = Tasks::default();
         drop(tasks.add("ended"));
         for (task, is_busy) in [("idle", false), ("busy", true)] {
-            let mut rounds = Ticker(Some(tasks.add(task)));
+            let mut ticker = Ticker(Some(tasks.add(task)));
             tokio::spawn(async move {
                 loop {
-                    rounds.asked(is_busy).await;
+                    ticker.asked(is_busy).await;
                 }
             });
         }
