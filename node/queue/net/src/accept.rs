@@ -34,7 +34,6 @@ pub trait ConnectionHandler: Send + Sync + 'static {
     /// The client is refused. It gets these bytes, if there are any, and its connection is closed.
     fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>>;
 
-    /// Serves an admitted client until its connection ends.
     fn serve(&self, stream: TcpStream, client: SocketAddr) -> impl Future<Output = ()> + Send;
 }
 
@@ -186,7 +185,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_above_the_limit_is_refused_in_words_and_a_place_is_given_back() {
+    async fn a_client_above_the_limit_is_refused_in_words_and_a_slot_is_freed() {
         let service = start::<{ usize::MAX }>();
         let mut first = service.connect().await;
         let mut second = service.connect().await;

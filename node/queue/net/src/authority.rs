@@ -37,7 +37,8 @@ const NODE_LIFE: Duration = DAY.saturating_mul(365);
 /// connect.
 const BACKDATED: Duration = DAY;
 
-/// Another validity for nodes' certificates, seconds. 0 means the normal one. Only sandboxes and tests set it.
+/// An override for the validity of nodes' certificates, seconds. 0 means the normal one. Only sandboxes and tests set
+/// it.
 static SANDBOX_LIFE_S: AtomicU64 = AtomicU64::new(0);
 
 /// Sets the validity of the node certificates that this process signs. Only for sandboxes.
@@ -47,14 +48,13 @@ pub fn live_short(seconds: u64) {
 
 /// How long a node certificate that this process signs is valid.
 #[must_use]
-pub fn node_life() -> Duration {
+fn node_life() -> Duration {
     match SANDBOX_LIFE_S.load(Ordering::Relaxed) {
         0 => NODE_LIFE,
         seconds => Duration::from_secs(seconds),
     }
 }
 
-/// Why a certificate could not be made or read.
 #[derive(Debug, thiserror::Error)]
 pub enum AuthorityError {
     #[error("cannot make or read a certificate: {0}")]
@@ -130,7 +130,6 @@ impl Authority {
         Ok(request.signed_by(&self.issuer()?)?.der().to_vec())
     }
 
-    /// Signs a node's request.
     pub fn sign_node(
         &self,
         request: &[u8],
@@ -223,7 +222,6 @@ pub fn node_name(node: NodeId, cluster_id: [u8; 16]) -> String {
     format!("{NODE_PREFIX}{node}.{}{SUFFIX}", hex(&cluster_id))
 }
 
-/// Signs a node's request.
 pub fn sign(
     ca_certificate: &[u8],
     ca_key: &[u8],
@@ -247,24 +245,18 @@ pub fn check_request(request: &[u8]) -> Result<(), AuthorityError> {
 
 /// SHA-256 of a certificate's public key (its SubjectPublicKeyInfo). A join token contains it.
 pub fn fingerprint(certificate: &[u8]) -> Result<[u8; 32], AuthorityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate)
-        .map_err(|e| AuthorityError::Unreadable(e.to_string()))?;
-    Ok(Sha256::digest(certificate.public_key().raw).into())
+    Ok(Sha256::digest(parse(certificate)?.public_key().raw).into())
 }
 
 /// The end of a certificate's validity, in seconds of Unix time.
 pub fn expires(certificate: &[u8]) -> Result<i64, AuthorityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate)
-        .map_err(|e| AuthorityError::Unreadable(e.to_string()))?;
-    Ok(certificate.validity().not_after.timestamp())
+    Ok(parse(certificate)?.validity().not_after.timestamp())
 }
 
 /// The time in which a certificate is meant to be used, in seconds of Unix time. It is valid a little earlier,
 /// because it is backdated.
 pub fn life(certificate: &[u8]) -> Result<(i64, i64), AuthorityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate)
-        .map_err(|e| AuthorityError::Unreadable(e.to_string()))?;
-    let validity = certificate.validity();
+    let validity = parse(certificate)?.validity().clone();
     let backdated = i64::try_from(BACKDATED.as_secs()).unwrap_or(0);
     Ok((
         validity.not_before.timestamp().saturating_add(backdated),
@@ -276,12 +268,8 @@ pub fn life(certificate: &[u8]) -> Result<(i64, i64), AuthorityError> {
 /// was verified when its holder connected.
 #[must_use]
 pub fn is_issued_by(certificate: &[u8], authority: &[u8]) -> bool {
-    let certificate = X509Certificate::from_der(certificate);
-    let authority = X509Certificate::from_der(authority);
-    match (certificate, authority) {
-        (Ok((_, certificate)), Ok((_, authority))) => {
-            certificate.issuer().as_raw() == authority.subject().as_raw()
-        }
+    match (parse(certificate), parse(authority)) {
+        (Ok(issued), Ok(authority)) => issued.issuer().as_raw() == authority.subject().as_raw(),
         _ => false,
     }
 }
@@ -331,6 +319,13 @@ fn named<T>(certificate: &[u8], read: impl Fn(&str) -> Option<T>) -> Option<T> {
 fn parts(name: &str) -> Option<(&str, [u8; 16])> {
     let (name, cluster) = name.strip_suffix(SUFFIX)?.split_once('.')?;
     Some((name, unhex(cluster)?))
+}
+
+fn parse(certificate: &[u8]) -> Result<X509Certificate<'_>, AuthorityError> {
+    match X509Certificate::from_der(certificate) {
+        Ok((_, parsed)) => Ok(parsed),
+        Err(error) => Err(AuthorityError::Unreadable(error.to_string())),
+    }
 }
 
 fn hex(bytes: &[u8]) -> String {

@@ -8,7 +8,6 @@ use holdfast_system::open_files;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 
-/// Connects to `address` within `limit`.
 pub async fn tcp(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
     let stream = tokio::time::timeout(limit, TcpStream::connect(address))
         .await
@@ -25,7 +24,7 @@ pub async fn tcp(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> 
     Ok(stream)
 }
 
-/// Where a host:port leads, by this machine's own resolver.
+/// Resolves `host:port` with this machine's own resolver.
 ///
 /// # Errors
 /// The host has no address, or no answer comes within `limit`.

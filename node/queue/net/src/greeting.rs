@@ -13,8 +13,8 @@ use crate::listen::Listener;
 /// The time for a client to begin its handshake: one round trip, and a delay on a busy machine.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
-/// The node that a member of a cluster expects here. Returns when a member has asked. Nothing proves who the client
-/// is.
+/// Waits until a member of a cluster connects, and returns the node id in the TLS server name that it asks for. The
+/// client is not authenticated.
 pub async fn node_wanted(listener: Option<&Listener>) -> NodeId {
     let Some(listener) = listener else {
         return std::future::pending().await;

@@ -70,10 +70,10 @@ pub struct Conn<S = server::TlsStream<TcpStream>> {
     unauthenticated: Option<Unauthenticated>,
 }
 
-/// The place of a client without a certificate, and when it must leave.
+/// The connection slot of a client without a certificate, and when the connection is closed.
 struct Unauthenticated {
     until: Instant,
-    _place: OwnedSemaphorePermit,
+    _slot: OwnedSemaphorePermit,
 }
 
 #[cfg(any(test, feature = "simulation"))]
@@ -206,12 +206,10 @@ impl Admits {
         }
     }
 
-    fn is_out(&self, address: SocketAddr) -> bool {
+    fn is_banned(&self, address: SocketAddr) -> bool {
         match self {
             Self::Nodes => false,
-            Self::People(failed_handshakes) => failed_handshakes
-                .lock()
-                .is_out(address.ip(), Instant::now()),
+            Self::People(failures) => failures.lock().is_banned(address.ip(), Instant::now()),
         }
     }
 
@@ -220,11 +218,9 @@ impl Admits {
             Self::Nodes => {
                 tracing::warn!(%address, "a connection to the cluster port was refused: {why}");
             }
-            Self::People(failed_handshakes) => {
+            Self::People(failures) => {
                 tracing::warn!(%address, "a connection to the admin port was refused: {why}");
-                failed_handshakes
-                    .lock()
-                    .failed(address.ip(), Instant::now());
+                failures.lock().failed(address.ip(), Instant::now());
             }
         }
     }
@@ -239,10 +235,10 @@ fn incoming(
     listener.keep_packets_small();
     let (ready, mut accepted) = mpsc::channel(16);
     tokio::spawn(async move {
-        let places = Arc::new(Semaphore::new(HANDSHAKES_MAX));
+        let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         let unauthenticated = Arc::new(Semaphore::new(UNAUTHENTICATED_MAX));
         loop {
-            let Ok(place) = places.clone().acquire_owned().await else {
+            let Ok(slot) = slots.clone().acquire_owned().await else {
                 return;
             };
             let (stream, address) = tokio::select! {
@@ -250,10 +246,12 @@ fn incoming(
                 accepted = listener.accept_always() => accepted,
                 () = ready.closed() => return,
             };
-            if admits.is_out(address) {
+            if admits.is_banned(address) {
                 continue;
             }
-            let (tls, ready, admits) = (tls.clone(), ready.clone(), admits.clone());
+            let tls = tls.clone();
+            let ready = ready.clone();
+            let admits = admits.clone();
             let unauthenticated = unauthenticated.clone();
             tokio::spawn(async move {
                 match tokio::time::timeout(HANDSHAKE_TIME_MAX, tls.accept(stream)).await {
@@ -263,8 +261,8 @@ fn incoming(
                             return;
                         };
                         let is_known = info.peer.is_some() || info.certificate.is_some();
-                        let place = (!is_known).then(|| unauthenticated.try_acquire_owned());
-                        let Ok(place) = place.transpose() else {
+                        let slot = (!is_known).then(|| unauthenticated.try_acquire_owned());
+                        let Ok(slot) = slot.transpose() else {
                             admits.refused(address, "too many clients without a certificate");
                             return;
                         };
@@ -272,9 +270,9 @@ fn incoming(
                             stream,
                             info,
                             outdated,
-                            unauthenticated: place.map(|place| Unauthenticated {
+                            unauthenticated: slot.map(|slot| Unauthenticated {
                                 until: Instant::now() + UNAUTHENTICATED_TIME_MAX,
-                                _place: place,
+                                _slot: slot,
                             }),
                         };
                         let _stopping = ready.send(Ok(conn)).await;
@@ -284,7 +282,7 @@ fn incoming(
                         admits.refused(address, "it did not complete the TLS handshake in time")
                     }
                 }
-                drop(place);
+                drop(slot);
             });
         }
     });
@@ -297,9 +295,12 @@ fn incoming(
 pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeFinder) -> Channel {
     let target = address.to_owned();
     let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string());
-    let (client, finder) = (client.clone(), finder.clone());
+    let client = client.clone();
+    let finder = finder.clone();
     let connect = tower::service_fn(move |_: Uri| {
-        let (target, name, finder) = (target.clone(), name.clone(), finder.clone());
+        let target = target.clone();
+        let name = name.clone();
+        let finder = finder.clone();
         let connector = TlsConnector::from(client.config());
         async move {
             let name = name.map_err(io::Error::other)?;

@@ -3,6 +3,8 @@
 //!
 //! | question | file |
 //! |---|---|
+//! | How do nodes find, authenticate and call each other? | `node_finder.rs`, `authority.rs`, `tls/`, `grpc.rs` |
+//! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs` |
 //! | Who is the client behind a load balancer? | `accept.rs` |
 //! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |
 //! | Which certificate does an authority in TLSA records prove? | `tls/own_authority.rs` |

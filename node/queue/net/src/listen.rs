@@ -105,8 +105,8 @@ impl Listener {
         }
     }
 
-    /// The next connection. After an error of one connection or a lack of descriptors it waits and tries again,
-    /// because a listener that gave up would look like a dead server.
+    /// The next connection. After an error of one connection or a lack of descriptors it waits and tries again, because
+    /// a listener that stopped accepting would look like a dead server.
     pub(crate) async fn accept_always(&self) -> (TcpStream, SocketAddr) {
         loop {
             match self.next().await {
@@ -147,9 +147,6 @@ fn bound(address: SocketAddr) -> io::Result<Socket> {
 }
 
 /// Checks that a [`Listener`] could have this address now.
-///
-/// # Errors
-/// It could not.
 pub fn try_bind(address: SocketAddr) -> io::Result<()> {
     bound(address).map(drop)
 }

@@ -1,8 +1,8 @@
 //! Finds the cluster listener of a node by its `cluster.address`.
 //!
-//! The machine is asked first, because `/etc/hosts` may lead to a private network. Then come the name servers of the
-//! configuration, and then the last answer. So the nodes stay one cluster while their zone is down. An old answer does
-//! no harm: a node is recognised by its certificate.
+//! The system's resolver is asked first, because `/etc/hosts` may lead to a private network. Then come the name servers
+//! of the configuration, and then the last answer. So the nodes stay one cluster while their zone is down. An old
+//! answer does no harm: a node is recognised by its certificate.
 
 use std::collections::HashMap;
 use std::io;
@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::timeout;
 
 use crate::connect;
@@ -19,7 +19,7 @@ use crate::dns::{Memory, Resolver};
 /// How long a source may be silent before the next one is asked. Two of them leave time to connect.
 const WAIT_MAX: Duration = Duration::from_millis(1500);
 
-/// How long the machine may take if no other source has an answer.
+/// How long the system's resolver may take if no other source has an answer.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Names whose last answer is kept. No cluster has so many nodes.
@@ -42,10 +42,10 @@ impl NodeFinder {
         }
     }
 
-    /// Where a host:port leads.
+    /// Resolves `host:port`.
     ///
     /// # Errors
-    /// No source has an address. The error is the machine's.
+    /// No source has an address. The error is that of the system's resolver.
     pub async fn find(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         if let Ok(literal) = address.parse() {
             return Ok(vec![literal]);
@@ -60,7 +60,8 @@ impl NodeFinder {
             Err(_) => None,
         };
         let found = self.by_servers(address).await;
-        match (found.or_else(|| self.last().get(address).cloned()), failure) {
+        let found = found.or_else(|| self.last.lock().get(address).cloned());
+        match (found, failure) {
             (Some(found), _) => Ok(found),
             (None, Some(error)) => Err(error),
             (None, None) => by_machine.await?,
@@ -85,14 +86,10 @@ impl NodeFinder {
     }
 
     fn remember(&self, address: &str, found: Vec<SocketAddr>) -> Vec<SocketAddr> {
-        let mut last = self.last();
+        let mut last = self.last.lock();
         if last.len() < NAMES_MAX || last.contains_key(address) {
             last.insert(address.to_owned(), found.clone());
         }
         found
-    }
-
-    fn last(&self) -> MutexGuard<'_, HashMap<String, Vec<SocketAddr>>> {
-        self.last.lock()
     }
 }

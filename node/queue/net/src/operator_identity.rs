@@ -95,7 +95,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_pass_is_read_as_it_was_written_and_anything_else_is_not() {
+    fn an_identity_is_read_as_it_was_written_and_anything_else_is_not() {
         let cluster = [1; 16];
         let ca = authority::Authority::create(cluster).unwrap();
         let (key, request) = authority::request().unwrap();

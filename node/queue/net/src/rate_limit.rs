@@ -6,19 +6,19 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_mail::Network;
-use holdfast_mail::ip::network::circles;
+use holdfast_mail::ip::network::enclosing_networks;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Keys in memory at a time, about 100 bytes each. Beyond that, the oldest ones are dropped.
-const REMEMBERED_MAX: usize = 10_000;
+pub(crate) const REMEMBERED_MAX: usize = 10_000;
 
 /// How many keys are dropped together, so that the search for the oldest is rare. Never all of them, or a client
 /// with many names could reset every count, including its own.
 const FORGOTTEN_AT_ONCE: usize = REMEMBERED_MAX / 10;
 
 /// How often each key was seen since its period began.
-pub struct RateLimit<K>(HashMap<K, (Instant, u32)>);
+pub struct RateLimit<K>(pub(crate) HashMap<K, (Instant, u32)>);
 
 impl<K> Default for RateLimit<K> {
     fn default() -> Self {
@@ -43,10 +43,10 @@ impl RateLimit<Network> {
     fn client_at(&mut self, address: IpAddr, now: Instant, period: Duration, max: u32) -> bool {
         // A refused client does not count. Otherwise one busy host would use up the limit of its neighbours.
         let has_room = |(network, room)| self.count(&network, now, period) < max * room;
-        if !circles(address).all(has_room) {
+        if !enclosing_networks(address).all(has_room) {
             return false;
         }
-        for (network, _) in circles(address) {
+        for (network, _) in enclosing_networks(address) {
             self.note(network, now, period);
         }
         true
@@ -72,19 +72,20 @@ impl<K: Eq + Hash> RateLimit<K> {
         has_room
     }
 
-    fn count(&self, key: &K, now: Instant, period: Duration) -> u32 {
+    pub(crate) fn count(&self, key: &K, now: Instant, period: Duration) -> u32 {
         let seen = self.0.get(key);
         let seen = seen.filter(|(since, _)| now.duration_since(*since) < period);
         seen.map_or(0, |(_, count)| *count)
     }
 
-    fn note(&mut self, key: K, now: Instant, period: Duration) {
+    pub(crate) fn note(&mut self, key: K, now: Instant, period: Duration) {
         if self.0.len() >= REMEMBERED_MAX && !self.0.contains_key(&key) {
             self.make_room(now, period);
         }
         let (since, count) = self.0.entry(key).or_insert((now, 0));
         if now.duration_since(*since) >= period {
-            (*since, *count) = (now, 0);
+            *since = now;
+            *count = 0;
         }
         *count = count.saturating_add(1);
     }
@@ -161,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn who_has_many_networks_of_ipv6_is_a_few_clients() {
+    fn a_client_that_has_many_networks_of_ipv6_is_a_few_clients() {
         let mut recent = RateLimit::default();
         let now = Instant::now();
         let mut ask = |site: u16, network: u16| {

@@ -41,6 +41,7 @@ const SMALL_BYTES: usize = 1000;
 #[derive(Clone)]
 pub struct Switch(Arc<Mutex<Inner>>);
 
+#[derive(Default)]
 struct Inner {
     now: u64,
     dice: u64,
@@ -71,6 +72,7 @@ struct Host {
 }
 
 /// One direction of a stream.
+#[derive(Default)]
 struct Way {
     /// The host that has opened the stream, and the one that has accepted it.
     opened: (usize, usize),
@@ -84,7 +86,6 @@ struct Way {
     reader: Option<Waker>,
 }
 
-/// The address of a host.
 pub fn address(host: usize) -> String {
     format!("host-{host}.simulated:1")
 }
@@ -98,18 +99,8 @@ impl Switch {
     /// Creates a network for this thread's hosts.
     pub fn install(seed: u64) -> Self {
         let switch = Self(Arc::new(Mutex::new(Inner {
-            now: 0,
             dice: seed,
-            cut: BTreeSet::new(),
-            refused: BTreeSet::new(),
-            only_small: BTreeSet::new(),
-            slow: BTreeMap::new(),
-            distance: 0,
-            distances: BTreeMap::new(),
-            ways: Vec::new(),
-            hosts: BTreeMap::new(),
-            primary: None,
-            trace: blake3::Hasher::new(),
+            ..Inner::default()
         })));
         SWITCH.set(Some(switch.clone()));
         switch
@@ -176,7 +167,7 @@ impl Switch {
         self.0.lock().distance = ms;
     }
 
-    /// Does the same for two hosts.
+    /// Sets the distance between two hosts.
     pub fn set_distance_between(&self, one: usize, other: usize, ms: u64) {
         let links = [((one, other), ms), ((other, one), ms)];
         self.0.lock().distances.extend(links);
@@ -243,11 +234,7 @@ impl Switch {
                 opened,
                 from,
                 to,
-                under_way: VecDeque::new(),
-                arrived: VecDeque::new(),
-                last_due: 0,
-                broken: false,
-                reader: None,
+                ..Way::default()
             }));
             inner.ways.push(way.clone());
             way

@@ -36,9 +36,6 @@ impl InheritedSockets {
     }
 
     /// The sockets called `name`, with their addresses.
-    ///
-    /// # Errors
-    /// The kernel does not let this process wait for connections on it.
     pub fn take(&mut self, name: &str) -> io::Result<Vec<(SocketAddr, Listener)>> {
         let (taken, left) = std::mem::take(&mut self.0)
             .into_iter()
@@ -62,7 +59,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn sockets_go_to_whom_their_names_say() {
+    async fn sockets_go_to_the_listener_of_their_name() {
         let sockets = [(); 3].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
         let addresses = sockets.each_ref().map(|it| it.local_addr().unwrap());
         let names = ["smtp", "portal", "smtp"].map(str::to_owned);

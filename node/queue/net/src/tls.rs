@@ -1,5 +1,6 @@
-//! TLS, for the cluster (strict) and for SMTP (opportunistic).
+//! TLS with other mail servers and with the web. `tls/cluster.rs` has the mutual TLS between nodes.
 
+mod cluster;
 mod dane;
 mod former_callers;
 mod own_authority;
@@ -8,195 +9,25 @@ mod verifier;
 
 use std::fs::File;
 use std::io::{self, BufReader};
-use std::net::IpAddr;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
-use arc_swap::ArcSwap;
-use holdfast_mail::NodeId;
 use holdfast_system::last_copy::REPLACE;
-use parking_lot::Mutex;
 use rustls::client::danger::ServerCertVerifier as _;
-use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor};
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
-use rustls::server::{Acceptor, ParsedCertificate, WebPkiClientVerifier};
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
-use rustls::version::TLS13;
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, ServerConfig};
+use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use tokio::net::TcpStream;
-use tokio::time::Instant;
-use tokio_rustls::{LazyConfigAcceptor, TlsAcceptor, TlsConnector, client, server};
+use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 
 use crate::{authority, dns};
+pub use cluster::{ClusterClient, ClusterServer, Credentials, person_client, pinned_client};
+pub(crate) use cluster::{peer_certificate, peer_node};
 pub use dane::{Dane, Tlsa};
-use former_callers::FormerCallers;
 use verifier::{Accepted, Verifier};
-
-/// The certificate and key that a node presents, and the authorities that it trusts. DER.
-#[derive(Clone, PartialEq, Eq)]
-pub struct Credentials {
-    pub certificate: Vec<u8>,
-    /// PKCS #8.
-    pub key: Vec<u8>,
-    /// The certificates between the node's own and an authority. A joining node needs them, because it knows the
-    /// authority only by the fingerprint of its key.
-    pub above: Vec<Vec<u8>>,
-    /// The trusted authorities, the oldest first. During a rotation there are two.
-    pub authorities: Vec<Vec<u8>>,
-}
-
-impl Credentials {
-    fn chain(&self) -> Vec<CertificateDer<'static>> {
-        std::iter::once(&self.certificate)
-            .chain(&self.above)
-            .map(|certificate| CertificateDer::from(certificate.clone()))
-            .collect()
-    }
-
-    /// Checks that the certificate is undamaged and signed by one of the authorities. Otherwise peers would refuse
-    /// it. Does not check the dates.
-    ///
-    /// # Errors
-    /// The certificate or an authority is damaged.
-    pub fn check(&self) -> Result<(), TlsError> {
-        let (from, _) = authority::life(&self.certificate).map_err(damaged)?;
-        let begun = Duration::from_secs(u64::try_from(from).unwrap_or(0));
-        let chain = self.chain();
-        verify_server_cert_signed_by_trust_anchor(
-            &ParsedCertificate::try_from(&chain[0])?,
-            &*self.roots()?,
-            &chain[1..],
-            UnixTime::since_unix_epoch(begun),
-            provider().signature_verification_algorithms.all,
-        )
-        .map_err(damaged)
-    }
-
-    fn roots(&self) -> Result<Arc<RootCertStore>, TlsError> {
-        let mut roots = RootCertStore::empty();
-        for authority in &self.authorities {
-            roots.add(CertificateDer::from(authority.clone()))?;
-        }
-        Ok(Arc::new(roots))
-    }
-}
-
-/// Which clients may connect to a listener of a node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Callers {
-    /// Clients with a certificate of the cluster, and clients without any. A joining node has a token instead.
-    NodesAndJoiners,
-    /// Only clients with a certificate of the cluster.
-    Certified,
-}
-
-/// The TLS settings of a node's listener. Clones share them, and they can be changed while the listener runs.
-#[derive(Clone)]
-pub struct ClusterServer {
-    callers: Callers,
-    shown: Arc<ArcSwap<Shown>>,
-    former: Arc<Mutex<FormerCallers>>,
-}
-
-struct Shown {
-    config: Arc<ServerConfig>,
-    authorities: Vec<Vec<u8>>,
-    /// Set when an authority is no longer trusted. It ends the connections from before.
-    outdated: Arc<AtomicBool>,
-}
-
-impl ClusterServer {
-    /// For other nodes.
-    pub fn for_nodes(credentials: &Credentials) -> Result<Self, TlsError> {
-        Self::new(Callers::NodesAndJoiners, credentials)
-    }
-
-    /// For remote operators.
-    pub fn for_people(credentials: &Credentials) -> Result<Self, TlsError> {
-        Self::new(Callers::Certified, credentials)
-    }
-
-    fn new(callers: Callers, credentials: &Credentials) -> Result<Self, TlsError> {
-        let shown = Shown {
-            config: Arc::new(cluster_server(callers, credentials)?),
-            authorities: credentials.authorities.clone(),
-            outdated: Arc::default(),
-        };
-        Ok(Self {
-            callers,
-            shown: Arc::new(ArcSwap::from_pointee(shown)),
-            former: Arc::default(),
-        })
-    }
-
-    /// Uses `credentials` for new connections.
-    pub fn show(&self, credentials: &Credentials) -> Result<(), TlsError> {
-        let config = Arc::new(cluster_server(self.callers, credentials)?);
-        let before = self.shown.load();
-        let still = |authority| credentials.authorities.contains(authority);
-        let outdated = if before.authorities.iter().all(still) {
-            before.outdated.clone()
-        } else {
-            before.outdated.store(true, Ordering::Relaxed);
-            Arc::default()
-        };
-        self.shown.store(Arc::new(Shown {
-            config,
-            authorities: credentials.authorities.clone(),
-            outdated,
-        }));
-        Ok(())
-    }
-
-    /// Does the TLS handshake. The returned flag is set when the connection must end.
-    pub async fn accept(
-        &self,
-        stream: TcpStream,
-    ) -> io::Result<(server::TlsStream<TcpStream>, Arc<AtomicBool>)> {
-        let caller = stream.peer_addr()?.ip();
-        let begun = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
-        if let Some(name) = begun.client_hello().server_name() {
-            self.former.lock().record(name, caller, Instant::now());
-        }
-        let shown = self.shown.load_full();
-        let stream = begun.into_stream(shown.config.clone()).await?;
-        Ok((stream, shown.outdated.clone()))
-    }
-
-    /// The machines that have asked for a node of the cluster `former` within the last minute. The listener watches
-    /// for them from the first call of this function on.
-    #[must_use]
-    pub fn callers_of(&self, former: [u8; 16]) -> Vec<IpAddr> {
-        self.former.lock().watch(former, Instant::now())
-    }
-}
-
-/// The TLS settings for connections to other nodes. Clones share them, and they can be changed.
-#[derive(Clone)]
-pub struct ClusterClient(Arc<ArcSwap<ClientConfig>>);
-
-impl ClusterClient {
-    /// TLS 1.3 only, with the node's own certificate. Trusts only the cluster's CA.
-    pub fn new(credentials: &Credentials) -> Result<Self, TlsError> {
-        Ok(Self(Arc::new(ArcSwap::from_pointee(cluster_client(
-            credentials,
-        )?))))
-    }
-
-    /// Uses `credentials` for new connections.
-    pub fn show(&self, credentials: &Credentials) -> Result<(), TlsError> {
-        self.0.store(Arc::new(cluster_client(credentials)?));
-        Ok(())
-    }
-
-    pub fn config(&self) -> Arc<ClientConfig> {
-        self.0.load_full()
-    }
-}
 
 /// The TLS settings of the SMTP listener, for STARTTLS.
 #[derive(Clone)]
@@ -209,7 +40,6 @@ pub struct WebServer {
     expires: Option<i64>,
 }
 
-/// Why there are no TLS settings.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
     #[error("{0}")]
@@ -227,74 +57,12 @@ pub enum TlsError {
     Damaged(String),
 }
 
-fn damaged(error: impl std::fmt::Display) -> TlsError {
-    TlsError::Damaged(error.to_string())
-}
-
 pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(aws_lc_rs::default_provider())
 }
 
 fn key(pkcs8: &[u8]) -> PrivateKeyDer<'static> {
     PrivatePkcs8KeyDer::from(pkcs8.to_vec()).into()
-}
-
-/// TLS 1.3 only. If the client presents a certificate, it must be from the cluster.
-fn cluster_server(callers: Callers, credentials: &Credentials) -> Result<ServerConfig, TlsError> {
-    let verifier = WebPkiClientVerifier::builder_with_provider(credentials.roots()?, provider());
-    let verifier = match callers {
-        Callers::NodesAndJoiners => verifier.allow_unauthenticated(),
-        Callers::Certified => verifier,
-    };
-    let verifier = verifier
-        .build()
-        .map_err(|e| TlsError::Verifier(e.to_string()))?;
-    let mut config = ServerConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .with_client_cert_verifier(verifier)
-        .with_single_cert(credentials.chain(), key(&credentials.key))?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(config)
-}
-
-fn cluster_client(credentials: &Credentials) -> Result<ClientConfig, TlsError> {
-    let mut config = ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .with_root_certificates(credentials.roots()?)
-        .with_client_auth_cert(credentials.chain(), key(&credentials.key))?;
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(config)
-}
-
-/// For a joining node: trusts any node whose certificate chain leads to a CA with one of these key fingerprints.
-pub fn pinned_client(authorities: Vec<[u8; 32]>) -> Result<ClusterClient, TlsError> {
-    let config = pinned(authorities)?.with_no_client_auth();
-    Ok(speaks_h2(config))
-}
-
-/// For remote use of the admin API, with the certificate and key that an operator got.
-pub fn person_client(
-    authority: [u8; 32],
-    certificate: &[u8],
-    pkcs8: &[u8],
-) -> Result<ClusterClient, TlsError> {
-    let chain = vec![CertificateDer::from(certificate.to_vec())];
-    let config = pinned(vec![authority])?.with_client_auth_cert(chain, key(pkcs8))?;
-    Ok(speaks_h2(config))
-}
-
-fn speaks_h2(mut config: ClientConfig) -> ClusterClient {
-    config.alpn_protocols = vec![b"h2".to_vec()];
-    ClusterClient(Arc::new(ArcSwap::from_pointee(config)))
-}
-
-fn pinned(
-    authorities: Vec<[u8; 32]>,
-) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, TlsError> {
-    Ok(ClientConfig::builder_with_provider(provider())
-        .with_protocol_versions(&[&TLS13])?
-        .dangerous()
-        .with_custom_certificate_verifier(accepting(Accepted::NodeBelow(authorities))))
 }
 
 fn accepting(accepted: Accepted) -> Arc<Verifier> {
@@ -305,23 +73,13 @@ fn accepting(accepted: Accepted) -> Arc<Verifier> {
     })
 }
 
-/// The certificate that the client of a connection presented.
-pub(crate) fn peer_certificate(stream: &server::TlsStream<TcpStream>) -> Option<&[u8]> {
-    Some(stream.get_ref().1.peer_certificates()?.first()?)
-}
-
-/// The node in the certificate of a connection's client.
-pub(crate) fn peer_node(stream: &server::TlsStream<TcpStream>) -> Option<(NodeId, [u8; 16])> {
-    authority::named_node(peer_certificate(stream)?)
-}
-
 /// A certificate with its chain and its key.
 pub struct Identity {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
 }
 
-/// Leaves the key out.
+/// The output leaves the private key out.
 impl std::fmt::Debug for Identity {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Identity").finish_non_exhaustive()
@@ -329,7 +87,7 @@ impl std::fmt::Debug for Identity {
 }
 
 impl Identity {
-    /// DER, the own certificate first.
+    /// The certificates in DER, the leaf first.
     pub fn chain(&self) -> impl Iterator<Item = &[u8]> {
         self.chain.iter().map(|it| &it[..])
     }
@@ -384,11 +142,8 @@ impl Identity {
     /// When the first certificate of the chain expires, in seconds of Unix time.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
-        let ends = |certificate| authority::expires(certificate).ok();
-        self.chain
-            .iter()
-            .filter_map(|certificate| ends(certificate))
-            .min()
+        let ends = self.chain().filter_map(|it| authority::expires(it).ok());
+        ends.min()
     }
 
     /// When the certificate itself expires, in seconds of Unix time. Certificates above it may expire earlier, but
@@ -413,12 +168,10 @@ impl Identity {
     }
 }
 
-/// The settings for STARTTLS.
 pub fn smtp_server(identity: Identity) -> Result<SmtpServer, TlsError> {
     Ok(SmtpServer(TlsAcceptor::from(Arc::new(identity.config()?))))
 }
 
-/// The settings for HTTPS.
 pub fn web_server(identity: Identity) -> Result<WebServer, TlsError> {
     let expires = identity.expires();
     let mut config = identity.config()?;
@@ -436,14 +189,12 @@ impl WebServer {
         self.expires
     }
 
-    /// Does the TLS handshake on an accepted connection.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
         self.acceptor.accept(stream).await
     }
 }
 
 impl SmtpServer {
-    /// Does the TLS handshake on an accepted connection.
     pub async fn accept(&self, stream: TcpStream) -> io::Result<server::TlsStream<TcpStream>> {
         self.0.accept(stream).await
     }
@@ -501,9 +252,6 @@ pub fn is_other_protocol(error: &io::Error) -> bool {
 }
 
 /// Does the TLS handshake on a connection to a primary.
-///
-/// # Errors
-/// The handshake fails, or the certificate is not accepted.
 pub async fn client(
     stream: TcpStream,
     name: &str,
@@ -512,10 +260,7 @@ pub async fn client(
     client_as(None, stream, name, trust).await
 }
 
-/// The same, and presents the certificate of `identity` if the primary asks for one.
-///
-/// # Errors
-/// The handshake fails, or the primary's certificate is not accepted.
+/// Does what [`client()`] does, and presents the certificate of `identity` if the primary asks for one.
 pub async fn client_as(
     identity: Option<&Identity>,
     stream: TcpStream,
@@ -571,9 +316,6 @@ impl Authorities {
     }
 
     /// Only the authorities in the text of a PEM file.
-    ///
-    /// # Errors
-    /// The text has no certificate, or an invalid one.
     pub fn parse(pem: &str) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
@@ -590,9 +332,6 @@ impl Authorities {
 
 /// Connects as a client to a server. Its certificate must be from one of `authorities` and valid for `name`, a host
 /// name or an address.
-///
-/// # Errors
-/// The handshake fails, or the certificate is not accepted.
 pub async fn client_of(
     stream: TcpStream,
     name: &str,

@@ -30,7 +30,6 @@ use super::servers::Servers;
 /// The files are checked at most this often.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// The paths of the files.
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
     pub(crate) resolv_conf: PathBuf,
@@ -54,7 +53,6 @@ struct Read {
     sources: Arc<Sources>,
 }
 
-/// The sources of answers.
 pub(crate) struct Sources {
     cached: CachingClient<RetryDnsHandle<Servers>>,
     request: DnsRequestOptions,
@@ -123,12 +121,12 @@ impl Machine {
 impl Files {
     fn stamp(&self) -> Stamp {
         let of = |path: &PathBuf| {
-            let it = std::fs::metadata(path).ok()?;
+            let file = std::fs::metadata(path).ok()?;
             Some([
-                it.mtime(),
-                it.mtime_nsec(),
-                it.size().cast_signed(),
-                it.ino().cast_signed(),
+                file.mtime(),
+                file.mtime_nsec(),
+                file.size().cast_signed(),
+                file.ino().cast_signed(),
             ])
         };
         std::iter::once(&self.resolv_conf)
@@ -162,7 +160,7 @@ impl Sources {
         memory: Memory,
         hosts: Hosts,
     ) -> io::Result<Self> {
-        // `written_down` reads the hosts file, for both families at once.
+        // `in_hosts_file` reads the hosts file, for both families at once.
         options.use_hosts_file = ResolveHosts::Never;
         let cache_size = match memory {
             Memory::Kept => options.cache_size,
@@ -205,7 +203,7 @@ impl Sources {
 
     /// The addresses of the host in the hosts file, if it is there. Then the DNS is not asked, not even for the
     /// other address family.
-    pub(crate) fn written_down(&self, host: &Name) -> Option<Vec<IpAddr>> {
+    pub(crate) fn in_hosts_file(&self, host: &Name) -> Option<Vec<IpAddr>> {
         let of = |kind| {
             let query = Query::query(host.clone(), kind);
             self.hosts.lookup_static_host(&query)

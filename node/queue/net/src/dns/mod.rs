@@ -28,10 +28,10 @@ use parking_lot::Mutex;
 
 use machine::{Files, Machine, Sources};
 
-/// The addresses of one name that are used. No mail server has more.
+/// The most addresses of one name that are used. No mail server has more.
 const ADDRESSES_MAX: usize = 16;
 
-/// The MX records of one domain that are used.
+/// The most MX records of one domain that are used.
 const EXCHANGERS_MAX: usize = 32;
 
 /// The result of a look-up of MX records.
@@ -60,7 +60,7 @@ pub struct Resolver(Arc<Inner>);
 struct Inner {
     source: Source,
     /// The last known addresses, IPv6 and IPv4 separately, of hosts that are needed even if the DNS is down.
-    landmarks: Mutex<HashMap<String, [Vec<IpAddr>; 2]>>,
+    last_known: Mutex<HashMap<String, [Vec<IpAddr>; 2]>>,
 }
 
 enum Source {
@@ -77,7 +77,6 @@ pub enum Memory {
     None,
 }
 
-/// The answer of a name server.
 enum Answer {
     Records(Vec<Record>),
     /// The name exists, but has no record of that type.
@@ -88,9 +87,6 @@ enum Answer {
 impl Resolver {
     /// Asks `servers`. If there are none, asks the name servers in `/etc/resolv.conf`, which is read again when it
     /// changes.
-    ///
-    /// # Errors
-    /// `/etc/resolv.conf` cannot be read.
     pub fn new(servers: &[SocketAddr], memory: Memory) -> io::Result<Self> {
         if servers.is_empty() {
             return Self::of_machine(
@@ -114,7 +110,7 @@ impl Resolver {
     fn with(source: Source) -> Self {
         Self(Arc::new(Inner {
             source,
-            landmarks: Mutex::default(),
+            last_known: Mutex::default(),
         }))
     }
 
@@ -139,9 +135,6 @@ impl Resolver {
     }
 
     /// The canonical name if `host` is an alias.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
     pub async fn alias(&self, host: &str) -> io::Result<Option<String>> {
         let records = self.records(host, RecordType::CNAME).await?;
         Ok(records.iter().find_map(|record| match &record.data {
@@ -151,9 +144,6 @@ impl Resolver {
     }
 
     /// The names in the PTR records of an address.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
     pub async fn pointers(&self, address: IpAddr) -> io::Result<Vec<String>> {
         let found = self.sources().lookup(address.into(), RecordType::PTR).await;
         let records = judged(found)?.records();
@@ -164,10 +154,7 @@ impl Resolver {
         Ok(records.iter().filter_map(name).collect())
     }
 
-    /// The IPv4 addresses that stand at a name, such as one in a blocklist.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
+    /// The A records of a name, such as one in a blocklist.
     pub async fn ipv4(&self, name: &str) -> io::Result<Vec<Ipv4Addr>> {
         let records = self.records(name, RecordType::A).await?;
         let address = |record: &Record| match &record.data {
@@ -178,9 +165,6 @@ impl Resolver {
     }
 
     /// The TXT records of `name`. The strings of one record are one text.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
     pub async fn texts(&self, name: &str) -> io::Result<Vec<String>> {
         let records = self.records(name, RecordType::TXT).await?;
         Ok(records.iter().filter_map(text_of).collect())
@@ -211,10 +195,7 @@ impl Resolver {
         if host.eq_ignore_ascii_case("localhost") {
             return Addresses::all([Ipv4Addr::LOCALHOST.into()]);
         }
-        let families = match self.families(host, None).await {
-            Ok(families) => families,
-            Err(error) => families_failed(&error),
-        };
+        let families = self.families(host, None).await;
         let mut missing = None;
         let [v6, v4] = families.map(|family| {
             family.unwrap_or_else(|why| {
@@ -231,13 +212,9 @@ impl Resolver {
     /// keeps its last known addresses. If a host suddenly has no address at all, this is a fault in its zone, so
     /// its last known addresses stay too.
     pub async fn landmark(&self, host: &str, wait_max: Duration) -> Vec<IpAddr> {
-        let families = match self.families(host, Some(wait_max)).await {
-            Ok(families) => families,
-            Err(error) => families_failed(&error),
-        };
-        let landmarks = &self.0.landmarks;
-        let mut landmarks = landmarks.lock();
-        let known = landmarks.entry(host.to_ascii_lowercase()).or_default();
+        let families = self.families(host, Some(wait_max)).await;
+        let mut last_known = self.0.last_known.lock();
+        let known = last_known.entry(host.to_ascii_lowercase()).or_default();
         let is_nowhere = families
             .iter()
             .all(|family| family.as_ref().is_ok_and(Vec::is_empty));
@@ -253,12 +230,15 @@ impl Resolver {
 
     /// The addresses of both families, IPv6 first, each with its own result. Their records have different TTLs, and
     /// a name server may fail for only one of them.
-    async fn families(&self, host: &str, wait_max: Option<Duration>) -> io::Result<Families> {
-        let name = name(host)?;
+    async fn families(&self, host: &str, wait_max: Option<Duration>) -> Families {
+        let name = match name(host) {
+            Ok(name) => name,
+            Err(error) => return [Err(error.to_string()), Err(error.to_string())],
+        };
         let sources = self.sources();
-        if let Some(written) = sources.written_down(&name) {
+        if let Some(written) = sources.in_hosts_file(&name) {
             let (v6, v4) = written.into_iter().partition(IpAddr::is_ipv6);
-            return Ok([Ok(v6), Ok(v4)]);
+            return [Ok(v6), Ok(v4)];
         }
         let ask = async |kind| {
             let looking = sources.lookup(name.clone(), kind);
@@ -273,7 +253,7 @@ impl Resolver {
             Ok(addresses.collect())
         };
         let (v6, v4) = tokio::join!(ask(RecordType::AAAA), ask(RecordType::A));
-        Ok([v6, v4])
+        [v6, v4]
     }
 
     /// The mail servers of `domain`.
@@ -319,10 +299,6 @@ fn in_turn(v6: &[IpAddr], v4: &[IpAddr]) -> Vec<IpAddr> {
     let places = 0..v6.len().max(v4.len());
     let pairs = places.flat_map(|place| [v6.get(place), v4.get(place)]);
     pairs.flatten().copied().collect()
-}
-
-fn families_failed(error: &io::Error) -> Families {
-    [Err(error.to_string()), Err(error.to_string())]
 }
 
 impl Addresses {
@@ -377,8 +353,8 @@ fn without_records(error: NetError) -> io::Result<Answer> {
     }
 }
 
-/// The name of a host in the form for DNS, TLS and HTTP: international letters are encoded (RFC 5890). Text that is
-/// not a name stays unchanged.
+/// The name of a host in the form for DNS, TLS and HTTP: non-ASCII characters are encoded (RFC 5890). Text that is not
+/// a name stays unchanged.
 #[must_use]
 pub fn ascii(host: &str) -> String {
     if host.is_ascii() {

@@ -47,7 +47,7 @@ impl Dns for Resolver {
     }
 }
 
-/// As [`Resolver::any_name`] takes it.
+/// The name without escapes, in the form that [`Resolver::any_name`] takes.
 fn unescaped(name: &Name) -> String {
     let labels: Vec<_> = name.iter().map(String::from_utf8_lossy).collect();
     labels.join(".")

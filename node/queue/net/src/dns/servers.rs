@@ -29,7 +29,7 @@ use super::without_records;
 /// After this time, all servers have been asked. The shortest deadline of a check is a second.
 const PATIENCE: Duration = Duration::from_millis(700);
 
-/// The same for servers that are late. One check may ask dozens of questions in a row.
+/// The shorter wait for a server that was late before. One check may ask dozens of questions in a row.
 const SHORT_PATIENCE: Duration = Duration::from_millis(50);
 
 /// The library reports a missing record as an error.
@@ -39,19 +39,19 @@ type Outcome = Result<DnsResponse, NetError>;
 #[derive(Clone)]
 pub(super) struct Servers {
     all: Arc<[Arc<Server>]>,
-    /// Held by the one question that still waits for late servers, although it has its answer.
+    /// Only the question that has this lock goes on waiting for late servers, although it has its answer.
     listening: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Server {
-    /// Has this one server. It repeats lost packets, and changes to TCP for a long answer.
+    /// A pool with only this server. The pool repeats lost packets, and changes to TCP for a long answer.
     pool: NameServerPool<TokioRuntimeProvider>,
-    /// It has used up the patience, and has not answered since.
+    /// The server has missed its deadline, and has not answered since.
     is_late: AtomicBool,
-    /// Its last question got no response at all.
+    /// The server's last question got no response at all.
     is_silent: AtomicBool,
     is_probed: AtomicBool,
-    /// Whether it validates DNSSEC. `None`: it has not shown that yet.
+    /// Whether the server validates DNSSEC. `None`: it has not shown that yet.
     validates: Mutex<Option<bool>>,
 }
 
@@ -74,7 +74,7 @@ impl Servers {
         self.all.len() > 1
     }
 
-    /// Whether a server says anything, if only that it fails.
+    /// Whether any server responds, even with an error.
     pub(super) async fn respond(&self) -> bool {
         let responds = |outcome: &Outcome| matches!(outcome, Ok(_) | Err(NetError::Dns(_)));
         let ask = |_, server: Arc<Server>| server.ask(root()).boxed();
@@ -163,7 +163,8 @@ impl Servers {
         !failures.is_empty() && left.all(|(_, server)| server.is_silent.load(Ordering::Relaxed))
     }
 
-    /// A late answer shows that its server works. Only one question waits for it, because each has sockets.
+    /// A late answer shows that its server works. Only one question waits for it, because each waiting question keeps
+    /// sockets open.
     fn listen_on(&self, open: FuturesUnordered<impl Future + Send + 'static>) {
         if !open.is_empty()
             && let Ok(turn) = self.listening.clone().try_lock_owned()
@@ -183,7 +184,7 @@ impl DnsHandle for Servers {
             let ask = |rank: usize, server: Arc<Server>| {
                 let has_next = rank + 1 < servers.all.len();
                 let asked = server.clone().ask(request.clone());
-                // When the server fails, it is too late to find out whether DANE may go on without it.
+                // Find out now whether the server validates. DANE needs to know that when the server is down.
                 let probe = move |outcome: &Outcome| {
                     if has_next && is_answer(outcome) {
                         server.probe_once();
@@ -251,7 +252,7 @@ fn is_answer(outcome: &Outcome) -> bool {
     error.is_none_or(|error| without_records(error.clone()).is_ok())
 }
 
-/// The root zone is signed. If a server's answer for it has no flag, none has.
+/// The root zone is signed. If a server's answer for it lacks the flag AD, the server does not validate.
 fn root() -> DnsRequest {
     with_flag(Query::query(Name::root(), RecordType::NS))
 }

@@ -2,7 +2,7 @@
 //!
 //! The name server validates DNSSEC, as for Postfix and Exim: it sets the flag AD on an answer that it has validated,
 //! and answers SERVFAIL if a signature is wrong. Records without the flag do not count. `servers.rs` decides which
-//! server's word counts.
+//! server's answer counts.
 
 use std::io;
 use std::net::SocketAddr;
@@ -15,10 +15,9 @@ use super::sender_checks::family;
 use super::{Resolver, name, text, without_records};
 use crate::tls::{Dane, Tlsa};
 
-/// It was checked whether the name servers validate.
+/// Set once this process has checked whether the name servers validate.
 static IS_PROBED: AtomicBool = AtomicBool::new(false);
 
-/// The records of an answer.
 #[derive(Default)]
 struct Found {
     records: Vec<Record>,
@@ -55,7 +54,7 @@ impl Resolver {
         };
         for base in bases {
             let base = text(&base);
-            let at = name(&place(&base, address))?;
+            let at = name(&tlsa_name(&base, address))?;
             let found = self.flagged(at, RecordType::TLSA).await?;
             let records: Vec<Tlsa> = found.records.iter().filter_map(tlsa).collect();
             if found.is_validated && !records.is_empty() {
@@ -66,8 +65,8 @@ impl Resolver {
         Ok(None)
     }
 
-    /// The same for a check of a zone, which sends no mail. While the validating name server is down, the records
-    /// count as a fallback has them: a fault of this node says nothing about the zone.
+    /// Does what [`Self::dane`] does, for a check of a zone, which sends no mail. While the validating name server is
+    /// down, the unvalidated records of a fallback count: a fault of this node says nothing about the zone.
     ///
     /// # Errors
     /// The DNS does not answer, or a signature is wrong.
@@ -80,7 +79,7 @@ impl Resolver {
             return self.dane(host, address).await;
         }
         let records = self
-            .records(&place(host, address), RecordType::TLSA)
+            .records(&tlsa_name(host, address), RecordType::TLSA)
             .await?;
         let records: Vec<Tlsa> = records.iter().filter_map(tlsa).collect();
         let names = vec![host.to_owned()];
@@ -119,7 +118,7 @@ impl Resolver {
         }
     }
 
-    /// The root zone is signed. If its answer has no flag, no answer has.
+    /// The root zone is signed. If its answer lacks the flag AD, the name servers do not validate.
     fn warn_unless_validating(&self) {
         if IS_PROBED.swap(true, Ordering::Relaxed) {
             return;
@@ -136,8 +135,7 @@ impl Resolver {
     }
 }
 
-/// The name at which the TLSA records of a server stand.
-fn place(host: &str, address: SocketAddr) -> String {
+fn tlsa_name(host: &str, address: SocketAddr) -> String {
     format!("_{}._tcp.{host}", address.port())
 }
 

@@ -9,7 +9,7 @@ pub(super) const END_ENTITY: u8 = 3;
 /// The validated TLSA records of a server.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Dane {
-    /// A certificate below a trust anchor must have one of these names. The records stand at the first.
+    /// A certificate below a trust anchor must have one of these names. The first name is the TLSA base domain.
     pub names: Vec<String>,
     pub records: Vec<Tlsa>,
 }
@@ -27,10 +27,12 @@ impl Dane {
     /// If no record is usable, TLS is required, with any certificate (section 2.2).
     #[must_use]
     pub fn is_usable(&self) -> bool {
-        self.records.iter().any(|it| {
-            let has_its_length =
-                matches!((it.matching, it.data.len()), (0, 1..) | (1, 32) | (2, 64));
-            matches!(it.usage, TRUST_ANCHOR | END_ENTITY) && it.selector <= 1 && has_its_length
+        self.records.iter().any(|tlsa| {
+            let has_its_length = matches!(
+                (tlsa.matching, tlsa.data.len()),
+                (0, 1..) | (1, 32) | (2, 64)
+            );
+            matches!(tlsa.usage, TRUST_ANCHOR | END_ENTITY) && tlsa.selector <= 1 && has_its_length
         })
     }
 
@@ -45,7 +47,7 @@ impl Dane {
         self.whole_anchors(0)
     }
 
-    /// The same for those of which it has only the key.
+    /// The trust anchors of which the DNS has only the public key.
     pub(super) fn anchor_keys(&self) -> impl Iterator<Item = &[u8]> {
         self.whole_anchors(1)
     }

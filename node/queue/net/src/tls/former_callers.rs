@@ -56,7 +56,8 @@ mod tests {
 
     #[test]
     fn only_callers_of_the_former_cluster_are_kept_and_only_a_few_for_a_minute() {
-        let (former, now) = ([7; 16], Instant::now());
+        let former = [7; 16];
+        let now = Instant::now();
         let name = |cluster| authority::node_name(NodeId(1), cluster);
         let machine = |number| IpAddr::from([192, 0, 2, number]);
         let mut callers = FormerCallers::default();

@@ -1,7 +1,7 @@
 //! Checks a certificate below an authority that TLSA records name (DANE-TA, RFC 7672 sections 3.1.2 and 3.2).
 //!
-//! Mail allows more than the web, for which webpki is made: the host may stand in the common name, the certificate may
-//! be of X.509 version 1, and the DNS may have only the authority's key.
+//! Mail allows more than the web, for which webpki is made: the host may be in the common name, the certificate may be
+//! of X.509 version 1, and the DNS may have only the authority's key.
 
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::server::ParsedCertificate;
@@ -23,8 +23,6 @@ const NO_FIT: &str = "the certificate does not fit the server's TLSA records";
 
 type Algorithms<'a> = &'a [&'a dyn SignatureVerificationAlgorithm];
 
-/// # Errors
-/// Why the certificate is not accepted.
 pub(super) fn check(
     dane: &Dane,
     chain: &Chain<'_>,
@@ -39,7 +37,8 @@ pub(super) fn check(
         check_version_1(&own, &roots, chain, algorithms)?;
     } else {
         let verified = ParsedCertificate::try_from(chain.end_entity).and_then(|own| {
-            let (above, now) = (chain.intermediates, chain.now);
+            let above = chain.intermediates;
+            let now = chain.now;
             verify_server_cert_signed_by_trust_anchor(&own, &roots, above, now, algorithms)
         });
         verified.map_err(|error| reason(&error, dane, chain))?;
@@ -83,7 +82,7 @@ fn roots(dane: &Dane, chain: &Chain<'_>) -> RootCertStore {
     roots
 }
 
-/// Such a certificate has no extensions, so its signature and its dates are all that there is to check.
+/// A certificate of version 1 has no extensions, so its signature and its dates are all that there is to check.
 fn check_version_1(
     own: &X509Certificate<'_>,
     roots: &RootCertStore,
@@ -93,7 +92,8 @@ fn check_version_1(
     let has_signed = |root: &TrustAnchor<'_>| {
         let key = webpki::spki_for_anchor(root);
         RawPublicKeyEntity::try_from(&key).is_ok_and(|key| {
-            let (signed, signature) = (own.tbs_certificate.as_ref(), &own.signature_value.data);
+            let signed = own.tbs_certificate.as_ref();
+            let signature = &own.signature_value.data;
             algorithms
                 .iter()
                 .any(|it| key.verify_signature(*it, signed, signature).is_ok())
@@ -104,7 +104,8 @@ fn check_version_1(
                     in the TLSA records has signed it directly, and not with SHA-1 or a short key"
             .to_owned());
     }
-    let (dates, now) = (own.validity(), chain.now.as_secs().cast_signed());
+    let dates = own.validity();
+    let now = chain.now.as_secs().cast_signed();
     if (dates.not_before.timestamp()..=dates.not_after.timestamp()).contains(&now) {
         return Ok(());
     }
@@ -139,10 +140,8 @@ fn is_for(own: &X509Certificate<'_>, name: &str, dane: &Dane, chain: &Chain<'_>)
     };
     let mut alternatives = alternatives.iter().flat_map(|it| &it.value.general_names);
     if alternatives.any(|it| matches!(it, GeneralName::DNSName(_) | GeneralName::Invalid(..))) {
-        let (own, name) = (
-            ParsedCertificate::try_from(chain.end_entity),
-            server_name(name),
-        );
+        let own = ParsedCertificate::try_from(chain.end_entity);
+        let name = server_name(name);
         return matches!((own, name), (Ok(own), Ok(name)) if verify_server_name(&own, &name).is_ok());
     }
     let name = ascii(name).trim_end_matches('.').to_ascii_lowercase();

@@ -28,7 +28,7 @@ pub(super) fn explained(error: io::Error, has_certificate: bool) -> io::Error {
     io::Error::new(error.kind(), text)
 }
 
-/// Says so if the key of the certificate is too short. rustls calls the signatures of such a key bad.
+/// The reason for a refusal, if the key of the certificate is too short. rustls calls the signatures of such a key bad.
 pub(super) fn short_key(certificate: &[u8]) -> Option<String> {
     let (_, certificate) = x509_parser::parse_x509_certificate(certificate).ok()?;
     let PublicKey::RSA(key) = certificate.public_key().parsed().ok()? else {

@@ -1,3 +1,7 @@
+use std::time::Duration;
+
+use holdfast_mail::NodeId;
+
 use super::*;
 use crate::authority::Authority;
 
@@ -35,7 +39,7 @@ async fn shake(server: &ClusterServer, client: &ClusterClient, name: &str) -> (b
 }
 
 #[tokio::test]
-async fn while_an_authority_is_replaced_whoever_trusts_only_the_old_one_still_speaks_to_all() {
+async fn while_an_authority_is_replaced_a_node_that_trusts_only_the_old_one_still_speaks_to_all() {
     let old = Authority::create(CLUSTER).unwrap();
     let (new, cross) = Authority::create_after(&old, CLUSTER).unwrap();
     let (old_ca, new_ca) = (&old.certificate[..], &new.certificate[..]);

@@ -22,9 +22,9 @@ use crate::authority;
 /// Which certificates are accepted.
 #[derive(Debug)]
 pub(super) enum Accepted {
-    /// Those of the mail server or web server with this name.
+    /// The certificates of the mail server or web server with this name.
     Server(Trust, String),
-    /// Those of any node, with a chain to an authority whose key has one of these fingerprints.
+    /// The certificates of any node, with a chain to an authority whose key has one of these fingerprints.
     NodeBelow(Vec<[u8; 32]>),
 }
 
@@ -112,8 +112,8 @@ impl Verifier {
     }
 }
 
-/// The key of a certificate that rustls does not read, such as one of X.509 version 1. Mail servers sign those themselves.
-/// The machine's authorities do not hold for them, but a pinned key or a TLSA record can.
+/// The key of a certificate that rustls does not read, such as one of X.509 version 1. Mail servers sign those
+/// themselves. The machine's authorities do not vouch for them, but a pinned key or a TLSA record can.
 fn key_of_old_certificate<'a>(
     certificate: &'a CertificateDer<'a>,
 ) -> Option<SubjectPublicKeyInfoDer<'a>> {

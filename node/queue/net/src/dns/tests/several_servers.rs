@@ -7,7 +7,7 @@ use super::*;
 const HOST: &str = "host.example";
 const SMTP: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)), 25);
 
-/// A silent server is never given up within a test.
+/// No question to a silent server times out within a test.
 const FOR_EVER: Duration = Duration::from_secs(3600);
 const SOON: Duration = Duration::from_secs(2);
 
