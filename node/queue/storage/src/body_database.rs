@@ -1,11 +1,12 @@
 //! The database of the bodies, which is opened again when RocksDB has stopped at damaged data.
 //!
 //! After a compaction has read a wrong checksum, RocksDB refuses all writes until it is opened again
-//! (`db/error_handler.cc`). Nothing is lost by that: the compaction's files never count, and a refused write has not begun.
-//! The bindings cannot clear the error. Without paranoid checks, RocksDB would ignore failed flushes too.
+//! (`db/error_handler.cc`). Nothing is lost by that: the compaction's files never count, and a refused write has not
+//! begun. The bindings cannot clear the error. Without paranoid checks, RocksDB would ignore failed flushes too.
 //!
 //! So the log is synced, and the database is opened with less [`Compaction`]. Readers and writers wait meanwhile. A
-//! compaction that moves no bodies reads no blob file. If it fails too, a table file is damaged, and that has no repair.
+//! compaction that moves no bodies reads no blob file. If it fails too, a table file is damaged, and that has no
+//! repair.
 
 use std::fs::File;
 use std::io;
@@ -56,13 +57,10 @@ impl Opened {
         mut compaction: Compaction,
         turn: u64,
     ) -> Result<Self, StoreError> {
-        let in_dir = |error: io::Error| StoreError::Io {
-            path: dir.to_owned(),
-            error,
-        };
-        // What lies before a gap is worth keeping, whatever the mark says of the rest.
+        let in_dir = StoreError::in_dir(dir);
+        // The bodies before a gap in the log are worth keeping, so the durability mark is ignored here.
         wal::prepare(dir, 0)?;
-        // No file may come or go before they are counted.
+        // No compaction may create or delete a file before the files are checked.
         db_options.set_disable_auto_compactions(true);
         let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
         let mut unsealed = UnsealedBlobs::find(dir).map_err(in_dir)?;
@@ -82,7 +80,7 @@ impl Opened {
     }
 }
 
-/// Blob files without any body go also while no bodies are moved.
+/// Sets what RocksDB may rewrite. It deletes blob files without any body even while it moves no bodies.
 fn allow(db: &DB, compaction: Compaction) -> Result<(), rocksdb::Error> {
     let moves_bodies = (compaction == Compaction::All).to_string();
     let is_off = (compaction == Compaction::TableDamaged).to_string();
@@ -159,7 +157,7 @@ impl BodyDatabase {
         }
     }
 
-    /// Does not wait for a write to find that RocksDB has stopped, because a node with a full disk may write nothing.
+    /// Checks whether RocksDB has stopped. A write would show that too, but a node with a full disk may write nothing.
     pub(crate) fn reopen_if_stopped(&self) -> io::Result<()> {
         let (turn, written) = {
             let opened = self.opened()?;
@@ -209,7 +207,8 @@ impl BodyDatabase {
              the other nodes. Check the disk",
             self.dir.display()
         );
-        let (written, turn) = (old.db.latest_sequence_number(), old.turn + 1);
+        let written = old.db.latest_sequence_number();
+        let turn = old.turn + 1;
         drop(old);
         let new = Opened::new(
             &self.dir,
@@ -238,7 +237,7 @@ impl BodyDatabase {
         error
     }
 
-    /// No table file names a damaged body any more.
+    /// Call this when no table file names a damaged body any more.
     pub(crate) fn forget_damaged_blobs(&self) -> io::Result<()> {
         {
             let opened = self.opened()?;
@@ -251,7 +250,8 @@ impl BodyDatabase {
         self.forget_broken_files()
     }
 
-    /// Once no row needs a blob file that was lost or cut, its rest goes, and RocksDB may move bodies again.
+    /// Once no row needs a blob file that was lost or truncated, the rest of that file is deleted, and RocksDB may move
+    /// bodies again.
     pub(crate) fn forget_broken_files(&self) -> io::Result<()> {
         let opened = self.opened()?;
         opened.unsealed.lock().delete_unused(&opened.db)?;

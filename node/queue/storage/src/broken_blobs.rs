@@ -22,7 +22,7 @@ const FOOTER_BEGINS: [u8; 4] = 0x0024_8f37_u32.to_le_bytes();
 /// The shortest file that has a header and a footer.
 const FILE_BYTES_MIN: u64 = 30 + FOOTER_BYTES;
 
-/// The files with their numbers.
+/// The blob files without a footer, with their numbers.
 pub(crate) struct UnsealedBlobs(Vec<(u64, PathBuf)>);
 
 impl UnsealedBlobs {
@@ -41,7 +41,7 @@ impl UnsealedBlobs {
         Ok(Self(files))
     }
 
-    /// Deletes those that the database does not name any more.
+    /// Deletes the files that the database does not name any more.
     pub(crate) fn delete_unused(&mut self, db: &DB) -> io::Result<()> {
         if self.0.is_empty() {
             return Ok(());
@@ -57,10 +57,10 @@ impl UnsealedBlobs {
     }
 }
 
-/// Deletes the half-written blob files of a body store that this process has not opened, and writes nothing. A compaction
-/// that has used up the disk leaves such a file, and no database opens before there is space again.
+/// Deletes the half-written blob files of a body store that this process has not opened, and writes nothing. A
+/// compaction that has used up the disk leaves such a file, and no database opens before there is space again.
 pub fn delete_unfinished(dir: &Path) -> io::Result<()> {
-    // RocksDB's own lock, which it does not take for reading. Another process may be writing these files.
+    // Take RocksDB's own lock, because a read-only open does not. Another process may be writing these files.
     let lock = File::options().write(true).open(dir.join("LOCK"))?;
     fcntl_lock(&lock, FlockOperation::NonBlockingLockExclusive)?;
     let mut unsealed = UnsealedBlobs::find(dir)?;
@@ -90,7 +90,8 @@ fn blob_number(path: &Path) -> Option<u64> {
 
 fn has_footer(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
-    let (len, mut footer) = (file.metadata()?.len(), [0_u8; FOOTER_BYTES as usize]);
+    let len = file.metadata()?.len();
+    let mut footer = [0_u8; FOOTER_BYTES as usize];
     if len >= FILE_BYTES_MIN {
         file.read_exact_at(&mut footer, len - FOOTER_BYTES)?;
     }

@@ -17,7 +17,7 @@ use rustix::io::Errno;
 /// What a node does about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// No durable data is at risk. The node starts again and waits. The text says what for.
+    /// No durable data is at risk. The node starts again and waits. The text says what an operator must do.
     Waits(&'static str),
     /// No durable data is at risk. The node starts again, and reports the problem if its databases do not open.
     StartsAgain,
@@ -65,7 +65,8 @@ const TABLE: [(Errno, Severity); 13] = [
 
 pub(crate) const NEEDS_A_START: &str = "the body store has damaged data, and must be opened again";
 
-/// Damage that a compaction of the bodies has read. No write has failed. Earlier releases poisoned a store with the second text.
+/// Damage that a compaction of the bodies has read. No write has failed. Earlier releases poisoned a store with the
+/// second text.
 const ONLY_READ: [&str; 2] = [NEEDS_A_START, "Corruption: Blob CRC mismatch"];
 
 impl Severity {
@@ -102,7 +103,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn errors_are_known_by_their_text_whoever_tells_them() {
+    fn errors_are_known_by_their_text_from_any_source() {
         let quota = Waits("the disk quota is used up; free some space, or raise the quota");
         for (error, severity) in [
             (

@@ -77,8 +77,9 @@ impl Manifest {
         }))
     }
 
-    /// Whether `dir` still contains all of this. A later manifest repeats everything that counts.
-    fn is_held_by(&self, dir: &Path) -> io::Result<bool> {
+    /// Whether `dir` still contains all of this manifest. A manifest with a higher number repeats everything that still
+    /// matters.
+    fn is_intact_in(&self, dir: &Path) -> io::Result<bool> {
         let Some((number, file)) = current(dir)? else {
             return Ok(self.bytes == 0);
         };
@@ -171,7 +172,7 @@ impl Mark {
     /// new manifest then, and deletes the files that the old one does not name.
     pub(crate) fn check_manifest(&self, dir: &Path) -> Result<(), StoreError> {
         let path = dir.to_owned();
-        match self.reached.manifest.is_held_by(dir) {
+        match self.reached.manifest.is_intact_in(dir) {
             Ok(is_whole) if is_whole || mutant("truncate-on-corruption") => Ok(()),
             Ok(_) => Err(StoreError::Damaged {
                 path,
@@ -181,14 +182,15 @@ impl Mark {
         }
     }
 
-    /// The work after a flush: moves the mark to `durable`, the sequence number of the last durable write. Returns
-    /// whether it wrote the mark.
+    /// Returns the function that runs after each flush. It moves the mark to `durable`, the sequence number of the last
+    /// durable write, and returns whether it wrote the mark.
     pub(crate) fn follow(
         mut self,
         dir: &Path,
         durable: Arc<AtomicU64>,
     ) -> impl FnMut(Moment) -> io::Result<bool> + Send + use<> {
-        let (dir, mut last) = (dir.to_owned(), Instant::now());
+        let dir = dir.to_owned();
+        let mut last = Instant::now();
         move |moment| {
             let write = durable.load(Ordering::Relaxed);
             let is_behind = write > self.reached.write;

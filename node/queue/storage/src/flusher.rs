@@ -23,7 +23,7 @@ const IDLE: Duration = Duration::from_secs(1);
 #[derive(Clone, Debug)]
 pub struct FlushTimes {
     histogram: Histogram,
-    /// By the store's directory.
+    /// The latest flush of each store, by its directory.
     latest: Arc<Mutex<BTreeMap<PathBuf, Latest>>>,
 }
 
@@ -53,15 +53,11 @@ impl FlushTimes {
         );
     }
 
-    /// How long the oldest flush has run that has not returned.
+    /// The age of the oldest flush that is still running.
     #[must_use]
     pub fn running(&self) -> Duration {
-        let since = self
-            .latest
-            .lock()
-            .values()
-            .filter_map(|it| it.running_since)
-            .min();
+        let latest = self.latest.lock();
+        let since = latest.values().filter_map(|it| it.running_since).min();
         since.map(|it| it.elapsed()).unwrap_or_default()
     }
 
@@ -69,19 +65,14 @@ impl FlushTimes {
     #[must_use]
     pub fn recent(&self) -> Duration {
         let running = self.running();
-        self.latest
-            .lock()
-            .values()
-            .map(|it| it.last_took)
-            .fold(running, Duration::max)
+        let latest = self.latest.lock();
+        let last_times = latest.values().map(|it| it.last_took);
+        last_times.fold(running, Duration::max)
     }
 
     fn begin(&self, dir: &Path) {
-        self.latest
-            .lock()
-            .entry(dir.to_owned())
-            .or_default()
-            .running_since = Some(Instant::now());
+        let mut latest = self.latest.lock();
+        latest.entry(dir.to_owned()).or_default().running_since = Some(Instant::now());
     }
 
     fn end(&self, dir: &Path) {

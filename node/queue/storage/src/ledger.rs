@@ -33,7 +33,7 @@ pub(crate) const STATE: &str = "state";
 const GENERATION: &[u8] = b"\0generation";
 const PURGED: &[u8] = b"\0purged";
 
-/// The length of a key that no row has, and how often it is written to make the manifest too large.
+/// The length of a key that no row has, and how often it is written at most to make RocksDB begin a new manifest.
 const FILLER_BYTES: usize = 32 << 10;
 const FILLERS_MAX: usize = 256;
 
@@ -43,7 +43,6 @@ const INSTALL_ROWS: usize = 1024;
 /// The size of the block cache that the column families share, bytes.
 const CACHE_BYTES: usize = 24 << 20;
 
-/// The ledger's database on this disk.
 pub struct Store {
     // Dropped first: its thread uses the database.
     flusher: Flusher,
@@ -56,8 +55,9 @@ pub struct Store {
     current: RwLock<View>,
 }
 
-fn number(bytes: &[u8]) -> Option<u64> {
-    Some(u64::from_be_bytes(bytes.try_into().ok()?))
+fn log_index(key: &[u8]) -> io::Result<u64> {
+    let index = key.try_into().map(u64::from_be_bytes);
+    index.map_err(|_| io::Error::other("a log key is damaged"))
 }
 
 fn no_family(name: &str) -> io::Error {
@@ -66,11 +66,7 @@ fn no_family(name: &str) -> io::Error {
 
 impl Store {
     pub fn open(dir: &Path, options: Options) -> Result<Self, StoreError> {
-        let path = || dir.to_owned();
-        let in_dir = |error: io::Error| StoreError::Io {
-            path: path(),
-            error,
-        };
+        let in_dir = StoreError::in_dir(dir);
         std::fs::create_dir_all(dir).map_err(in_dir)?;
         refuse_poisoned(dir)?;
         let cache = block_cache(CACHE_BYTES);
@@ -85,7 +81,7 @@ impl Store {
             family(STATE, 8 << 20),
         ];
         // Every RocksDB database has this file.
-        let database_there = dir.join("CURRENT").exists();
+        let database_there = dir.join("CURRENT").try_exists().map_err(in_dir)?;
         let mark_path = dir.join(durability_mark::FILE);
         let mark = Mark::open(&mark_path, database_there).map_err(in_dir)?;
         let mark = mark.ok_or(StoreError::MarkLost { path: mark_path })?;
@@ -98,14 +94,15 @@ impl Store {
         let found = db.latest_sequence_number();
         if found < marked.write && !mutant("truncate-on-corruption") {
             return Err(StoreError::ShorterThanMark {
-                path: path(),
+                path: dir.to_owned(),
                 found,
                 mark: marked.write,
             });
         }
         let durable = Arc::new(AtomicU64::new(marked.write));
         let flush = {
-            let (db, durable) = (db.clone(), durable.clone());
+            let db = db.clone();
+            let durable = durable.clone();
             move || {
                 let written = db.latest_sequence_number();
                 failpoint::reach("before-sync");
@@ -149,7 +146,6 @@ impl Store {
         self.db.cf_handle(name).ok_or_else(|| no_family(name))
     }
 
-    /// The begin of every write.
     fn begin_write(&self) -> WriteBatch {
         wal::begin_write(self.durable.load(Ordering::Relaxed))
     }
@@ -157,11 +153,13 @@ impl Store {
     /// Makes one write without a sync. A failure is final, because the content of the database is uncertain after
     /// it.
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
-        self.db.write(batch).map_err(|error| {
-            let error = broken(error);
-            self.options.failed(&self.dir, "a write", &error);
-            error
-        })
+        self.db.write(batch).map_err(|e| self.failed("a write", e))
+    }
+
+    fn failed(&self, what: &str, error: rocksdb::Error) -> io::Error {
+        let error = broken(error);
+        self.options.failed(&self.dir, what, &error);
+        error
     }
 
     /// Appends entries. They are readable on return. `done` is called once they are durable, in the order of the
@@ -198,7 +196,7 @@ impl Store {
             .iterator_cf(&log, IteratorMode::From(&first, Direction::Forward))
         {
             let (key, value) = row.map_err(broken)?;
-            let index = number(&key).ok_or_else(|| io::Error::other("a log key is damaged"))?;
+            let index = log_index(&key)?;
             bytes += value.len();
             if index >= end || (bytes > bytes_max && !found.is_empty()) {
                 break;
@@ -215,12 +213,9 @@ impl Store {
         let from = self.purged()?.map_or(0, |purged| purged + 1);
         let key = from.to_be_bytes();
         let read = |mode| {
-            self.db
-                .iterator_cf(&log, mode)
-                .next()
+            let row = self.db.iterator_cf(&log, mode).next();
+            row.map(|row| log_index(&row.map_err(broken)?.0))
                 .transpose()
-                .map_err(broken)
-                .map(|row| row.and_then(|(key, _)| number(&key)))
         };
         let first = read(IteratorMode::From(&key, Direction::Forward))?;
         let last = read(IteratorMode::End)?;
@@ -228,7 +223,7 @@ impl Store {
     }
 
     fn purged(&self) -> io::Result<Option<u64>> {
-        Ok(self.meta(PURGED)?.and_then(|bytes| number(&bytes)))
+        self.meta(PURGED)?.as_deref().map(log_index).transpose()
     }
 
     /// Removes every entry after `last`, or all entries for `None`.
@@ -298,10 +293,8 @@ impl Store {
         }
     }
 
-    /// A view of the current state.
     pub fn view(&self) -> View {
-        let current = self.current.read();
-        current.clone()
+        self.current.read().clone()
     }
 
     fn publish(&self, mut view: View) {
@@ -364,16 +357,11 @@ impl Store {
         batch.delete_range_cf(&state, [old], [old + 1]);
         self.write(batch)?;
         self.publish(View::first(self.db.clone(), new));
-        self.db.flush_wal(true).map_err(|error| {
-            let error = broken(error);
-            self.options.failed(&self.dir, "a flush", &error);
-            error
-        })
+        let flushed = self.db.flush_wal(true);
+        flushed.map_err(|error| self.failed("a flush", error))
     }
-}
 
-impl Store {
-    /// The number of the last write.
+    /// The sequence number of the last write.
     pub fn last_write(&self) -> u64 {
         self.db.latest_sequence_number()
     }
@@ -386,8 +374,8 @@ impl Store {
         Ok(oldest.map_err(broken)?.is_none_or(|oldest| oldest < write))
     }
 
-    /// Replaces all files, so that none has a row or an entry that is deleted and that no view can see. `free`: the free
-    /// bytes of the disk.
+    /// Replaces all files, so that none has a row or an entry that is deleted and that no view can see. `free`: the
+    /// free bytes of the disk.
     pub fn rewrite(&self, free: u64) -> io::Result<()> {
         OldFiles::list(&self.dir, ".sst")?.must_fit(free)?;
         let logs = OldFiles::list(&self.dir, ".log")?;
@@ -397,13 +385,14 @@ impl Store {
         }
         let tables = OldFiles::list(&self.dir, ".sst")?;
         for name in [LOG, META, STATE] {
-            let (family, all) = (self.family(name)?, None::<&[u8]>);
+            let family = self.family(name)?;
+            let all = None::<&[u8]>;
             (self.db).compact_range_cf_opt(&family, all, all, &rewrite_all());
         }
         logs.wait_until_gone(&self.dir)?;
         tables.wait_until_gone(&self.dir)?;
-        // The manifest has the first and the last key of each table file that there ever was, and a key may be an address.
-        // RocksDB begins a new manifest only when it starts, or when the old one is too large.
+        // The manifest has the first and the last key of each table file that there ever was, and a key may be an
+        // address. RocksDB begins a new manifest only when it starts, or when the old one is too large.
         let mut manifest = OldFiles::list(&self.dir, "MANIFEST-")?;
         for _ in 0..FILLERS_MAX {
             if manifest.are_gone()? {
@@ -416,7 +405,8 @@ impl Store {
 
     /// Makes RocksDB begin a new write-ahead log, and add a long key to its manifest. No row changes.
     fn flush_filler(&self) -> io::Result<()> {
-        let (meta, mut batch) = (self.family(META)?, self.begin_write());
+        let meta = self.family(META)?;
+        let mut batch = self.begin_write();
         batch.delete_cf(&meta, vec![0; FILLER_BYTES]);
         self.write(batch)?;
         self.db.flush_cf(&meta).map_err(broken)

@@ -7,21 +7,21 @@
 //! Writes go in unsynced. One thread for each database flushes the write-ahead log, and everything that arrived
 //! meanwhile shares the next flush. A vote waits in the same queue as entries.
 //!
-//! A failed write or flush is never retried: the kernel may have dropped the pages and called them clean. The
-//! process ends instead. After an error that can lose synced bytes, such as EIO, the database is closed for
-//! good. A full disk, a quota, or too few file descriptors put nothing at risk: the node starts again and waits
-//! until its databases open. `disk_errors.rs` says for each error which of the two it is.
+//! A failed write or flush is never retried: the kernel may have dropped the pages and called them clean. The process
+//! ends instead. After an error that can lose synced bytes, such as EIO, the database is *poisoned*: a marker file
+//! keeps it from opening again. A full disk, a quota, or too few file descriptors put nothing at risk: the node starts
+//! again and waits until its databases open. `disk_errors.rs` says for each error which of the two it is.
 //!
-//! `durability_mark.rs` notices a database that comes back with less than it had. Without entries the node does not
-//! vote, and bodies it fetches again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most reads.
-//! `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
+//! `durability_mark.rs` notices a database that comes back with less than it had. A node that has lost entries does not
+//! vote; lost bodies are fetched again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most
+//! reads. `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
 //! start. `old_files.rs` shows whether deleted data has left the disk.
 //!
 //! | question | file |
 //! |---|---|
-//! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` there |
+//! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` |
 //! | Which errors of a disk pass, and which are final? | `disk_errors.rs` |
-//! | When are bodies moved to free disk space? | `bodies.rs` |
+//! | When are bodies moved to free disk space? | `bodies/garbage.rs` |
 //! | What if RocksDB meets a damaged body then? | `body_database.rs` |
 
 mod bodies;
@@ -49,7 +49,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_system::last_copy::REPLACE;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 pub use bodies::{BodyStore, CHUNK_BYTES, End, Reader, Writer};
 pub use broken_blobs::delete_unfinished as delete_unfinished_blobs;
@@ -58,7 +58,7 @@ pub use flusher::FlushTimes;
 pub use free_space::{Disk, Space, disk_space};
 pub use ledger::Store;
 pub use old_files::OldFiles;
-pub use reserve::give_back as give_back_reserve;
+pub use reserve::release as release_reserve;
 pub use state::{StateBatch, View};
 
 /// What both stores need.
@@ -108,6 +108,15 @@ pub enum StoreError {
     Io { path: PathBuf, error: io::Error },
 }
 
+impl StoreError {
+    fn in_dir(dir: &Path) -> impl Fn(io::Error) -> Self + Copy {
+        move |error| Self::Io {
+            path: dir.to_owned(),
+            error,
+        }
+    }
+}
+
 impl Options {
     /// Handles a failed write or flush in `dir`: nothing more may be acknowledged, and the process ends. The
     /// directory is poisoned only after a final error. Otherwise disks that fill up together would cost every copy.
@@ -126,15 +135,11 @@ impl Options {
 }
 
 impl Failures {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<PathBuf, String>> {
-        self.0.lock()
-    }
-
     /// The original error in `dir`. Waits for it up to `CAUSE_WAIT`.
     fn cause(&self, dir: &Path) -> Option<String> {
         let until = Instant::now() + CAUSE_WAIT;
         loop {
-            let cause = self.all().get(dir).cloned();
+            let cause = self.0.lock().get(dir).cloned();
             if cause.is_some() || Instant::now() >= until {
                 return cause;
             }
@@ -144,7 +149,7 @@ impl Failures {
 
     /// Whether this is the first failure in `dir`, or the first that is final.
     fn is_news(&self, dir: &Path, why: &str) -> bool {
-        let mut all = self.all();
+        let mut all = self.0.lock();
         let is_final = |why: &str| Severity::of(why) == Severity::Final;
         let is_news = match all.get(dir) {
             None => true,
@@ -192,7 +197,8 @@ fn poison(dir: &Path, why: &str) {
 /// permission is temporary, and the data must stay. RocksDB also reports a file as corrupt if it cannot open it
 /// because disk space or file descriptors are missing.
 fn not_opened(path: &Path, error: rocksdb::Error) -> StoreError {
-    let (path, why) = (path.to_owned(), error.to_string());
+    let path = path.to_owned();
+    let why = error.to_string();
     match (error.kind(), Severity::of(&why)) {
         (_, Severity::Waits(_)) => StoreError::NotOpened { path, why },
         (rocksdb::ErrorKind::Corruption, _) => StoreError::Damaged { path, why },
@@ -203,12 +209,9 @@ fn not_opened(path: &Path, error: rocksdb::Error) -> StoreError {
 /// Refuses a directory that was poisoned by a final error. Earlier versions also poisoned directories after
 /// temporary errors; their data is complete, so these are used again.
 fn refuse_poisoned(dir: &Path) -> Result<(), StoreError> {
-    let in_dir = |error: io::Error| StoreError::Io {
-        path: dir.to_owned(),
-        error,
-    };
-    let word = dir.join(POISONED);
-    let why = match std::fs::read_to_string(&word) {
+    let in_dir = StoreError::in_dir(dir);
+    let marker = dir.join(POISONED);
+    let why = match std::fs::read_to_string(&marker) {
         Ok(why) => why,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         Err(error) => return Err(in_dir(error)),
@@ -224,7 +227,7 @@ fn refuse_poisoned(dir: &Path) -> Result<(), StoreError> {
          used again",
         dir.display()
     );
-    std::fs::remove_file(&word)
+    std::fs::remove_file(&marker)
         .and_then(|()| File::open(dir)?.sync_all())
         .map_err(in_dir)
 }

@@ -33,7 +33,6 @@ impl OldFiles {
         Ok(Self(files))
     }
 
-    /// Whether all are gone.
     pub fn are_gone(&mut self) -> io::Result<bool> {
         let mut left = Vec::new();
         for file in &self.0 {

@@ -15,7 +15,7 @@ use rustix::io::retry_on_intr;
 
 const NAME: &str = "RESERVE";
 
-/// The reserve is this part of the space that a node keeps free, but at most `BYTES_MAX`. That is enough for
+/// The reserve is one part in `PART` of the space that a node keeps free, but at most `BYTES_MAX`. That is enough for
 /// everything that both databases have in memory.
 const PART: u64 = 4;
 const BYTES_MAX: u64 = 64 << 20;
@@ -31,13 +31,13 @@ pub(crate) struct Reserve {
 
 struct Try {
     at: Instant,
-    held: bool,
+    fits: bool,
     /// Free bytes on the file system at that time.
     free: u64,
 }
 
 /// Deletes the reserve file. The node creates it again while it runs, if there is enough space.
-pub fn give_back(data_dir: &Path) {
+pub fn release(data_dir: &Path) {
     match std::fs::remove_file(data_dir.join(NAME)) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
             tracing::warn!(
@@ -66,23 +66,23 @@ impl Reserve {
             return true;
         }
         if let Some(last) = &self.last {
-            let is_due = if last.held {
+            let is_due = if last.fits {
                 last.at.elapsed() >= LOOK_EVERY || free + bytes / 2 < last.free
             } else {
                 last.at.elapsed() >= TRY_EVERY
             };
             if !is_due {
-                return last.held;
+                return last.fits;
             }
         }
-        let held = self.hold(bytes);
+        let fits = self.allocate(bytes);
         let at = Instant::now();
-        self.last = Some(Try { at, held, free });
-        held
+        self.last = Some(Try { at, fits, free });
+        fits
     }
 
     /// Only missing space counts here, because the databases report all other errors.
-    fn hold(&self, bytes: u64) -> bool {
+    fn allocate(&self, bytes: u64) -> bool {
         let taken = File::options()
             .create(true)
             .write(true)
@@ -97,12 +97,12 @@ impl Reserve {
             use io::ErrorKind::{QuotaExceeded, StorageFull};
             matches!(error.kind(), QuotaExceeded | StorageFull)
         };
-        let held = !taken.is_err_and(|error| lacks_room(&error));
-        if !held && let Some(dir) = self.path.parent() {
+        let fits = !taken.is_err_and(|error| lacks_room(&error));
+        if !fits && let Some(dir) = self.path.parent() {
             // Some of the space may have been allocated.
-            give_back(dir);
+            release(dir);
         }
-        held
+        fits
     }
 }
 
@@ -111,15 +111,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_reserve_takes_room_while_the_node_runs_and_gives_it_back() {
+    fn the_reserve_takes_room_while_the_node_runs_and_releases_it() {
         let dir = tempfile::tempdir().unwrap();
         let mut reserve = Reserve::in_dir(dir.path());
         assert!(reserve.ensure(4 << 20, u64::MAX / 2));
         let file = dir.path().join(NAME);
         assert_eq!(file.metadata().unwrap().len(), 1 << 20);
-        give_back(dir.path());
+        release(dir.path());
         assert!(!file.exists());
-        give_back(dir.path());
+        release(dir.path());
     }
 
     #[test]

@@ -11,22 +11,22 @@ use std::collections::{BTreeMap, HashMap};
 
 use holdfast_ledger::Row;
 use holdfast_mail::mutant;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use quick_cache::Weighter;
 use quick_cache::unsync::Cache;
 
-/// The memory of the single rows: the settings and counts of about 10,000 domains.
+/// The memory for single rows, enough for the settings and counts of about 10,000 domains.
 const CACHE_BYTES: u64 = 16 << 20;
 
-/// What a row takes beside its key and its value.
+/// The memory that a row needs beside its key and its value.
 const ROW_OVERHEAD_BYTES: usize = 112;
 
-/// A longer value is not cached, and no longer beginning of a table.
+/// The longest value, and the longest beginning of a table, that are cached.
 const VALUE_BYTES_MAX: usize = 4 << 10;
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
-/// After so many reads of missing rows in a table, without a write to it, the cache checks whether the table is empty.
-/// A commit has fewer messages, so a table that every message writes to is never checked.
+/// After this many reads of missing rows in a table, without a write to it, the cache checks whether the table is
+/// empty. A commit has fewer messages, so a table that every message writes to is never checked.
 const MISSES_MAX: u32 = 1024;
 
 /// A row's value. `None`: there is no such row.
@@ -40,7 +40,7 @@ pub(crate) struct RowCache(Mutex<Inner>);
 struct Inner {
     version: Version,
     rows: Cache<Box<[u8]>, Known<Value>, ByMemory>,
-    /// By the first byte of their keys.
+    /// The first rows of each table. The first byte of a key names its table.
     heads: HashMap<u8, Known<Head>>,
     /// For each table: the reads of missing rows since its last write.
     misses: [u32; 256],
@@ -88,10 +88,6 @@ impl Default for RowCache {
 }
 
 impl RowCache {
-    fn inner(&self) -> MutexGuard<'_, Inner> {
-        self.0.lock()
-    }
-
     /// The row in the version `at`. `read` reads it from the database, and `read_first` the first row of a table.
     pub(crate) fn row<E>(
         &self,
@@ -100,11 +96,11 @@ impl RowCache {
         read: impl FnOnce() -> Result<Value, E>,
         read_first: impl FnOnce(u8) -> Result<Vec<Row>, E>,
     ) -> Result<Value, E> {
-        if let Some(value) = self.inner().row(at, key) {
+        if let Some(value) = self.0.lock().row(at, key) {
             return Ok(value);
         }
         let value = read()?;
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         inner.insert(at, key.into(), value.clone());
         if let (None, Some(&table)) = (&value, key.first())
             && inner.is_newest(at)
@@ -113,7 +109,7 @@ impl RowCache {
             *misses = misses.saturating_add(1);
             if *misses == MISSES_MAX {
                 drop(inner);
-                self.head(at, (table, 1), || read_first(table))?;
+                self.head(at, table, 1, || read_first(table))?;
             }
         }
         Ok(value)
@@ -121,13 +117,13 @@ impl RowCache {
 
     /// Keeps the keys of rows that the cache lacks, and would take in the version `at`.
     pub(crate) fn retain_unknown(&self, at: Version, keys: &mut Vec<Vec<u8>>) {
-        let inner = self.inner();
+        let inner = self.0.lock();
         keys.retain(|key| inner.is_newest(at) && inner.rows.peek(&key[..]).is_none());
     }
 
-    /// Takes rows that were read from the database in the version `at`.
+    /// Caches rows that were read from the database in the version `at`.
     pub(crate) fn fill(&self, at: Version, rows: Vec<Row>) {
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         for (key, value) in rows {
             inner.insert(at, key.into(), Some(value));
         }
@@ -137,10 +133,11 @@ impl RowCache {
     pub(crate) fn head<E>(
         &self,
         at: Version,
-        (table, limit): (u8, usize),
+        table: u8,
+        limit: usize,
         read: impl FnOnce() -> Result<Vec<Row>, E>,
     ) -> Result<Vec<Row>, E> {
-        if let Some(head) = self.inner().heads.get(&table).and_then(|head| head.at(at))
+        if let Some(head) = self.0.lock().heads.get(&table).and_then(|head| head.at(at))
             && (head.is_whole || limit <= head.rows.len())
         {
             return Ok(head.rows.iter().take(limit).cloned().collect());
@@ -149,7 +146,7 @@ impl RowCache {
         let bytes: usize = (rows.iter())
             .map(|(key, value)| ROW_OVERHEAD_BYTES + key.len() + value.len())
             .sum();
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         if inner.is_newest(at) && bytes <= HEAD_BYTES_MAX {
             let value = Head {
                 is_whole: rows.len() < limit,
@@ -160,9 +157,9 @@ impl RowCache {
         Ok(rows)
     }
 
-    /// Takes the changes of a commit, and returns the version that has them.
+    /// Applies the changes of a commit, and returns the version that has them.
     pub(crate) fn advance(&self, changes: BTreeMap<Vec<u8>, Value>) -> Version {
-        let mut inner = self.inner();
+        let mut inner = self.0.lock();
         let since = Version(inner.version.0 + 1);
         inner.version = since;
         for (key, value) in changes {

@@ -14,10 +14,11 @@ use self_cell::self_cell;
 use crate::ledger::{Database, META, STATE};
 use crate::row_cache::{RowCache, Version};
 
-/// Fewer rows are read one by one: an iterator costs as much as several single reads.
+/// A prefetch of fewer rows does nothing, because an iterator costs as much as several single reads.
 const PREFETCH_ROWS_MIN: usize = 8;
 
-/// A prefetch ends at so many other rows between two wanted ones, or so many deleted ones. A single read is cheaper then.
+/// A prefetch ends if this many other rows, or deleted rows, lie between two wanted ones. A single read is cheaper
+/// then.
 const GAP_ROWS_MAX: usize = 32;
 const GAP_DELETIONS_MAX: u64 = 256;
 
@@ -44,10 +45,6 @@ struct Moment {
 
 fn wrong(error: impl std::fmt::Display) -> KvError {
     KvError(error.to_string())
-}
-
-fn no_rows() -> KvError {
-    KvError("the database has no rows of state".into())
 }
 
 pub(crate) fn row_key(generation: u8, key: &[u8]) -> Vec<u8> {
@@ -84,6 +81,11 @@ impl View {
         self.0.generation
     }
 
+    fn family(&self) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, KvError> {
+        let family = self.0.frozen.borrow_owner().cf_handle(STATE);
+        family.ok_or_else(|| wrong("the database has no rows of state"))
+    }
+
     /// A meta row that was committed with the rows.
     pub fn meta(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let family = self.0.frozen.borrow_owner().cf_handle(META);
@@ -98,14 +100,11 @@ impl View {
         prefix: &[u8],
         from: &[u8],
     ) -> Result<impl Iterator<Item = Result<Row, KvError>> + use<'_>, KvError> {
-        let Moment {
-            frozen, generation, ..
-        } = &*self.0;
-        let family = frozen.borrow_owner().cf_handle(STATE).ok_or_else(no_rows)?;
-        let start = row_key(*generation, prefix.max(from));
+        let family = self.family()?;
+        let start = row_key(self.0.generation, prefix.max(from));
         let mode = IteratorMode::From(&start, Direction::Forward);
-        let snapshot = frozen.borrow_dependent();
-        let rows = snapshot.iterator_cf_opt(&family, within(*generation, prefix), mode);
+        let snapshot = self.0.frozen.borrow_dependent();
+        let rows = snapshot.iterator_cf_opt(&family, within(self.0.generation, prefix), mode);
         Ok(rows.map(|row| {
             let (key, value) = row.map_err(wrong)?;
             Ok((key[1..].to_vec(), value.into_vec()))
@@ -115,17 +114,14 @@ impl View {
     /// The rows with these sorted keys, for as long as they are near each other. An error ends the search, and the read
     /// that needs the row reports it.
     fn neighbours(&self, keys: &[Vec<u8>]) -> Vec<Row> {
-        let Moment {
-            frozen, generation, ..
-        } = &*self.0;
-        let (Some(family), Some(first)) = (frozen.borrow_owner().cf_handle(STATE), keys.first())
-        else {
+        let (Ok(family), Some(first)) = (self.family(), keys.first()) else {
             return Vec::new();
         };
-        let mut options = within(*generation, &[]);
+        let mut options = within(self.0.generation, &[]);
         options.set_max_skippable_internal_keys(GAP_DELETIONS_MAX);
-        let mut rows = (frozen.borrow_dependent()).raw_iterator_cf_opt(&family, options);
-        rows.seek(row_key(*generation, first));
+        let snapshot = self.0.frozen.borrow_dependent();
+        let mut rows = snapshot.raw_iterator_cf_opt(&family, options);
+        rows.seek(row_key(self.0.generation, first));
         let mut found = Vec::with_capacity(keys.len());
         for key in keys {
             let mut gap = 0;
@@ -153,11 +149,7 @@ impl View {
             match view.scan(&[], &start, PAGE) {
                 Ok(page) => {
                     if page.len() == PAGE {
-                        from = page.last().map(|(key, _)| {
-                            let mut next = key.clone();
-                            next.push(0);
-                            next
-                        });
+                        from = page.last().map(|(key, _)| [key.as_slice(), &[0]].concat());
                     }
                     Some(page.into_iter().map(Ok).collect::<Vec<_>>())
                 }
@@ -172,11 +164,9 @@ impl KvRead for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         let moment = &*self.0;
         let read = || {
-            let family = moment.frozen.borrow_owner().cf_handle(STATE);
             let key = row_key(moment.generation, key);
             let snapshot = moment.frozen.borrow_dependent();
-            let value = snapshot.get_cf(&family.ok_or_else(no_rows)?, key);
-            value.map_err(wrong)
+            snapshot.get_cf(&self.family()?, key).map_err(wrong)
         };
         let read_first = |table| self.stored(&[table], &[])?.take(1).collect();
         moment.cache.row(moment.version, key, read, read_first)
@@ -185,7 +175,7 @@ impl KvRead for View {
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
         let read = || self.stored(prefix, from)?.take(limit).collect();
         match (prefix, from) {
-            ([table], []) => self.0.cache.head(self.0.version, (*table, limit), read),
+            ([table], []) => self.0.cache.head(self.0.version, *table, limit, read),
             _ => read(),
         }
     }
@@ -195,15 +185,13 @@ impl KvRead for View {
         if before <= from {
             return Ok(keys);
         }
-        let Moment {
-            frozen, generation, ..
-        } = &*self.0;
-        let family = frozen.borrow_owner().cf_handle(STATE).ok_or_else(no_rows)?;
+        let family = self.family()?;
         let mut options = ReadOptions::default();
-        options.set_iterate_range(row_key(*generation, from)..row_key(*generation, before));
-        let mut rows = frozen
-            .borrow_dependent()
-            .raw_iterator_cf_opt(&family, options);
+        options.set_iterate_range(
+            row_key(self.0.generation, from)..row_key(self.0.generation, before),
+        );
+        let snapshot = self.0.frozen.borrow_dependent();
+        let mut rows = snapshot.raw_iterator_cf_opt(&family, options);
         rows.seek_to_last();
         while let Some(key) = rows.key().filter(|_| keys.len() < limit) {
             keys.push(key[1..].to_vec());
@@ -213,7 +201,8 @@ impl KvRead for View {
         Ok(keys)
     }
 
-    /// The rows of a deep queue are in files, where a single read searches every level. But they are mostly neighbours.
+    /// The rows of a deep queue are in files, where a single read searches every level. But the rows are mostly
+    /// neighbours, so one iterator can read them into the cache.
     fn prefetch(&self, mut keys: Vec<Vec<u8>>) {
         let Moment { cache, version, .. } = &*self.0;
         cache.retain_unknown(*version, &mut keys);

@@ -7,8 +7,8 @@ use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, LruCacheOptions, Op
 /// A start reads the write-ahead logs, so RocksDB moves data out of them when they have this many bytes together.
 const LOGS_BYTES_MAX: u64 = 32 << 20;
 
-/// A table file is compacted if so many of so many rows in a row are deletions. A queue deletes at its head, and each
-/// scan from there steps over what was deleted.
+/// A table file is compacted if `DELETIONS` of `DELETIONS_AMONG` consecutive rows are deletions. A queue deletes at its
+/// head, and each scan from there steps over what was deleted.
 const DELETIONS: usize = 8_000;
 const DELETIONS_AMONG: usize = 10_000;
 

@@ -7,15 +7,16 @@
 //! so does RocksDB's manifest, which has the length of all logs but the last one.
 //!
 //! **A gap before the end.** A disk may write the pages after the last sync in any order. Then zeros are followed by
-//! data that was written later and never synced. RocksDB takes this for damage, or skips the gap without a word if it
-//! begins with a record. So each write says in the log how much was durable before it ([`begin_write`]).
-//! If everything that was durable is before the gap, this code truncates the log there. If not, synced data is missing,
-//! and the node must not start. This holds only for the last log, and only if the log says what was durable. Logs of
-//! the first release do not: there RocksDB decides. If the log's first sector is lost, any durable write may have been
-//! in the gap, and the node does not start either.
+//! data that was written later and never synced. RocksDB takes this for damage, or silently skips the gap if the gap
+//! begins with a record. So each write says in the log how much was durable before it ([`begin_write`]). If everything
+//! that was durable is before the gap, this code truncates the log there. If not, synced data is missing, and the node
+//! must not start. This holds only for the last log, and only if the log says what was durable. Logs of the first
+//! release do not: there RocksDB decides. If the log's first sector is lost, any durable write may have been in the
+//! gap, and the node does not start either.
 //!
-//! The last sync before a crash has no later write that tells of it. The ledger's durability mark does that within a second.
-//! Until then, a gap in the last synced writes looks like one in writes that were never synced, as zeros at the end do.
+//! The last sync before a crash has no later write that tells of it. The ledger's durability mark does that within a
+//! second. Until then, a gap in the last synced writes looks like one in writes that were never synced, as zeros at the
+//! end do.
 //!
 //! **Records of a recycled log.** RocksDB 11.8 loops for ever if a log that was not recycled continues with
 //! something that looks like a record of a recycled log. Garbage after a torn tail may look like that. Holdfast
@@ -60,7 +61,7 @@ const LOG_DATA: u8 = 3;
 /// Sequence number and number of operations of a write (`db/write_batch.cc`), and the operation of [`begin_write`].
 const WRITE_HEAD_BYTES: usize = 8 + 4 + 2 + 8;
 
-/// So many zeros up to the border of a sector are no accident.
+/// This many zeros up to the border of a sector count as data that was never written.
 const GAP_BYTES_MIN: usize = 16;
 
 /// A write that says in the log how much was durable before it: everything up to the sequence number `durable`.
@@ -75,10 +76,7 @@ pub(crate) fn begin_write(durable: u64) -> WriteBatch {
 /// if nothing behind it was durable. Refuses logs that have lost synced data, and logs on which RocksDB would loop for
 /// ever. `marked`: the last durable write by the mark; 0 without a mark.
 pub(crate) fn prepare(dir: &Path, marked: u64) -> Result<(), StoreError> {
-    let in_dir = |error: io::Error| StoreError::Io {
-        path: dir.to_owned(),
-        error,
-    };
+    let in_dir = StoreError::in_dir(dir);
     let files = std::fs::read_dir(dir).map_err(in_dir)?;
     let paths: io::Result<Vec<PathBuf>> = files.map(|file| Ok(file?.path())).collect();
     let paths = paths.map_err(in_dir)?;
@@ -187,8 +185,8 @@ fn has_gap(log: &[u8], record: &Range<usize>) -> bool {
     (first..=end).step_by(SECTOR_BYTES).any(is_zero)
 }
 
-/// How much was durable, as the complete records from `at` on say, if they do. Behind damage it is not known where
-/// records begin, so each place is tried.
+/// The highest durable sequence number that the complete records from `at` on state, if any does. Behind damage it is
+/// not known where records begin, so each place is tried.
 fn durable_behind(log: &[u8], mut at: usize) -> Option<u64> {
     let mut durable = None;
     while at + HEADER <= log.len() {
@@ -243,7 +241,7 @@ impl Write {
     }
 }
 
-/// The place from which on a log is not complete.
+/// The point at which a log stops being complete.
 struct Torn {
     /// The end of the last complete write.
     end: usize,
@@ -253,7 +251,8 @@ struct Torn {
 }
 
 fn find_torn(log: &[u8]) -> Option<Torn> {
-    let (mut at, mut end) = (0, 0);
+    let mut at = 0;
+    let mut end = 0;
     let mut write = None;
     let mut head: Vec<u8> = Vec::new();
     while at + HEADER <= log.len() {
@@ -337,7 +336,8 @@ fn ends_in_a_loop(path: &Path) -> io::Result<bool> {
 mod tests {
     use super::*;
 
-    /// A log of 20 writes with one operation each. Before each one, all but `unsynced` of the earlier ones were durable.
+    /// A log of 20 writes with one operation each. Before each one, all but `unsynced` of the earlier ones were
+    /// durable.
     fn log(unsynced: Option<u64>) -> Vec<u8> {
         let durable = |number: u64| unsynced.map(|unsynced| (number - 1).saturating_sub(unsynced));
         (1..=20)

@@ -39,7 +39,8 @@ fn the_digest_is_that_of_all_bytes_however_they_come_and_whenever_it_is_asked() 
     let store = BodyStore::open(dir.path(), options()).unwrap();
     let all = content(1, 600_000);
     for step in [50_000, crate::CHUNK_BYTES, crate::CHUNK_BYTES + 1] {
-        let (mut writer, mut len) = (store.begin(id(1)), 0);
+        let mut writer = store.begin(id(1));
+        let mut len = 0;
         for piece in all.chunks(step) {
             writer.write(piece).unwrap();
             len += piece.len();
@@ -50,7 +51,7 @@ fn the_digest_is_that_of_all_bytes_however_they_come_and_whenever_it_is_asked() 
 }
 
 #[test]
-fn deleted_bodies_give_their_room_back_though_nothing_new_comes() {
+fn deleted_bodies_free_their_space_though_nothing_new_comes() {
     fn used(dir: &Path) -> u64 {
         let files = std::fs::read_dir(dir).unwrap().map(Result::unwrap);
         // RocksDB deletes files meanwhile.

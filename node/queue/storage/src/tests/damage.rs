@@ -47,7 +47,8 @@ fn goes_on_after_a_flip(at: i64, bad: u64) {
     let store = with_two_files(dir.path(), options(), BYTES);
     let damaged = oldest_file(dir.path(), "blob");
     flip(&damaged, at);
-    let (bytes, mut begun) = (content(20, 600_000), store.begin(id(20)));
+    let bytes = content(20, 600_000);
+    let mut begun = store.begin(id(20));
     begun.write(&bytes[..300_000]).unwrap();
     std::thread::scope(|scope| {
         let store = &store;
@@ -78,7 +79,8 @@ fn goes_on_after_a_flip(at: i64, bad: u64) {
 }
 
 fn write_until_damage_is_met(store: &BodyStore, first: u64) {
-    let (mut next, until) = (first, Instant::now() + Duration::from_secs(60));
+    let mut next = first;
+    let until = Instant::now() + Duration::from_secs(60);
     while !store.has_damaged_blobs() {
         assert!(Instant::now() < until, "no compaction has failed");
         let (done, is_done) = mpsc::channel();

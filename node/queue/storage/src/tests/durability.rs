@@ -173,12 +173,14 @@ fn whatever_was_done_to_a_file_the_log_is_whole_or_the_damage_is_noticed() {
         .collect();
     files.sort();
     let mut random = holdfast_fuzz::Random::new(holdfast_fuzz::seed());
-    let (mut refused, mut unharmed) = (0, 0);
+    let mut refused = 0;
+    let mut unharmed = 0;
     for trial in 0..TRIALS * holdfast_fuzz::times() {
         let file = random.pick(&files).unwrap();
         let name = file.file_name().unwrap().to_owned();
         let whole = std::fs::read(file).unwrap();
-        let (mut damaged, at) = (whole.clone(), random.below(whole.len()));
+        let mut damaged = whole.clone();
+        let at = random.below(whole.len());
         let how = random.below(5);
         match how {
             0 => damaged[at] ^= 1 << random.below(8),

@@ -81,7 +81,7 @@ fn aftermath() -> std::io::Error {
 }
 
 #[test]
-fn who_comes_to_a_file_after_its_error_is_known_by_its_words() {
+fn a_write_after_an_error_is_known_by_its_words() {
     for text in AFTERMATHS {
         assert!(crate::is_aftermath(&std::io::Error::other(text)), "{text}");
     }
@@ -99,9 +99,9 @@ fn a_failed_write_poisons_the_directory_but_a_full_disk_does_not() {
     }
 }
 
-/// Found by a simulation with random faults: a node stayed poisoned for ever because its disk had been full.
+/// Otherwise a node would stay poisoned for ever because its disk was full once.
 #[test]
-fn what_fails_because_of_an_earlier_failure_is_judged_by_that_one_whoever_tells_first() {
+fn what_fails_because_of_an_earlier_failure_is_judged_by_that_one_in_either_order() {
     for (cause, poisoned) in [(full(), false), (lost(), true)] {
         for aftermath_first in [false, true] {
             let (options, reported) = reporting_options();

@@ -63,7 +63,8 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
         _ => vec![b'x'; 100_000],
     };
     for id in 1..=60 {
-        let (mut writer, bytes) = (store.begin(MessageId(id)), content(id));
+        let mut writer = store.begin(MessageId(id));
+        let bytes = content(id);
         writer.write(&bytes).unwrap();
         let digest = writer.digest();
         writer.finish(bytes.len() as u64, digest, drop);
@@ -74,7 +75,8 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
     let deleted: Vec<_> = (1..=6).map(|n| MessageId(n * 10)).collect();
     store.delete(&deleted).unwrap();
     // There is space for two files at a time.
-    let (free, mut rounds) = (4_000_000, 0);
+    let free = 4_000_000;
+    let mut rounds = 0;
     let mut old = store.rewrite_keys(free).unwrap();
     assert_eq!(files_with(dir.path(), TEXT).len(), 5);
     while !old.are_gone().unwrap() {
@@ -92,7 +94,8 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
 /// Leaves a store that is closed, with this body in a new blob file. Returns that file.
 fn add_a_blob_file(dir: &Path, id: u128) -> PathBuf {
     let store = BodyStore::open(dir, options()).unwrap();
-    let (mut writer, bytes) = (store.begin(MessageId(id)), TEXT.repeat(100));
+    let mut writer = store.begin(MessageId(id));
+    let bytes = TEXT.repeat(100);
     writer.write(&bytes).unwrap();
     let digest = writer.digest();
     writer.finish(bytes.len() as u64, digest, drop);
@@ -107,10 +110,8 @@ fn the_blob_file_of_a_flush_that_never_ended_goes_at_the_next_start() {
     let dir = tempfile::tempdir().unwrap();
     let whole = add_a_blob_file(dir.path(), 1);
     let bytes = std::fs::read(&whole).unwrap();
-    let (empty, half) = (
-        dir.path().join("000001.blob"),
-        dir.path().join("000002.blob"),
-    );
+    let empty = dir.path().join("000001.blob");
+    let half = dir.path().join("000002.blob");
     std::fs::write(&empty, b"").unwrap();
     std::fs::write(&half, &bytes[..bytes.len() / 2]).unwrap();
     let store = BodyStore::open(dir.path(), options()).unwrap();

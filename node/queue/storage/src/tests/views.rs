@@ -72,7 +72,8 @@ fn prefetched_rows_need_no_single_reads_and_an_old_view_leaves_no_old_rows_behin
     };
     // The single reads that these rows need after a prefetch. All must have this value.
     let reads = |rows: Vec<u16>, value: &[u8]| {
-        let (view, before) = (store.view(), store.counter("rocksdb.number.keys.read"));
+        let view = store.view();
+        let before = store.counter("rocksdb.number.keys.read");
         view.prefetch(rows.iter().copied().map(key).collect());
         for row in rows {
             assert_eq!(view.get(&key(row)).unwrap().unwrap(), value, "row {row}");
