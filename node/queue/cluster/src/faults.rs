@@ -1,4 +1,4 @@
-//! Simulated failures of this node, so that people can practise for real ones.
+//! Simulated failures of this node for drills, in which operators practise for real failures.
 //!
 //! They are only in memory, and end by this node's own clock. So nothing has to be undone.
 
@@ -16,7 +16,6 @@ pub enum CutOff {
     FromAllBut(BTreeSet<NodeId>),
 }
 
-/// The simulated failure, and its end.
 #[derive(Debug)]
 pub struct Fault {
     pub cut_off: CutOff,
@@ -38,7 +37,6 @@ impl Fault {
 pub struct Faults(watch::Sender<Option<Arc<Fault>>>);
 
 impl Faults {
-    /// Replaces the current failure.
     pub fn set(&self, fault: Option<Fault>) {
         self.0.send_replace(fault.map(Arc::new));
     }
@@ -55,9 +53,6 @@ impl Faults {
 
     /// Returns at once if `peer` may reach this node. Otherwise it waits until the failure ends, and then the
     /// request is lost, as on a broken connection.
-    ///
-    /// # Errors
-    /// The request is lost.
     pub async fn admit(&self, peer: NodeId) -> Result<(), tonic::Status> {
         let mut changes = self.0.subscribe();
         let mut was_lost = false;

@@ -71,7 +71,7 @@ pub(crate) async fn found_cluster(replica: &Replica, bootstrap: Command) -> Resu
         .propose(bootstrap, Instant::now() + Duration::from_secs(30))
         .await
     {
-        // Refused: the entry was in the log, and is applied now.
+        // `AlreadyBootstrapped` means that the entry was in the log, and is applied now.
         Ok(Reply::Done | Reply::Refused(Refusal::AlreadyBootstrapped)) => Ok(()),
         other => Err(StartError::Raft(format!(
             "the first entry was not accepted: {other:?}"

@@ -1,4 +1,4 @@
-//! The cluster's interface for features.
+//! [`Replica`], through which the crates above propose commands, read the state and follow its effects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{Command, Effect, Member, Refusal, Reply, query};
-use holdfast_mail::{MessageId, NodeId, Timestamp};
+use holdfast_ledger::{Command, Effect, KvError, Member, Refusal, Reply, query};
+use holdfast_mail::{Advised, MessageId, NodeId, Timestamp};
 use holdfast_net::authority;
 use holdfast_net::tls::ClusterServer;
 use holdfast_storage::{FlushTimes, Store, View};
@@ -27,7 +27,7 @@ use crate::membership::identity::Identity;
 use crate::membership::leadership::placement::Placement;
 use crate::membership::leadership::succession::Silence;
 use crate::membership::level;
-use crate::membership::pending_addresses::Announced;
+use crate::membership::pending_addresses::PendingAddresses;
 use crate::membership::redundancy::Census;
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::propose::{self, ProposeError, Waiting};
@@ -43,80 +43,111 @@ use crate::status::lag::Lag;
 use crate::upkeep::comparison::Comparison;
 use crate::upkeep::disk_space::DiskSpace;
 use crate::upkeep::state_hash::StateHash;
-use crate::{acceptor, links};
+use crate::{Fatal, acceptor, links};
 
 /// How long a caller waits until this node's state shows a change that the caller has made: some round trips.
 const SEEN_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// This node's membership in the cluster. Clones are cheap.
+/// This node's running part of the cluster. Clones are cheap.
 #[derive(Clone)]
 pub struct Replica(pub(crate) Arc<Inner>);
 
-/// A feature's reason why no member may be removed now.
-type Guard = fn(&View) -> Result<(), String>;
+/// A check that may forbid the removal of members, as during a drill.
+type Guard = fn(&View) -> Result<(), Advised>;
 /// Adds a feature's data to this node's status.
 type StatusExtension =
     Box<dyn Fn(&View, &wire::MemberStatusRequest, &mut wire::MemberStatus) + Send + Sync>;
 
 pub(crate) struct Inner {
     pub(crate) me: Member,
-    pub(crate) data_dir: PathBuf,
-    /// Ends the process.
-    pub(crate) fatal: Arc<dyn Fn(String) + Send + Sync>,
     pub(crate) identity: Arc<Identity>,
-    pub(crate) node_credentials: NodeCredentials,
-    pub(crate) raft: Raft,
+    pub(crate) credentials: NodeCredentials,
+    pub(crate) fatal: Fatal,
+    pub(crate) phase: Phase,
+    pub(crate) hooks: Hooks,
+
+    // The data on this disk.
+    pub(crate) data_dir: PathBuf,
     pub(crate) store: Arc<Store>,
-    pub(crate) flush_times: FlushTimes,
     pub(crate) bodies: Bodies,
     pub(crate) acceptor: acceptor::Memory,
-    pub(crate) peers: Arc<Peers>,
+    pub(crate) disk: DiskBytes,
+    pub(crate) disk_space: Arc<DiskSpace>,
+    pub(crate) flush_times: FlushTimes,
+
+    // Consensus.
+    pub(crate) raft: Raft,
     pub(crate) profile: WanProfile,
-    pub(crate) effects: broadcast::Sender<Effect>,
     pub(crate) proposals: mpsc::Sender<Waiting>,
     pub(crate) applied: watch::Receiver<Option<LogId>>,
-    pub(crate) members: watch::Receiver<BTreeMap<u64, RaftNode>>,
-    pub(crate) announced: Announced,
+    pub(crate) effects: broadcast::Sender<Effect>,
     pub(crate) leader_contact: LeaderContact,
+    pub(crate) leading: Leading,
     pub(crate) placement: Placement,
-    pub(crate) disk_space: Arc<DiskSpace>,
-    pub(crate) disk_free_min: AtomicU64,
-    pub(crate) disk_free: AtomicU64,
-    pub(crate) disk_total: AtomicU64,
-    /// How often the leader changed.
-    pub(crate) leader_changes: AtomicU64,
-    /// How often all rows were replaced by the snapshot of another node.
-    pub(crate) replaced: Arc<AtomicU64>,
-    /// Consensus is being stopped on purpose, so its end is not a failure.
-    pub(crate) stopping: AtomicBool,
-    /// Nodes that this node, as leader, is making voters.
-    pub(crate) promoting: Mutex<BTreeSet<u64>>,
-    /// New nodes that replace a dead node when they become voters: the new id, and the dead one's.
-    pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
-    pub(crate) stall: Arc<Stall>,
     pub(crate) silence: Arc<Silence>,
+
+    // The other nodes.
+    pub(crate) members: watch::Receiver<BTreeMap<u64, RaftNode>>,
+    pub(crate) announced: PendingAddresses,
+    pub(crate) peers: Arc<Peers>,
     pub(crate) links: links::Rows,
     pub(crate) clones: Clones,
+    pub(crate) faults: Arc<Faults>,
+
+    // What this node observes and reports.
+    pub(crate) lag: Lag,
+    pub(crate) stall: Arc<Stall>,
     pub(crate) incidents: Arc<Incidents>,
     pub(crate) comparison: Arc<Comparison>,
-    pub(crate) lag: Lag,
-    /// Only a leader has one.
-    pub(crate) census: Mutex<Option<Census>>,
-    /// The features' answers to requests of other nodes.
-    pub(crate) requests: Requests,
-    pub(crate) faults: Arc<Faults>,
-    pub(crate) guard: OnceLock<Guard>,
-    pub(crate) status_extension: OnceLock<StatusExtension>,
-    /// Set when this node is about to be removed. The features then give up their leases, and report the end
-    /// through `retired`.
+    pub(crate) leader_changes: AtomicU64,
+    pub(crate) snapshots_installed: Arc<AtomicU64>,
+}
+
+/// The ways in which a node goes out of service.
+#[derive(Default)]
+pub(crate) struct Phase {
+    /// Consensus is being stopped on purpose, so its end is not a failure.
+    pub(crate) stopping: AtomicBool,
+    pub(crate) drained: watch::Sender<bool>,
+    /// The open client sessions, which a drain waits for.
+    pub(crate) served: Arc<AtomicU64>,
+    /// Set when this node is about to be removed. Delivery then releases its leases, and sets `retired`.
     pub(crate) retiring: watch::Sender<bool>,
     pub(crate) retired: watch::Sender<bool>,
-    /// Whether this node is drained.
-    pub(crate) drained: watch::Sender<bool>,
-    /// The number of clients and customers that this node serves.
-    pub(crate) served: Arc<AtomicU64>,
     /// Set when a peer says that this node was removed from the cluster.
     pub(crate) removed: watch::Sender<bool>,
+}
+
+/// Functions that the crates above this one have registered.
+#[derive(Default)]
+pub(crate) struct Hooks {
+    pub(crate) requests: Requests,
+    pub(crate) guard: OnceLock<Guard>,
+    pub(crate) status_extension: OnceLock<StatusExtension>,
+}
+
+/// What a node keeps only while it is the leader.
+#[derive(Default)]
+pub(crate) struct Leading {
+    /// The learners that are becoming voters.
+    pub(crate) promoting: Mutex<BTreeSet<u64>>,
+    /// The dead node that each new node replaces, by the id of the new node.
+    pub(crate) replacing: Mutex<BTreeMap<u64, u64>>,
+    pub(crate) census: Mutex<Option<Census>>,
+}
+
+/// The configured limit, and the result of the last check of the disk.
+#[derive(Default)]
+pub(crate) struct DiskBytes {
+    pub(crate) free_min: AtomicU64,
+    pub(crate) free: AtomicU64,
+    pub(crate) total: AtomicU64,
+}
+
+impl DiskBytes {
+    pub(crate) fn free(&self) -> u64 {
+        self.free.load(Ordering::Relaxed)
+    }
 }
 
 impl Replica {
@@ -131,7 +162,7 @@ impl Replica {
         Ok(replies.remove(0))
     }
 
-    /// The same for commands that enter the log in one entry, with a reply for each. No node ever has the state between
+    /// Proposes commands that enter the log in one entry, with a reply for each. No node ever has the state between
     /// them. The ledger judges each on its own, so a refusal does not stop the next one.
     pub async fn propose_together(
         &self,
@@ -167,7 +198,6 @@ impl Replica {
         self.0.store.view()
     }
 
-    /// The hash of this node's rows.
     pub async fn state_hash(&self) -> io::Result<StateHash> {
         let view = self.view();
         holdfast_system::blocking(move || StateHash::of(&view)).await?
@@ -193,11 +223,7 @@ impl Replica {
     /// Other members may have announced theirs before the ledger has them.
     #[must_use]
     pub fn members(&self) -> Vec<Member> {
-        self.members_in(&self.view())
-    }
-
-    pub(crate) fn members_in(&self, view: &View) -> Vec<Member> {
-        let members = recorded_members(view).into_iter();
+        let members = self.recorded_members().into_iter();
         let now = members.map(|member| {
             if member.id == self.0.me.id {
                 self.0.me.clone()
@@ -208,27 +234,31 @@ impl Replica {
         now.collect()
     }
 
-    /// The members as in the ledger, with this node.
+    /// The members exactly as the ledger has them, this node included.
     pub(crate) fn recorded_members(&self) -> Vec<Member> {
-        recorded_members(&self.view())
+        self.read_or_stop("the members", |view| query::members(view))
     }
 
     /// The cluster's feature level, as far as this node has applied the log.
     #[must_use]
     pub fn level(&self) -> u32 {
-        Self::level_in(&self.view())
+        self.read_or_stop("the feature level", |view| match query::cluster(view)? {
+            // The first entry sets the level. This node may be about to propose it.
+            None => Ok(level::known()),
+            Some(_) => query::level(view),
+        })
     }
 
-    pub(crate) fn level_in(view: &View) -> u32 {
-        let level = match query::cluster(view) {
-            // The first entry sets the level. This node may be about to propose it.
-            Ok(None) => Ok(level::known()),
-            Ok(Some(_)) => query::level(view),
-            Err(error) => Err(error),
-        };
-        level.unwrap_or_else(|error| {
-            tracing::error!("cannot read the feature level: {}", error.0);
-            1
+    /// Reads rows for which no default is safe: with "level 1" or "no members", callers would drop fields of an
+    /// envelope, or send mail to the cluster itself. So a failed read ends the process, as it does in `apply`.
+    pub(crate) fn read_or_stop<T>(
+        &self,
+        what: &str,
+        read: impl FnOnce(&View) -> Result<T, KvError>,
+    ) -> T {
+        read(&self.view()).unwrap_or_else(|error| {
+            (self.0.fatal)(format!("cannot read {what}: {}", error.0));
+            unreachable!("`Options::fatal` must end the process")
         })
     }
 
@@ -237,25 +267,23 @@ impl Replica {
     #[must_use]
     pub fn has_quorum(&self) -> bool {
         let silence_max = self.0.profile.leader_silence_max() * 2;
+        self.term_heard_within(silence_max).is_some()
+    }
+
+    /// The current term, if this follower has heard its leader within `time`, or this leader a quorum.
+    pub(crate) fn term_heard_within(&self, time: Duration) -> Option<u64> {
         let metrics = self.0.raft.metrics();
         let metrics = metrics.borrow_watched();
-        match metrics.current_leader {
-            None => false,
-            Some(leader) if leader == self.0.me.id.0 => {
-                // A sole voter is its own quorum, and sends itself no heartbeats.
-                let is_sole = metrics
-                    .membership_config
-                    .membership()
-                    .voter_ids()
-                    .eq([leader]);
-                is_sole
-                    || metrics
-                        .last_quorum_acked
-                        .as_ref()
-                        .is_some_and(|at| at.elapsed() < silence_max)
-            }
-            Some(_) => self.0.leader_contact.is_younger_than(silence_max),
-        }
+        let me = self.0.me.id.0;
+        let is_heard = if metrics.current_leader? == me {
+            // A sole voter is its own quorum, and sends itself no heartbeats.
+            let is_sole = metrics.membership_config.voter_ids().eq([me]);
+            let acked = metrics.last_quorum_acked.as_ref();
+            is_sole || acked.is_some_and(|at| at.elapsed() < time)
+        } else {
+            self.0.leader_contact.is_younger_than(time)
+        };
+        is_heard.then_some(metrics.current_term)
     }
 
     /// Waits until this node's state shows everything that the leader has now. So a user who has just changed
@@ -276,10 +304,7 @@ impl Replica {
             let shown = applied.wait_for(|id| id.is_some_and(|id| id.index >= wanted));
             shown.await.ok().map(drop)
         };
-        let is_seen = matches!(
-            tokio::time::timeout(SEEN_TIME_MAX, seen).await,
-            Ok(Some(()))
-        );
+        let is_seen = tokio::time::timeout(SEEN_TIME_MAX, seen).await == Ok(Some(()));
         if !is_seen {
             tracing::debug!("local state is still behind the leader");
         }
@@ -289,12 +314,16 @@ impl Replica {
     /// The leader, as far as this node knows.
     #[must_use]
     pub fn leader(&self) -> Option<NodeId> {
-        self.0
-            .raft
-            .metrics()
-            .borrow_watched()
-            .current_leader
-            .map(NodeId)
+        let leader = self.0.raft.metrics().borrow_watched().current_leader;
+        leader.map(NodeId)
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.leader() == Some(self.me().id)
+    }
+
+    pub(crate) fn learn_address(&self, node: u64, address: &str) {
+        self.0.peers.addresses.learn(node, address);
     }
 
     #[must_use]
@@ -309,7 +338,7 @@ impl Replica {
 
     /// Sets the free space, in bytes, below which the node accepts no new mail.
     pub fn set_disk_free_min(&self, bytes: u64) {
-        self.0.disk_free_min.store(bytes, Ordering::Relaxed);
+        self.0.disk.free_min.store(bytes, Ordering::Relaxed);
     }
 
     /// Whether the data directory's disk is nearly full. Then the node accepts no new mail, but delivery continues.
@@ -324,7 +353,8 @@ impl Replica {
         !self.disk_low() && !self.is_quorum_full()
     }
 
-    /// While the disks are tight: a domain that stores more bytes than this gets no new mail, and sends none.
+    /// While the disks of a quorum are close to their limit, a domain that stores more bytes than this gets no new
+    /// mail, and sends none.
     #[must_use]
     pub fn disk_share(&self) -> Option<u64> {
         self.0.disk_space.share()
@@ -336,21 +366,20 @@ impl Replica {
         self.0.disk_space.is_quorum_full()
     }
 
-    /// The simulated failures of this node.
     #[must_use]
     pub fn faults(&self) -> &Arc<Faults> {
         &self.0.faults
     }
 
     /// Sets a check that may forbid the removal of members, with a reason. May be called once.
-    pub fn guard_members(&self, guard: fn(&View) -> Result<(), String>) {
-        let _set_before = self.0.guard.set(guard);
+    pub fn guard_members(&self, guard: Guard) {
+        let _set_before = self.0.hooks.guard.set(guard);
     }
 
     /// # Errors
     /// The reason, for an operator, why no member may be removed now.
-    pub fn members_may_leave(&self) -> Result<(), String> {
-        match self.0.guard.get() {
+    pub fn members_may_leave(&self) -> Result<(), Advised> {
+        match self.0.hooks.guard.get() {
             Some(guard) => guard(&self.view()),
             None => Ok(()),
         }
@@ -364,37 +393,36 @@ impl Replica {
         + Sync
         + 'static,
     ) {
-        let _set_before = self.0.status_extension.set(Box::new(extend));
+        let _set_before = self.0.hooks.status_extension.set(Box::new(extend));
     }
 
     /// Resolves when a peer has said that this node was removed.
     pub async fn was_removed(&self) {
-        let mut removed = self.0.removed.subscribe();
+        let mut removed = self.0.phase.removed.subscribe();
         let _sender_gone = removed.wait_for(|removed| *removed).await;
     }
 
-    /// Resolves when this node is about to be removed. Then accept no new mail, give up all leases, and call
+    /// Resolves when this node is about to be removed. Then accept no new mail, release all leases, and call
     /// [`Self::retired`].
     pub async fn retiring(&self) {
-        let mut retiring = self.0.retiring.subscribe();
+        let mut retiring = self.0.phase.retiring.subscribe();
         let _sender_gone = retiring.wait_for(|retiring| *retiring).await;
     }
 
-    /// Whether this node is about to be removed.
     #[must_use]
     pub fn is_retiring(&self) -> bool {
-        *self.0.retiring.borrow()
+        *self.0.phase.retiring.borrow()
     }
 
-    /// Called when the features hold no lease any more.
+    /// Reports that this node has released all its leases.
     pub fn retired(&self) {
-        self.0.retired.send_replace(true);
+        self.0.phase.retired.send_replace(true);
     }
 
-    /// Announces the removal, and waits until the features have finished.
+    /// Announces the removal, and waits a short time for [`Self::retired`].
     pub(crate) async fn retire(&self) {
-        let mut retired = self.0.retired.subscribe();
-        self.0.retiring.send_replace(true);
+        let mut retired = self.0.phase.retired.subscribe();
+        self.0.phase.retiring.send_replace(true);
         let limit = Duration::from_secs(10);
         let _late = tokio::time::timeout(limit, retired.wait_for(|retired| *retired)).await;
     }
@@ -402,22 +430,15 @@ impl Replica {
     /// When this node's certificate in the cluster expires.
     #[must_use]
     pub fn certificate_ends(&self) -> Timestamp {
-        let ends = authority::expires(&self.0.node_credentials.now().certificate).unwrap_or(0);
+        let ends = authority::expires(&self.0.credentials.now().certificate).unwrap_or(0);
         Timestamp(u64::try_from(ends).unwrap_or(0).saturating_mul(1000))
     }
 
     /// The TLS settings of the listener for remote operators.
     #[must_use]
     pub fn operator_tls(&self) -> ClusterServer {
-        self.0.node_credentials.people()
+        self.0.credentials.people()
     }
-}
-
-fn recorded_members(view: &View) -> Vec<Member> {
-    query::members(view).unwrap_or_else(|error| {
-        tracing::error!("cannot read the members: {}", error.0);
-        Vec::new()
-    })
 }
 
 /// Whether the command raises the feature level. Only this command may be above the cluster's level, because every

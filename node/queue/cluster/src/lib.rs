@@ -1,6 +1,9 @@
 //! The replicated log, the replicated state and the message bodies. Only this crate uses openraft, and none of
 //! openraft's types leave it.
 //!
+//! `stores.rs` opens a data directory, `founding.rs` begins a cluster, and `lifecycle.rs` starts a [`Replica`]
+//! (`handle.rs`). `delivery/examples/failover.rs` shows these steps.
+//!
 //! | folder | |
 //! |---|---|
 //! | `acceptor/` | how a message enters: body, proposal, cancel, and senders that repeat their message |
@@ -9,6 +12,8 @@
 //! | `membership/` | how nodes join, leave, are replaced and drained; certificates |
 //! | `links/` | which nodes talk with each other, and whether this one can get mail committed |
 //! | `rpc/` | which requests the cluster port accepts, their answers, connections to the other nodes |
+//! | `status/` | what a node reports: its status, lag, incidents and metrics |
+//! | `upkeep/` | periodic work: disk space, eviction, sweeps, wipes, and the comparison of states |
 //! | `recovery/` | copies of a cluster, and a new cluster from a copy or from a stopped node |
 //! | `simulation/` | whole clusters in one thread |
 //!
@@ -23,7 +28,7 @@
 //! | Is a node current, or a spare? | `membership/health.rs` |
 //! | How many good copies are there, and may a node go? | `membership/redundancy.rs` |
 //! | When do commands share an entry, and how many entries are in transit? | `raft/batches.rs`, `pipeline.rs` there |
-//! | Which node leads? | `membership/leadership/succession.rs`, `placement.rs` and `maintenance.rs` there |
+//! | Which node leads? | `membership/leadership/`, `membership/maintenance.rs` |
 //! | How are copies noticed that differ? | `raft/divergence.rs`, `upkeep/comparison.rs` |
 //! | Is a caller a node after its restart, or a clone? | `rpc/clones.rs` |
 //! | When has deleted data left a disk? | `upkeep/wipe.rs`, `storage/src/old_files.rs` |
@@ -84,6 +89,8 @@ pub use status::reports::{NodeReport, RaftMember};
 pub use stores::{Stores, create, is_there, reopen};
 pub use upkeep::state_hash::StateHash;
 
+type Fatal = Arc<dyn Fn(String) + Send + Sync>;
+
 /// What a replica needs to start.
 pub struct Options {
     pub data_dir: PathBuf,
@@ -95,9 +102,9 @@ pub struct Options {
     pub snapshot_every: u64,
     /// Below this many free bytes the node accepts no new mail.
     pub disk_free_min: u64,
-    /// Called once if this node can no longer be trusted, after a failed fsync or with broken state. It must end
+    /// Called if this node can no longer be trusted, after a failed fsync or with unreadable state. It must end
     /// the process.
-    pub fatal: Arc<dyn Fn(String) + Send + Sync>,
+    pub fatal: Fatal,
     pub flush_times: holdfast_storage::FlushTimes,
 }
 

@@ -1,8 +1,8 @@
 //! Starts and stops this node's part of the cluster.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Member};
@@ -11,17 +11,16 @@ use holdfast_net::listen::Listener;
 use holdfast_storage::Disk;
 use holdfast_system::vital;
 use openraft::async_runtime::watch::WatchReceiver;
-use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::{repair, scrub};
 use crate::founding::{FOUNDER, first_command, found_cluster};
-use crate::handle::Inner;
+use crate::handle::{DiskBytes, Hooks, Inner, Leading, Phase};
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::leadership::placement::{self, Placement};
 use crate::membership::leadership::succession::{self, Silence};
-use crate::membership::pending_addresses::Announced;
+use crate::membership::pending_addresses::PendingAddresses;
 use crate::membership::{announce, leadership, maintenance, promotion, redundancy, renewal};
 use crate::raft::leader_contact::LeaderContact;
 use crate::raft::log_storage::LogStorage;
@@ -34,7 +33,6 @@ use crate::raft::{batches, divergence, propose};
 use crate::recovery::former;
 use crate::rpc::clones::Clones;
 use crate::rpc::peers::Peers;
-use crate::rpc::requests::Requests;
 use crate::rpc::router::router;
 use crate::rpc::service::Service;
 use crate::status::incidents::Incidents;
@@ -50,8 +48,8 @@ const EFFECTS_KEPT: usize = 8192;
 /// How long openraft may take to report why it has ended.
 const REASON_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Starts this node: answers the other members on `listener` and takes part in Raft. With `bootstrap`, it is the
-/// first and only member of a new cluster. A founder that ended before the first entry was committed needs no
+/// Starts this node: answers the other members on `listener` and takes part in Raft. With `bootstrap`, it is the first
+/// and only member of a new cluster. A founding node that ended before the first entry was committed needs no
 /// `bootstrap`: its directory has what the entry needs.
 pub async fn start(
     options: Options,
@@ -87,12 +85,12 @@ pub async fn start(
         ..options.member.clone()
     };
     let tls_error = |e: &dyn std::fmt::Display| StartError::Tls(e.to_string());
-    let node_credentials =
+    let credentials =
         NodeCredentials::open(&options.data_dir, &identity).map_err(|e| tls_error(&e))?;
-    let server = node_credentials.nodes();
+    let server = credentials.nodes();
     let peers = Arc::new(Peers::new(
         identity.clone(),
-        node_credentials.client(),
+        credentials.client(),
         options.finder.clone(),
     ));
     let (voters_tx, voters) = watch::channel(Vec::new());
@@ -101,8 +99,10 @@ pub async fn start(
     let snapshots = Snapshots::open(&options.data_dir)?;
     let (effects, _) = broadcast::channel(EFFECTS_KEPT);
     let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
-    let (applied, replaced) = (machine.applied(), machine.replaced());
-    let (machine_ended, comparison) = (machine.ended(), machine.comparison());
+    let applied = machine.applied();
+    let snapshots_installed = machine.snapshots_installed();
+    let machine_ended = machine.ended();
+    let comparison = machine.comparison();
     let config = options.profile.raft_config(options.snapshot_every);
     let config = config
         .validate()
@@ -141,7 +141,8 @@ pub async fn start(
         body_store,
         ledger.clone(),
         peers.clone(),
-        (voters, disk_space.clone()),
+        voters,
+        disk_space.clone(),
     );
     let (proposals, queue) = propose::queue();
     let inner = Arc::new(Inner {
@@ -149,7 +150,7 @@ pub async fn start(
         data_dir: options.data_dir.clone(),
         fatal: options.fatal.clone(),
         identity,
-        node_credentials,
+        credentials,
         raft,
         store: ledger,
         flush_times: options.flush_times.clone(),
@@ -161,18 +162,16 @@ pub async fn start(
         proposals,
         applied,
         members,
-        announced: Announced::default(),
+        announced: PendingAddresses::default(),
         leader_contact: LeaderContact::default(),
         placement: Placement::default(),
         disk_space,
-        disk_free_min: AtomicU64::new(options.disk_free_min),
-        disk_free: AtomicU64::new(0),
-        disk_total: AtomicU64::new(0),
+        disk: DiskBytes::default(),
+        phase: Phase::default(),
+        hooks: Hooks::default(),
+        leading: Leading::default(),
         leader_changes: AtomicU64::new(0),
-        replaced,
-        stopping: AtomicBool::new(false),
-        promoting: Mutex::default(),
-        replacing: Mutex::default(),
+        snapshots_installed,
         stall,
         silence,
         links: links::Rows::default(),
@@ -180,19 +179,11 @@ pub async fn start(
         incidents,
         comparison,
         lag: Lag::default(),
-        census: Mutex::default(),
-        requests: Requests::default(),
         faults: Arc::default(),
-        guard: OnceLock::new(),
-        status_extension: OnceLock::new(),
-        retiring: watch::Sender::new(false),
-        drained: watch::Sender::new(false),
-        served: Arc::default(),
-        retired: watch::Sender::new(false),
-        removed: watch::Sender::new(false),
     });
     let replica = Replica(inner.clone());
-    // Before any feature accepts connections.
+    replica.set_disk_free_min(options.disk_free_min);
+    // A drained node must know that before it accepts connections.
     maintenance::read_flag(&replica);
     acceptor::answer_peers(&replica);
     // From here on, the listener watches for nodes of the former cluster.
@@ -211,40 +202,25 @@ pub async fn start(
             }
         }
     });
-    let fatal = options.fatal;
-    tokio::spawn(vital(batches::run(inner.clone(), queue), fatal.clone()));
-    let membership = follow_membership(inner.clone(), members_tx, voters_tx);
-    tokio::spawn(vital(membership, fatal.clone()));
-    tokio::spawn(end_with_consensus(
-        inner.clone(),
-        machine_ended,
-        fatal.clone(),
-    ));
-    let duties = maintenance::follow(replica.clone(), fatal.clone());
-    tokio::spawn(vital(duties, fatal.clone()));
-    let pushes = inner.bodies.clone().push_to_members(inner.members.clone());
-    tokio::spawn(vital(pushes, fatal.clone()));
-    tokio::spawn(vital(
-        upkeep::release_bodies(replica.clone()),
-        fatal.clone(),
-    ));
-    tokio::spawn(vital(
-        upkeep::watch_disk(replica.clone(), disk),
-        fatal.clone(),
-    ));
-    tokio::spawn(vital(upkeep::run_chores(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(sweeping::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(scrub::run(replica.clone()), fatal.clone()));
-    let repairs = repair::run(replica.clone(), options.data_dir.clone());
-    tokio::spawn(vital(repairs, fatal.clone()));
-    tokio::spawn(vital(lag::measure(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(stall::watch(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(redundancy::measure(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(renewal::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(placement::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(succession::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(comparison::run(replica.clone()), fatal.clone()));
-    tokio::spawn(vital(links::probe::run(replica.clone()), fatal));
+    replica.spawn_vital(batches::run(inner.clone(), queue));
+    replica.spawn_vital(follow_membership(inner.clone(), members_tx, voters_tx));
+    tokio::spawn(end_with_consensus(inner.clone(), machine_ended));
+    replica.spawn_vital(maintenance::follow(replica.clone()));
+    replica.spawn_vital(inner.bodies.clone().push_to_members(inner.members.clone()));
+    replica.spawn_vital(upkeep::release_bodies(replica.clone()));
+    replica.spawn_vital(upkeep::watch_disk(replica.clone(), disk));
+    replica.spawn_vital(upkeep::run_chores(replica.clone()));
+    replica.spawn_vital(sweeping::run(replica.clone()));
+    replica.spawn_vital(scrub::run(replica.clone()));
+    replica.spawn_vital(repair::run(replica.clone(), options.data_dir.clone()));
+    replica.spawn_vital(lag::measure(replica.clone()));
+    replica.spawn_vital(stall::watch(replica.clone()));
+    replica.spawn_vital(redundancy::measure(replica.clone()));
+    replica.spawn_vital(renewal::run(replica.clone()));
+    replica.spawn_vital(placement::run(replica.clone()));
+    replica.spawn_vital(succession::run(replica.clone()));
+    replica.spawn_vital(comparison::run(replica.clone()));
+    replica.spawn_vital(links::probe::run(replica.clone()));
     tokio::spawn(promotion::resume_promotions(replica.clone()));
     tokio::spawn(announce::run(replica.clone()));
     tokio::spawn(migration::run(replica.clone()));
@@ -257,9 +233,14 @@ pub async fn start(
 }
 
 impl Replica {
+    /// Starts a task whose panic ends the process.
+    fn spawn_vital(&self, task: impl Future<Output = ()> + Send + 'static) {
+        tokio::spawn(vital(task, self.0.fatal.clone()));
+    }
+
     /// Leaves Raft cleanly: transfers leadership if this node is the leader, then stops.
     pub async fn stop(&self) {
-        if self.leader() == Some(self.me().id) && self.members().len() > 1 {
+        if self.is_leader() && self.members().len() > 1 {
             match leadership::transfer(self, None, Duration::from_secs(5)).await {
                 Ok(to) => tracing::info!(%to, "leadership transferred"),
                 Err(error) => tracing::info!(
@@ -267,7 +248,7 @@ impl Replica {
                 ),
             }
         }
-        self.0.stopping.store(true, Ordering::Relaxed);
+        self.0.phase.stopping.store(true, Ordering::Relaxed);
         if let Err(error) = self.0.raft.shutdown().await {
             tracing::error!("consensus did not stop cleanly: {error}");
         }
@@ -279,12 +260,8 @@ impl Replica {
 
 /// Ends the process if consensus ends while the node is not stopping. Otherwise the rest would continue, report
 /// itself healthy, and accept no mail.
-async fn end_with_consensus(
-    inner: Arc<Inner>,
-    machine_ended: CancellationToken,
-    fatal: Arc<dyn Fn(String) + Send + Sync>,
-) {
-    // The full metrics change with every entry. These change rarely, and end with openraft's core.
+async fn end_with_consensus(inner: Arc<Inner>, machine_ended: CancellationToken) {
+    // The full metrics change with every entry. The server metrics change rarely, and end with openraft's core.
     let mut seldom = inner.raft.server_metrics();
     // openraft gives a reason if it returns an error, and none for a panic.
     let reason = async {
@@ -300,12 +277,10 @@ async fn end_with_consensus(
             reason.ok().flatten()
         }
     };
-    if !inner.stopping.load(Ordering::Relaxed) {
+    if !inner.phase.stopping.load(Ordering::Relaxed) {
         let panicked = || "it panicked; the message above says where".to_owned();
-        fatal(format!(
-            "consensus has ended: {}",
-            why.unwrap_or_else(panicked)
-        ));
+        let why = why.unwrap_or_else(panicked);
+        (inner.fatal)(format!("consensus has ended: {why}"));
     }
 }
 
@@ -328,24 +303,17 @@ async fn follow_membership(
                 inner.leader_changes.fetch_add(1, Ordering::Relaxed);
             }
             let membership = now.membership_config.membership();
-            let raft_nodes: BTreeMap<u64, RaftNode> = membership
-                .nodes()
-                .map(|(id, raft_node)| (*id, raft_node.clone()))
-                .collect();
-            members.send_if_modified(|known| {
-                let changed = *known != raft_nodes;
-                *known = raft_nodes;
-                changed
-            });
-            let sets = membership.get_joint_config().clone();
-            voters.send_if_modified(|known| {
-                let changed = *known != sets;
-                *known = sets;
-                changed
-            });
+            let nodes = membership.nodes().map(|(id, node)| (*id, node.clone()));
+            publish(&members, nodes.collect());
+            publish(&voters, membership.get_joint_config().clone());
         }
         if metrics.changed().await.is_err() {
             return;
         }
     }
+}
+
+/// Sets the value, and wakes the receivers only if it has changed. Returns whether it has.
+pub(crate) fn publish<T: PartialEq>(channel: &watch::Sender<T>, value: T) -> bool {
+    channel.send_if_modified(|known| std::mem::replace(known, value) != *known)
 }

@@ -24,7 +24,7 @@ pub struct Stores {
 /// The row of the ledger's database that names the identity it belongs to.
 pub(crate) const SEAL: &[u8] = b"identity";
 
-/// Where a body store goes that does not open, until the node has all its bodies again.
+/// A body store that does not open is moved to this folder, until the node has all its bodies again.
 const DAMAGED_BODIES: &str = "bodies.damaged";
 
 /// What to do with a body store that does not open because it is damaged.
@@ -45,18 +45,17 @@ pub(crate) fn open_stores(
         failures: holdfast_storage::Failures::default(),
     };
     // The databases may need the space, because the last run may have ended with a full disk.
-    holdfast_storage::give_back_reserve(&options.data_dir);
+    holdfast_storage::release_reserve(&options.data_dir);
     let ledger = Store::open(&options.data_dir.join("ledger"), store_options.clone())?;
-    let (dir, aside) = (
-        options.data_dir.join("bodies"),
-        options.data_dir.join(DAMAGED_BODIES),
-    );
+    let dir = options.data_dir.join("bodies");
+    let aside = options.data_dir.join(DAMAGED_BODIES);
     let has_peers = || query::members(&ledger.view()).is_ok_and(|members| members.len() > 1);
-    // An earlier one that is still there may have the last copy of a message.
+    // A store that was set aside earlier may have the last copy of a message.
     let may_set_aside = || damaged == DamagedBodies::SetAside && has_peers() && !aside.exists();
     let opened = BodyStore::open(&dir, store_options.clone()).and_then(|bodies| {
         if bodies.has_damaged_table() && may_set_aside() {
-            let (path, why) = (dir.clone(), "a table file is damaged".into());
+            let path = dir.clone();
+            let why = "a table file is damaged".into();
             return Err(StoreError::Damaged { path, why });
         }
         Ok(bodies)
@@ -143,30 +142,23 @@ pub(crate) fn reopen_with(
     }
     let (ledger, bodies) = open_stores(options, damaged)?;
     match ledger.meta(SEAL)? {
-        None if mutant("wiped-node-starts") => Ok(Some(Stores {
-            identity,
-            ledger,
-            bodies,
-            is_complete: true,
-        })),
-        None => Err(wiped().into()),
-        Some(seal) if seal[..] == identity.seal()[..] => Ok(Some(Stores {
-            identity,
-            ledger,
-            bodies,
-            is_complete: true,
-        })),
-        Some(_) => Err(IdentityError::Mismatch { dir: dir.clone() }.into()),
+        None if mutant("wiped-node-starts") => {}
+        None => return Err(wiped().into()),
+        Some(seal) if seal == identity.seal() => {}
+        Some(_) => return Err(IdentityError::Mismatch { dir: dir.clone() }.into()),
     }
+    Ok(Some(Stores {
+        identity,
+        ledger,
+        bodies,
+        is_complete: true,
+    }))
 }
 
 /// Opens the stores of a node that ended before its identity was complete. It never voted, so it may lack data.
 fn reopen_begun(options: &Options, identity: Identity) -> Result<Stores, StartError> {
     let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
-    if ledger
-        .meta(SEAL)?
-        .is_some_and(|seal| seal[..] != identity.seal()[..])
-    {
+    if ledger.meta(SEAL)?.is_some_and(|it| it != identity.seal()) {
         let dir = options.data_dir.clone();
         return Err(IdentityError::Mismatch { dir }.into());
     }

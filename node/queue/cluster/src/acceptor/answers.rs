@@ -1,8 +1,8 @@
-//! Which senders got this node's answer that their message is accepted.
+//! Tracks which senders have received this node's `250`, so that a sender's retry is not queued twice.
 //!
-//! The ledger assumes that they did (`ledger/src/mail/accept/repeated_message.rs`), so a message costs another log entry only
-//! if its sender got no answer. A node that gets an equal message asks first, because this node may have died before
-//! it could tell the ledger.
+//! The ledger assumes that each sender has its answer (`ledger/src/mail/accept/repeated_message.rs`), so a message
+//! costs another log entry only if its sender got no answer. A node that receives an equal message asks this node
+//! first, because this node may have died before it could tell the ledger.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -22,19 +22,16 @@ use super::Fingerprint;
 use super::answers_file::{AnswersFile, Note};
 use crate::{PeerRequest, Replica, now};
 
-/// How long the ledger may take to record an answer.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The delay between two tries to tell the ledger.
 const RECORD_DELAY: Duration = Duration::from_secs(1);
 
-/// How many senders the ledger is told of at once.
 const RECORDED_AT_ONCE: usize = 256;
 
 /// How long a proposal may wait at the leader's gate, with a margin.
 const LATE_PROPOSAL_MAX: Duration = Duration::from_secs(20);
 
-/// A power cut loses the notes of this time at most. Linux writes a file out within about 35 seconds.
+/// A power cut loses only the notes that are younger than this. Linux writes a file out within about 35 seconds.
 const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
 
 /// Whether a sender got the answer.
@@ -42,7 +39,7 @@ const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
 pub(super) enum Heard {
     Yes,
     No,
-    /// The sender still waits for it.
+    /// The sender is still waiting for the answer.
     NotYet,
 }
 
@@ -58,7 +55,8 @@ struct State {
     waiting: BTreeMap<MessageId, Fingerprint>,
     /// The messages whose senders got no answer, until the ledger knows that.
     unanswered: BTreeMap<MessageId, Fingerprint>,
-    /// What the file says, until `unanswered` has the messages from before this node's start.
+    /// The notes in the file. They are dropped when `recall` has added the messages from before the start to
+    /// `unanswered`.
     notes: Option<BTreeMap<MessageId, Note>>,
 }
 
@@ -107,8 +105,8 @@ impl Answers {
         });
     }
 
-    /// The file is not synced, so a write costs less than the change to another thread and back. But only one task at a
-    /// time writes by itself, so that a disk that hangs blocks only one thread of the runtime.
+    /// The file is not synced, so a direct write costs less than a switch to a blocking thread. Only one task at a time
+    /// writes directly, so a disk that hangs blocks only one thread of the runtime.
     async fn note(&self, note: Note, messages: Vec<MessageId>) {
         if let Some(notes) = &mut self.state.lock().notes {
             notes.extend(messages.iter().map(|message| (*message, note)));
@@ -159,7 +157,7 @@ impl Answers {
             });
             let recorded: Vec<MessageId> =
                 join_all(recording).await.into_iter().flatten().collect();
-            // Not again after the next start.
+            // Note that the ledger knows, so that a restart does not report these senders again.
             self.note(Note::Answered, recorded.clone()).await;
             for id in &recorded {
                 self.state.lock().unanswered.remove(id);
@@ -172,14 +170,16 @@ impl Answers {
 
     /// Finds the senders that got no answer before this node was started.
     async fn recall(&self, replica: &Replica) {
-        // The last message may be in the log, but not in this node's state yet. A new entry comes after it.
+        // The last message may be in the log, but not in this node's state yet. So commit an empty command behind it,
+        // and wait until that is applied.
         let deadline = || Instant::now() + RECORD_TIME_MAX;
         while replica.propose(Command::Note, deadline()).await.is_err()
             || !replica.read_barrier().await
         {
             sleep(RECORD_DELAY).await;
         }
-        let (view, me) = (replica.view(), replica.me().id);
+        let view = replica.view();
+        let me = replica.me().id;
         let read = move || query::taken_by(&view, me).map_err(io::Error::other);
         let taken = holdfast_system::blocking(read).await.flatten();
         let taken = taken.unwrap_or_else(|error| {
@@ -222,11 +222,11 @@ pub(super) struct PendingAnswer {
     message: MessageId,
     fingerprint: Fingerprint,
     /// The ledger was told that the client may have disconnected.
-    pub(super) ledger_has_doubts: bool,
+    pub(super) reported_as_gone: bool,
 }
 
 impl PendingAnswer {
-    /// The message is proposed next.
+    /// Call this just before the message is proposed.
     pub(super) async fn new(
         replica: &Replica,
         message: MessageId,
@@ -236,7 +236,7 @@ impl PendingAnswer {
             replica: replica.clone(),
             message,
             fingerprint,
-            ledger_has_doubts: false,
+            reported_as_gone: false,
         };
         let answers = open_answer.answers();
         answers.state.lock().waiting.insert(message, fingerprint);
@@ -252,7 +252,7 @@ impl PendingAnswer {
         let answers = self.answers();
         answers.note(Note::Answered, vec![self.message]).await;
         answers.state.lock().waiting.remove(&self.message);
-        if self.ledger_has_doubts {
+        if self.reported_as_gone {
             record_answer(&self.replica, self.fingerprint, self.message, true).await;
         }
     }
@@ -293,8 +293,8 @@ async fn record_answer(
     recorded.is_ok()
 }
 
-/// Whether the sender of a message got the answer of `node`. A node that is silent has probably died, and that is why
-/// the sender is here.
+/// Whether the sender of a message got the answer of `node`. A silent node counts as "no": it has probably died, which
+/// is why the sender is trying here.
 pub(super) async fn ask(replica: &Replica, node: NodeId, message: MessageId) -> Heard {
     if node == replica.me().id {
         return replica.0.acceptor.answers.heard(message);

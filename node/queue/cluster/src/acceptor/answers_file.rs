@@ -9,16 +9,17 @@ use std::path::{Path, PathBuf};
 
 use holdfast_mail::MessageId;
 
-/// The largest size of the file, octets: about 60,000 messages. Then the file becomes the old one, which is deleted.
+/// The largest size of the file, octets: about 60,000 messages. A full file is rotated: it replaces the one that ends
+/// in `.old`.
 const FILE_OCTETS_MAX: u64 = 4 << 20;
 
-/// The name of the file is this, and the content of [`BOOT_ID`].
+/// The file's name is this prefix, followed by the content of [`BOOT_ID`].
 const PREFIX: &str = "answers.";
 
-/// Changes when the machine starts. Older versions read only the file of this start, and delete the others.
+/// The id changes at each boot. Older versions read only the file of the current boot, and delete the others.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
-/// A line has the sign of a note, and the id of a message.
+/// Each line of the file is the sign of a note, followed by a message id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Note {
     Proposed,
@@ -34,7 +35,6 @@ impl Note {
     }
 }
 
-/// The file, and the old one.
 pub(super) struct AnswersFile {
     path: PathBuf,
     file: Option<File>,
@@ -42,7 +42,6 @@ pub(super) struct AnswersFile {
 }
 
 impl AnswersFile {
-    /// Continues the file in the node's data directory.
     pub(super) fn open(dir: &Path) -> Self {
         let boot = fs::read_to_string(BOOT_ID).unwrap_or_default();
         Self::open_as(dir, boot.trim())
@@ -60,7 +59,7 @@ impl AnswersFile {
         file
     }
 
-    /// Renames the files of an earlier start of the machine.
+    /// Renames the files of an earlier boot.
     fn take_over(&self, dir: &Path) -> io::Result<()> {
         if self.path.exists() {
             return Ok(());
@@ -98,7 +97,7 @@ impl AnswersFile {
         let Some(file) = &mut self.file else {
             return Ok(());
         };
-        // The line before may be incomplete.
+        // The line end comes first, because the previous line may be torn.
         let line = format!("\n{}{:032x}", note.sign(), message.0);
         file.write_all(line.as_bytes())?;
         self.octets += line.len() as u64;

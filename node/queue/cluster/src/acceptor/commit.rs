@@ -21,7 +21,7 @@ const ACCEPT_TIME_MAX: Duration = Duration::from_secs(60);
 const DOUBT_TIME_MAX: Duration = Duration::from_secs(5);
 const DOUBT_POLL: Duration = Duration::from_millis(200);
 
-/// How often the node of the equal message is asked in this time.
+/// How often the node that accepted the equal message is asked meanwhile.
 const CONFIRMATION_POLL: Duration = Duration::from_millis(25);
 
 /// How long `Cancel` may take before the outcome stays unknown.
@@ -36,12 +36,13 @@ struct Proposal<'a> {
     deadline: Instant,
     /// The answer to a sender that may repeat the message.
     open_answer: Option<PendingAnswer>,
-    /// A proposal that the ledger has not decided may enter the log once more.
+    /// The ledger left a proposal undecided, and a delayed copy of it may still enter the log. So a refusal needs a
+    /// `Cancel` first.
     may_come_late: bool,
 }
 
 impl Message {
-    /// Has the message accepted by the cluster.
+    /// Proposes the message, and waits until the cluster has decided.
     pub async fn commit(mut self) -> Outcome {
         match query::is_rehearsal(&self.body.replica.view()) {
             Ok(false) => {}
@@ -100,7 +101,8 @@ impl Proposal<'_> {
                 .as_mut()
                 .filter(|_| message.client_may_be_gone())
             {
-                (origin.client_may_be_gone, open_answer.ledger_has_doubts) = (true, true);
+                origin.client_may_be_gone = true;
+                open_answer.reported_as_gone = true;
             }
             let command = Box::new(command.clone());
             let receive = Command::Receive { origin, command };
@@ -128,8 +130,8 @@ impl Proposal<'_> {
         }
     }
 
-    /// Asks `node` whether the sender of an equal message got its answer, and tells the ledger if not. A sender that
-    /// still waits there at `until` is another one.
+    /// Asks `node` whether the sender of an equal message got its answer, and tells the ledger if not. If that sender
+    /// is still connected there at `until`, this message is not its retry.
     async fn confirm(
         &self,
         fingerprint: Fingerprint,
@@ -205,7 +207,8 @@ impl Proposal<'_> {
 
     /// `message` is this one, or the one that it repeats.
     fn accepted(self, message: MessageId) -> Outcome {
-        // Its entry may have passed the gates as that of a damaged message, so its sender must keep it.
+        // The entry may have passed the gates without its body, as that of a damaged message. So the sender must keep
+        // the message.
         if self.replica.bodies().lacks(message) && !mutant("lost-body-is-acknowledged") {
             return Outcome::Unknown("its body is lost on this node".to_owned());
         }

@@ -1,6 +1,6 @@
 //! The one way in which a message enters the cluster. Port 25, submission, test messages and the simulation use it.
 //!
-//! 1. [`Acceptor::begin`] makes the id. The content goes to this disk and to the other holders while it arrives.
+//! 1. [`Acceptor::begin`] makes the id. The content goes to this disk and to the other members while it arrives.
 //! 2. [`Draft::finish`] flushes the body. The [`Message`] may be passed through to its primary now, or be dropped.
 //! 3. [`Message::commit`] proposes it. If the outcome is unknown, `Cancel` is committed first: whichever of the two is
 //!    first in the log wins, so a refused message is never delivered. If `Cancel` fails too, the sender must get no
@@ -21,7 +21,6 @@ mod answers_file;
 mod commit;
 mod passed;
 
-use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
@@ -29,7 +28,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use holdfast_ledger::{Member, Refusal};
-use holdfast_mail::{BodyRef, Domain, Envelope, MessageId, NodeId};
+use holdfast_mail::{BodyRef, Envelope, MessageId};
 use holdfast_system::failpoint;
 
 use crate::{BodyWriter, Replica, now, random_id};
@@ -37,10 +36,10 @@ use answers::{Answers, PendingAnswer};
 pub use passed::Earlier;
 use passed::{Pass, Passes};
 
-/// Equal for equal messages of one sender to the same recipients.
+/// A hash of sender, recipients and content. Messages with the same fingerprint are *equal*.
 type Fingerprint = [u8; 16];
 
-/// This node's entrance for messages. Clones are cheap.
+/// Accepts messages on this node. Clones are cheap.
 #[derive(Clone)]
 pub struct Acceptor {
     replica: Replica,
@@ -78,19 +77,16 @@ impl Replica {
 }
 
 impl Acceptor {
-    /// Begins a message for recipients in these domains.
-    pub fn begin<'a>(&self, domains: impl IntoIterator<Item = &'a Domain>) -> Draft {
-        let view = self.replica.view();
-        let (level, members) = (Replica::level_in(&view), self.replica.members_in(&view));
+    /// Begins a message. Its body goes to every member.
+    #[must_use]
+    pub fn begin(&self) -> Draft {
         let id = MessageId::new(now(), random_id());
-        let holders = holders(&members, domains);
-        let bodies = self.replica.bodies();
         Draft {
-            writer: bodies.begin_on(id, |node| holders.contains(&node)),
+            writer: self.replica.bodies().begin(id),
             replica: self.replica.clone(),
             id,
-            level,
-            members,
+            level: self.replica.level(),
+            members: self.replica.members(),
         }
     }
 
@@ -100,20 +96,12 @@ impl Acceptor {
     }
 }
 
-/// The nodes that hold the body of a message for these domains: every member, whatever the domains are.
-fn holders<'a>(
-    members: &[Member],
-    _domains: impl IntoIterator<Item = &'a Domain>,
-) -> BTreeSet<NodeId> {
-    members.iter().map(|member| member.id).collect()
-}
-
 /// A message whose content is arriving. Dropping it deletes the content.
 pub struct Draft {
     replica: Replica,
     id: MessageId,
     writer: BodyWriter,
-    /// The feature level at the beginning. It never goes down, so what fits it can be proposed later.
+    /// The feature level when the message began. The level never falls, so an envelope that fits it stays valid.
     level: u32,
     members: Vec<Member>,
 }
@@ -123,7 +111,7 @@ pub struct Draft {
 pub struct Sender {
     /// A hash of the content as it was sent, if that has a Message-ID.
     pub content_hash: Option<[u8; 32]>,
-    /// Set when the client closes its side of the connection. It may have left.
+    /// Set when the client closes its side of the connection. The client may then not read the answer.
     pub may_be_gone: Arc<AtomicBool>,
 }
 
@@ -139,7 +127,6 @@ impl Draft {
         &self.members
     }
 
-    /// Adds to the content.
     pub fn write(&mut self, piece: Bytes) -> io::Result<()> {
         self.writer.write(piece)
     }
@@ -189,7 +176,7 @@ pub struct Message {
     body: UnproposedBody,
     envelope: Envelope,
     level: u32,
-    /// `None`: no other message is equal to this one.
+    /// `None`: the message has no Message-ID, so it never counts as a repeat.
     fingerprint: Option<Fingerprint>,
     client_may_be_gone: Arc<AtomicBool>,
     /// The primary got the message for the recipients in the envelope, and did not answer.
@@ -235,7 +222,6 @@ pub enum Outcome {
     Unknown(String),
 }
 
-/// Why a message is not accepted.
 #[derive(Debug, thiserror::Error)]
 pub enum NotAccepted {
     #[error("the message could not be stored: {0}")]
@@ -269,7 +255,7 @@ impl Receipt {
         self.message
     }
 
-    /// Whether the sender has brought the message before, and did not get the answer.
+    /// Whether the sender has sent the message before, and did not get the answer.
     #[must_use]
     pub fn is_repeat(&self) -> bool {
         self.is_repeat

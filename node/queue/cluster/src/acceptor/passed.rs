@@ -1,4 +1,4 @@
-//! Messages that go to their primary while the sender waits, and not into the queue.
+//! Pass-through: messages that go to their primary while the sender waits, and not into the queue.
 //!
 //! The ledger knows nothing of them. So each node remembers those that it is passing, and those whose senders did not
 //! get the primary's `250`. A node asks all members before it passes or queues another message for such a domain.
@@ -30,7 +30,7 @@ const WAIT_POLL: Duration = Duration::from_millis(100);
 pub enum Earlier {
     /// There is none, or its sender got the answer.
     None,
-    /// The primary has it, and its sender did not get the answer. The sender gets it now.
+    /// The primary has the message, but the sender did not get the answer. The receipt is for answering it now.
     Delivered(Receipt),
     /// The primary has not answered yet. The sender should try again later.
     Undecided,
@@ -111,9 +111,9 @@ impl Message {
         }
     }
 
-    /// The primary has accepted the message for all recipients but those at the indices `left`. `primary_may_have_it`: it may
-    /// have it for these too. The sender would bring a refused message to the same mailboxes again, so no quota refuses
-    /// the rest.
+    /// The primary has accepted the message for all recipients but those at the indices `left`. With
+    /// `primary_may_have_it`, the outcome for those is unknown. If the message may have reached a mailbox, no quota
+    /// refuses the rest, because the sender's retry would reach that mailbox again.
     pub fn passed_except(&mut self, left: &[u32], primary_may_have_it: bool) {
         let all = std::mem::take(&mut self.envelope.recipients);
         self.has_reached_a_mailbox = primary_may_have_it || left.len() < all.len();
@@ -135,8 +135,8 @@ enum Stage {
 pub(super) struct Passes(Mutex<BTreeMap<(Fingerprint, MessageId), Stage>>);
 
 impl Passes {
-    /// What this node knows of equal messages. It forgets the one that it names, because the asking node answers the
-    /// sender now.
+    /// What this node knows of equal messages. This node forgets the message in the reply, because the asking node
+    /// answers the sender now.
     fn hand_over(&self, fingerprint: Fingerprint) -> wire::PassedReply {
         let mut passes = self.0.lock();
         let equal = (fingerprint, MessageId(0))..=(fingerprint, MessageId(u128::MAX));
@@ -188,7 +188,8 @@ pub(super) struct Pass {
 
 impl Pass {
     fn begin(replica: &Replica, fingerprint: Fingerprint, message: MessageId) -> Self {
-        let (passes, key) = (replica.0.acceptor.passes.clone(), (fingerprint, message));
+        let passes = replica.0.acceptor.passes.clone();
+        let key = (fingerprint, message);
         passes.0.lock().insert(key, Stage::Passing);
         Self {
             passes,
@@ -238,7 +239,7 @@ impl PeerRequest for AskPassed {
     type Message = wire::PassedRequest;
     type Reply = wire::PassedReply;
     const METHOD: &'static str = "Passed";
-    /// Each passed message waits so long while a member is unreachable.
+    /// Each passed message waits this long while a member is unreachable.
     const TIME_MAX: Duration = Duration::from_secs(1);
 
     fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope> {

@@ -1,4 +1,4 @@
-//! Fetches many bodies at the speed of the line: a thousand in one stream, and several streams at a time.
+//! Fetches many bodies at the speed of the link: a thousand in one stream, and several streams at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,13 +16,12 @@ use super::fetch::{FETCHES_MAX, SILENCE_MAX};
 use super::receiver::{Receiver, Stored};
 use super::{Bodies, storage};
 
-/// Bodies in one request.
 pub(super) const STREAM_BODIES_MAX: usize = 1024;
 
 /// The bodies that a caller should ask for at once. With a round trip of 160 ms, that is 25,000 a second.
 pub(crate) const BULK_BODIES: usize = 4 * STREAM_BODIES_MAX;
 
-/// Pieces that go to the disk in one step, if they have arrived.
+/// The most pieces that are written in one call on a blocking thread.
 const STEP_PIECES: usize = 16;
 
 /// Bodies by id, each with its length and digest if a row or an entry has them.
@@ -70,7 +69,7 @@ impl Bodies {
         let asked = timeout(SILENCE_MAX, client.pull_many(request)).await;
         match asked.map_err(silent)? {
             Ok(pieces) => self.take_all(pieces.into_inner(), wanted).await,
-            // A node up to level 5.
+            // A node up to feature level 5 has no `PullMany`.
             Err(status) if status.code() == Code::Unimplemented => {
                 let pulls = ids.iter().map(|id| self.pull_one(source, *id, wanted));
                 let pulls = futures::stream::iter(pulls.collect::<Vec<_>>());
@@ -109,7 +108,7 @@ impl Bodies {
         }
     }
 
-    /// Writes on a thread that may wait, because a line can be faster than a disk.
+    /// Writes on a blocking thread, because a link can be faster than a disk.
     async fn take_all(
         &self,
         pieces: Streaming<wire::BodyPiece>,
@@ -146,7 +145,7 @@ impl Intake {
         let Some((id, expected)) = id.and_then(|id| Some((id, *self.wanted.get(&id)?))) else {
             return Err(Status::internal("it sends a body that was not asked for"));
         };
-        // A body that the peer could not read to its end.
+        // If the previous body has not ended, the peer could not read it. Drop its beginning.
         if let Some(last) = self.last.replace(id).filter(|last| *last != id) {
             self.receiver.drop_body(last);
         }

@@ -4,9 +4,9 @@
 //! have a copy, so the ledger keeps the message.
 //!
 //! A follower that lacks the message's entry cannot store it without the body, and so cannot store the decision behind
-//! it either. If the quorum needs that follower, the decision would never commit. So it counts as soon as it is
-//! durable in the leader's log. The follower then stores the entry, and notes the body as missing. If the leader is lost
-//! before the decision commits, the next one lacks the body too, and decides again.
+//! it either. If the quorum needs that follower, the decision would never commit. So the decision counts as soon as it
+//! is durable in the leader's log. The follower then stores the entry, and notes the body as missing. If the leader is
+//! lost before the decision commits, the next one lacks the body too, and decides again.
 
 use std::io;
 use std::time::Duration;
@@ -24,14 +24,12 @@ use crate::raft::log_storage::entries_from;
 use crate::raft::types::Proposal;
 
 /// How long the sender of a message may wait for its answer: for the proposal, and then for its `Cancel`. A node that
-/// lacks the body gives its sender no `250`. But one that does not answer may have the only copy, and a waiting sender.
-/// So an entry that is not committed gets no decision before this time, unless all members have answered.
+/// lacks the body gives its sender no `250`. But a node that does not answer may have the only copy, and a waiting
+/// sender. So an entry that is not committed gets no decision before this time, unless all members have answered.
 const SENDER_WAITS_MAX: Duration = Duration::from_secs(120);
 
-/// How often the leader looks whether its decision is in its log.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// How long `MarkRepaired` may take.
 const REPAIRED_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A body that a quorum lacks.
@@ -40,23 +38,16 @@ pub(super) struct Unreadable {
     pub(super) is_denied_by_all: bool,
 }
 
-fn leads(replica: &Replica) -> bool {
-    replica.leader() == Some(replica.me().id)
-}
-
-/// Names the messages and marks them, if this node is the leader. A follower may be behind, and lack the bodies of
-/// messages that have ended.
+/// Logs the messages and marks them as damaged, if this node is the leader. A follower may be behind, and lack the
+/// bodies of messages that have ended.
 pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Result<()> {
-    if bodies.is_empty() || !leads(replica) {
+    if bodies.is_empty() || !replica.is_leader() {
         return Ok(());
     }
-    let (view, mut ids) = (replica.view(), Vec::new());
-    for Unreadable {
-        lack,
-        is_denied_by_all,
-    } in bodies
-    {
-        let Lack { id, in_log } = lack;
+    let view = replica.view();
+    let mut ids = Vec::new();
+    for body in bodies {
+        let Lack { id, in_log } = body.lack;
         if replica.bodies().0.inventory.note_unreadable(id) {
             tracing::error!(
                 msg = %id,
@@ -66,7 +57,7 @@ pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Re
         let is_accepted = query::envelope(&view, id)
             .map_err(unreadable_state)?
             .is_some();
-        let is_unattended = is_denied_by_all
+        let is_unattended = body.is_denied_by_all
             || in_log.is_some_and(|it| it.since.elapsed() >= SENDER_WAITS_MAX)
             || mutant("damage-is-decided-at-once");
         let is_decided = replica.bodies().0.decided.lock().contains(&id)
@@ -82,8 +73,8 @@ pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Re
     Ok(())
 }
 
-/// Returns when the decision is durable in this node's log, or has failed. It does not wait behind other proposals,
-/// which may all wait for it.
+/// Returns when the decision is durable in this node's log, or has failed. The decision bypasses the queue of
+/// proposals, because all of those may be waiting for it.
 async fn record(replica: &Replica, ids: Vec<MessageId>) -> io::Result<()> {
     let command = Command::MarkDamaged {
         messages: ids.clone(),
@@ -133,10 +124,10 @@ fn is_in_log(replica: &Replica, first: u64, command: &Command) -> io::Result<boo
     Ok(false)
 }
 
-/// Has damaged messages go on whose bodies this node can read, if it is the leader.
+/// On the leader, removes the mark from each damaged message whose body can be read here again.
 pub(super) async fn mark_repaired(replica: &Replica) -> io::Result<()> {
     let mut after = None;
-    while leads(replica) {
+    while replica.is_leader() {
         let page = query::damaged(&replica.view(), after, MARK_MAX).map_err(unreadable_state)?;
         let Some((last, _)) = page.last() else {
             break;

@@ -16,7 +16,7 @@ use super::{Bodies, unreadable_state};
 /// How long a released body is kept, for followers whose log has not reached its completion.
 const RELEASED_KEPT: Duration = Duration::from_secs(60);
 
-/// The same on a disk that is nearly full. A follower that comes later asks whether the message is completed.
+/// The shorter time on a disk that is nearly full. A follower that comes later asks whether the message is completed.
 const RELEASED_KEPT_WHEN_LOW: Duration = Duration::from_secs(5);
 
 /// A body older than this without an envelope was abandoned. The ledger refuses an `Accept` that comes more than a
@@ -27,7 +27,7 @@ const ORPHAN_AGE: Duration = Duration::from_secs(25 * 3600);
 const IN_THE_GATE_MAX: Duration = Duration::from_secs(30 * 60);
 
 impl Bodies {
-    /// Has a body deleted soon, complete or not. No message needs it.
+    /// Schedules the deletion of a body, complete or not, that no message needs.
     pub(crate) fn release(&self, id: MessageId) {
         self.0.released.lock().push_back((Instant::now(), id));
     }
@@ -68,10 +68,10 @@ impl Bodies {
     /// release was missed because of a restart, a snapshot, or too many effects at once.
     ///
     /// While `all_applied` is false, the log has entries that are not applied yet, and one of them may need a body that
-    /// looks abandoned. A busy node is nearly always in this state. A tombstone is enough then, because no entry needs the
-    /// body of a message with a tombstone.
+    /// looks abandoned. A busy node is nearly always in this state. A tombstone is enough then, because no entry needs
+    /// the body of a message with a tombstone.
     pub(crate) fn sweep_orphans(&self, all_applied: impl Fn() -> bool) -> io::Result<usize> {
-        // What is released now, or during the search, still has its time.
+        // Bodies that are released now, or during the search, keep their grace period.
         let begun = query::now(&self.0.state.view()).map_err(unreadable_state)?;
         let released: HashSet<_> = self.0.released.lock().iter().map(|(_, id)| *id).collect();
         let mut before = None;
@@ -86,19 +86,19 @@ impl Bodies {
             let view = self.0.state.view();
             // Logged time, as in `apply`. If this node's clock is ahead, a body that may still be accepted must not
             // look old.
-            let now = query::now(&view).map_err(|e| io::Error::other(e.0))?;
+            let now = query::now(&view).map_err(unreadable_state)?;
             let mut orphans = Vec::new();
             for id in ids {
                 // A body that became durable recently may be in the gate, on its way into the log.
                 let is_old = is_all_applied
                     && now.since(id.at()) >= ORPHAN_AGE
                     && !self.0.store.has_arrived_within(id, IN_THE_GATE_MAX);
-                let over = query::marked_at(&view, id).map_err(|e| io::Error::other(e.0))?;
+                let over = query::marked_at(&view, id).map_err(unreadable_state)?;
                 let is_missed = over.is_some_and(|at| at <= begun) && !released.contains(&id);
                 if !is_old && !is_missed {
                     continue;
                 }
-                let live = query::envelope(&view, id).map_err(|e| io::Error::other(e.0))?;
+                let live = query::envelope(&view, id).map_err(unreadable_state)?;
                 if live.is_none() {
                     orphans.push(id);
                 }
@@ -131,12 +131,18 @@ impl Bodies {
         }
     }
 
-    /// Reads the next bodies on this disk, and drops the damaged ones: RocksDB stops if it fails to move one, and moves
-    /// none while a row names a lost file. Those that a message needs are fetched again. Returns the last one that it has read.
-    pub(crate) fn drop_bad_copies(
-        &self,
-        before: Option<MessageId>,
-    ) -> io::Result<Option<MessageId>> {
+    /// Reads all bodies on this disk, and deletes the damaged copies: RocksDB stops if it fails to move one, and moves
+    /// none while a row names a lost file. The bodies that a message needs are fetched again.
+    pub(crate) async fn drop_bad_copies(&self) -> io::Result<()> {
+        let mut before = None;
+        while let Some(last) = self.blocking(move |it| it.drop_bad_in_page(before)).await? {
+            before = Some(last);
+        }
+        Ok(())
+    }
+
+    /// Returns the last id of the page.
+    fn drop_bad_in_page(&self, before: Option<MessageId>) -> io::Result<Option<MessageId>> {
         let store = &self.0.store;
         let page = store.ids(before, 256)?;
         for id in page.iter().copied() {

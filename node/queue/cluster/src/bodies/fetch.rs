@@ -25,8 +25,8 @@ use super::{Bodies, Need};
 pub(super) const FETCHES_MAX: usize = 16;
 
 /// How long a peer may take for its first answer before the next peer is asked. The first peer is usually the leader.
-/// If it is lost, the body must soon come from another node, or no entry could be committed. On a busy line an answer
-/// may take longer, so the second time a peer has `SILENCE_MAX`.
+/// If it is lost, the body must soon come from another node, or no entry could be committed. On a busy link an answer
+/// may take longer, so at the second attempt a peer has `SILENCE_MAX`.
 const FIRST_ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// If a peer sends nothing for this long, the fetch continues with another peer.
@@ -39,7 +39,6 @@ const PART_KEPT: Duration = Duration::from_secs(60);
 /// The delay before all peers are asked again.
 const DELAY: Duration = Duration::from_millis(200);
 
-/// The result of a fetch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fetched {
     Here,
@@ -51,7 +50,6 @@ pub(crate) enum Fetched {
     Nowhere,
 }
 
-/// The running fetches.
 pub(crate) struct Fetches {
     /// The waiting requests for each body.
     waiting: Mutex<HashMap<MessageId, Vec<oneshot::Sender<Fetched>>>>,
@@ -127,7 +125,8 @@ impl Bodies {
             fetched: Fetched::Nowhere,
             _slot: slot,
         };
-        let (body, sources) = (*body, sources.to_vec());
+        let body = *body;
+        let sources = sources.to_vec();
         tokio::spawn(async move {
             let fetched = under_way.bodies.fetch(&body, &sources, index).await;
             under_way.came_to(fetched);
@@ -137,7 +136,8 @@ impl Bodies {
     /// Asks one member after the other, for as long as new data arrives.
     async fn fetch(&self, body: &BodyRef, sources: &[u64], index: u64) -> Fetched {
         let mut receiver = Receiver::new(self.clone());
-        let (mut had, mut grew) = (0, Instant::now());
+        let mut had = 0;
+        let mut grew = Instant::now();
         let mut answer_time_max = FIRST_ANSWER_TIME_MAX;
         loop {
             for source in self.peers_to_ask(sources) {
@@ -172,7 +172,6 @@ impl Bodies {
         }
     }
 
-    /// Whether a request still waits for this fetch.
     fn is_awaited(&self, id: MessageId) -> bool {
         let waiting = self.0.fetches.waiting.lock();
         let mut waiters = waiting.get(&id).into_iter().flatten();

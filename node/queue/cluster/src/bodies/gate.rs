@@ -25,7 +25,6 @@ const WAIT_MAX: Duration = Duration::from_secs(15);
 /// How long a snapshot waits for one body. Then the leader sends another snapshot, and the fetch goes on meanwhile.
 const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(60);
 
-/// The bodies a batch of commands needs.
 fn needed(proposal: &Proposal) -> impl Iterator<Item = &BodyRef> {
     proposal.batch.commands.iter().filter_map(Command::body)
 }
@@ -43,10 +42,11 @@ pub(super) fn needed_by(entry: &Entry) -> impl Iterator<Item = (BodyRef, u64)> {
 /// Bodies fetched at a time for one request.
 const FETCHES_MAX: usize = 16;
 
-/// Questions at a time whether a message is completed. They need little memory, and each takes a round trip.
+/// How many messages a peer is asked about at a time, to learn whether they are completed. A question needs little
+/// memory, and takes a round trip.
 const QUESTIONS_MAX: usize = 256;
 
-/// Why an entry does not pass. Its sender tries again.
+/// Why an entry does not pass. The sending node tries again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Closed {
     #[error("the body of {0} has not arrived; the entry waits, nothing is lost")]
@@ -125,15 +125,15 @@ fn lacking(
     Ok(missing)
 }
 
-/// Waits until each body is here, or its entry may pass without it. `deadline` says until when a step may take that
-/// begins now.
+/// Waits until each body is here, or its entry may pass without it. `deadline` gives the limit for a step that begins
+/// now.
 async fn gather(
     bodies: &Bodies,
     mut missing: Vec<(BodyRef, u64)>,
     sender: u64,
     deadline: impl Fn() -> Instant + Sync,
 ) -> Result<(), Closed> {
-    // Under load, many bodies are on their way or wait for their flush. They cost no request.
+    // Under load, many bodies are on their way or wait for their flush. Wait for those, and do not fetch them.
     while missing.len() > FETCHES_MAX
         && let Some((newest, _)) = missing.last()
         && bodies.arrives(newest.id).await?
@@ -146,7 +146,8 @@ async fn gather(
     }
     // A node that was away needs many bodies, so they are fetched in parallel.
     futures::stream::iter(missing.into_iter().map(|(body, index)| {
-        let (bodies, deadline) = (bodies.clone(), deadline());
+        let bodies = bodies.clone();
+        let deadline = deadline();
         async move { bodies.ensure(&body, &[sender], index, deadline).await }
     }))
     .buffer_unordered(FETCHES_MAX)
@@ -168,7 +169,7 @@ async fn in_bulk(
     for part in missing.chunks(BULK_BODIES) {
         let due = part.iter().map(|(body, _)| body).filter(is_due);
         let mut wanted: Wanted = due.map(|body| (body.id, Some(*body))).collect();
-        // A slow line gets another turn for as long as bodies arrive.
+        // On a slow link, ask again for as long as bodies arrive.
         while !wanted.is_empty() && !bodies.is_disk_full() && !mutant("no-bulk-fetch") {
             let asked = wanted.len();
             let fetched = timeout_at(deadline(), bodies.fetch_many(sender, &wanted)).await;

@@ -1,7 +1,8 @@
 //! Which bodies this node needs and does not have.
 //!
-//! Each reader that finds a body missing or damaged notes it here: the check after a start, the scrub, a delivery, a peer's
-//! request, the gate. `repair.rs` fetches what is noted. The notes are in memory only, because each start checks again.
+//! Each reader that finds a body missing or damaged notes it here: the check after a start, the scrub, a delivery, a
+//! peer's request, the gate. `repair.rs` fetches what is noted. The notes are in memory only, because each start checks
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 
 use super::Bodies;
 
-/// The ids that a report names.
+/// The most ids that a report lists.
 pub(crate) const NAMED_MAX: usize = 256;
 
 pub(super) struct Inventory {
@@ -26,11 +27,11 @@ pub(super) struct Inventory {
 #[derive(Default)]
 struct Notes {
     missing: BTreeSet<MessageId>,
-    /// Also missing, and the ledger has marked their messages as damaged.
+    /// Missing bodies whose messages the ledger has marked as damaged. They are not in `missing`.
     damaged: BTreeSet<MessageId>,
-    /// Those that an entry needs which may not be applied yet.
+    /// The missing bodies that are needed by a log entry which may not be applied yet.
     in_log: BTreeMap<MessageId, InLog>,
-    /// The first of the missing ones that no peer had when it was last asked.
+    /// Missing bodies that no peer had when it was last asked, up to [`NAMED_MAX`].
     unreadable: BTreeSet<MessageId>,
     found_bad: u64,
     scrubbed_at: Option<Timestamp>,
@@ -68,7 +69,7 @@ pub struct BodyReport {
 /// How much of a body is checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Depth {
-    /// Its end row, which has length and digest.
+    /// Only the body's last row in the store, which has length and digest.
     End,
     Content,
 }
@@ -93,7 +94,7 @@ impl Inventory {
         *self.is_checked.borrow() && notes.missing.is_empty() && notes.damaged.is_empty()
     }
 
-    /// `index`: the entry that needs the body, unless a row does.
+    /// Notes a body as missing. `index` is the log entry that needs it, or `None` if the state needs it.
     pub(super) fn note(&self, id: MessageId, index: Option<u64>) {
         let mut notes = self.notes.lock();
         if !notes.damaged.contains(&id) {
@@ -127,7 +128,7 @@ impl Inventory {
         notes.unreadable.remove(&id);
     }
 
-    /// No peer has sent the body. Returns whether it is named in reports from now on.
+    /// No peer has sent the body. Returns whether the body is new in the reports.
     pub(super) fn note_unreadable(&self, id: MessageId) -> bool {
         let mut notes = self.notes.lock();
         notes.missing.contains(&id)
@@ -205,8 +206,9 @@ impl Bodies {
         Ok(())
     }
 
-    /// Has a copy replaced that could not be read. A wrong one is deleted, because RocksDB would fail when it next
-    /// moves it. After any other error the copy stays: the disk may read it later, and it may be the last one.
+    /// Notes an unreadable copy as missing, so that it is fetched. A corrupt copy is deleted, because RocksDB would
+    /// fail when it next moves it. After any other error the copy stays: the disk may read it later, and it may be the
+    /// last one.
     pub(super) fn replace_copy(&self, id: MessageId, error: &io::Error) -> io::Result<()> {
         let inventory = &self.0.inventory;
         if error.kind() != io::ErrorKind::NotFound && !inventory.lacks(id) {

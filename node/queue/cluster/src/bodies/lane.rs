@@ -1,7 +1,8 @@
-//! What waits for one stream of new bodies to a peer. No writer waits for a lane.
+//! A lane is the send queue of one stream of new bodies to a peer. No writer waits for a lane.
 //!
-//! A small body is one piece, and waits here in memory. If too many wait, the peer fetches it when its entry arrives. A
-//! large body waits on the disk, and the lane knows only how much of it is sent. The smallest one goes first.
+//! A small body is one piece, and waits here in memory. If the queue is full, the body is skipped, and the peer fetches
+//! it when its entry arrives. A large body waits on the disk, and the lane knows only how much of it is sent. The
+//! smallest large body goes first.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -17,10 +18,10 @@ use super::writer::PIECE_BYTES;
 /// The pieces that may wait: about what a gigabit link with a round trip of 100 ms has in transit.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 
-/// What a piece takes beside its data.
+/// The memory that a piece needs beside its data.
 const PIECE_OVERHEAD_BYTES: usize = 256;
 
-/// Large bodies that go on although a quorum has them. A peer that is further behind fetches the others.
+/// How many large bodies are still sent although a quorum has them. A peer that is further behind fetches the others.
 const LATE_TRANSFERS_MAX: usize = 4;
 
 #[derive(Default)]
@@ -53,7 +54,7 @@ struct Transfer {
     end: Option<wire::BodyEnd>,
     /// When the stream took the last piece.
     ended: Option<Instant>,
-    /// Its writer no longer waits for the peer.
+    /// The body's writer no longer waits for the peer.
     is_late: bool,
 }
 
@@ -85,12 +86,14 @@ impl Lane {
     /// The stream has broken. The next one sends the large bodies again that their writers wait for.
     pub(super) fn close(&self) {
         self.change(|state| {
-            (state.stream, state.queued_bytes) = (None, 0);
+            state.stream = None;
+            state.queued_bytes = 0;
             state.queued.clear();
             let is_awaited = |it: &Transfer| !it.is_late && !mutant("large-body-is-sent-once");
             state.transfers.retain(|_, transfer| is_awaited(transfer));
             for transfer in state.transfers.values_mut() {
-                (transfer.sent, transfer.ended) = (0, None);
+                transfer.sent = 0;
+                transfer.ended = None;
             }
         });
     }
@@ -105,11 +108,12 @@ impl Lane {
         });
     }
 
-    /// So many bytes of a large body are on the disk: whole chunks, or all of them with `end`.
+    /// Records that `stored` bytes of a large body are on the disk: whole chunks or, with `end`, the whole body.
     pub(super) fn offer(&self, id: MessageId, stored: u64, end: Option<wire::BodyEnd>) {
         self.change(|state| {
             let transfer = state.transfers.entry(id).or_default();
-            (transfer.stored, transfer.end) = (stored, end);
+            transfer.stored = stored;
+            transfer.end = end;
         });
     }
 
@@ -129,7 +133,7 @@ impl Lane {
         transfer.is_some_and(|transfer| transfer.sent > 0)
     }
 
-    /// When the body last came nearer to the peer: it was sent, or the stream took a piece before it.
+    /// When the body last made progress: its end was sent, or the stream took a piece of any large body.
     pub(super) fn progress(&self, id: MessageId) -> Option<Instant> {
         let state = self.state.lock();
         state.transfers.get(&id)?.ended.or(state.moved)
@@ -161,7 +165,8 @@ impl State {
         }
         let ready = self.transfers.iter_mut().filter(|(_, it)| it.has_more());
         let (&id, transfer) = ready.min_by_key(|(_, it)| it.stored)?;
-        let (now, offset) = (Instant::now(), transfer.sent);
+        let now = Instant::now();
+        let offset = transfer.sent;
         transfer.sent = transfer.stored.min(offset + PIECE_BYTES as u64);
         let is_last = transfer.sent == transfer.stored && transfer.end.is_some();
         let next = Next {

@@ -5,11 +5,11 @@
 //! A body is never in the log. The [gate](gate) lets an entry into a log only where the entry's bodies are
 //! durable.
 //!
-//! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower holds up
+//! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower delays
 //!   its log for a long transfer. No message waits for a member outside the fastest quorum, unless that is the leader.
-//! - A body is deleted a minute after the last recipient's row. A follower that is further behind learns that
-//!   the message is completed, and does not need the body.
-//! - The body of a refused message goes in the same way, after a `Cancel`.
+//! - A body is deleted a minute after no recipient needs it any more. Its message is then *completed*. A follower that
+//!   is further behind learns this from a peer, and does not need the body.
+//! - The body of a refused message is deleted in the same way, after a `Cancel`.
 //! - A node that was stopped at that moment still has the body. An hourly search finds such bodies by the tombstones
 //!   of their messages.
 //! - A node checks its bodies after each start and in a slow scrub, and fetches those that are missing or damaged.
@@ -84,7 +84,7 @@ struct Inner {
     state: Arc<Store>,
     peers: Arc<Peers>,
     voters: watch::Receiver<VoterSets>,
-    /// What waits for each other member.
+    /// The send queues to the other members.
     outbound: Mutex<BTreeMap<u64, Outbound>>,
     /// The members that reported a body as durable. The map is sorted by id, so the oldest one is dropped first.
     acks: Mutex<BTreeMap<MessageId, BTreeSet<u64>>>,
@@ -121,7 +121,6 @@ struct Arrival {
 }
 
 impl Bodies {
-    /// The bodies on this node's disk.
     pub fn store(&self) -> &BodyStore {
         &self.0.store
     }
@@ -131,7 +130,8 @@ impl Bodies {
         store: Arc<BodyStore>,
         state: Arc<Store>,
         peers: Arc<Peers>,
-        (voters, disk_space): (watch::Receiver<VoterSets>, Arc<DiskSpace>),
+        voters: watch::Receiver<VoterSets>,
+        disk_space: Arc<DiskSpace>,
     ) -> Self {
         Self(Arc::new(Inner {
             me,
@@ -153,7 +153,15 @@ impl Bodies {
         }))
     }
 
-    /// Whether this node's disk has no space for another body.
+    /// Runs `work` on a thread that may wait for the disk.
+    pub(crate) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Self) -> io::Result<T> + Send + 'static,
+    ) -> io::Result<T> {
+        let bodies = self.clone();
+        holdfast_system::blocking(move || work(&bodies)).await?
+    }
+
     pub(crate) fn is_disk_full(&self) -> bool {
         self.0.disk_space.is_full()
     }
@@ -175,8 +183,8 @@ impl Bodies {
         }
     }
 
-    /// Whether the body's chunks may be lost unnoticed. After a loss, the check at the start reads the bodies that the
-    /// state names. The entry of another one may still come.
+    /// Whether the body's chunks may be lost unnoticed. After a loss of data, the check at the start reads only the
+    /// bodies that the state names. The entry of any other body may still arrive.
     fn is_in_doubt(&self, id: MessageId) -> io::Result<bool> {
         let store = &self.0.store;
         if !store.has_lost_data()
@@ -231,7 +239,7 @@ impl Bodies {
 
 #[cfg(any(test, feature = "simulation"))]
 impl Bodies {
-    /// Damages this node's copy, like a disk that lies.
+    /// Damages this node's copy, like silent corruption of the disk.
     pub(crate) fn spoil(&self, id: MessageId) {
         self.0.store.spoil(id);
     }

@@ -18,7 +18,7 @@ use super::lane::{Lane, Next, StreamId};
 use crate::raft::types::RaftNode;
 use crate::rpc::peers::Purpose;
 
-/// What waits for a member. Clones share it.
+/// The send queues to one member. Clones share them.
 #[derive(Clone, Default)]
 pub(super) struct Outbound {
     pub(super) small: Arc<Lane>,
@@ -26,7 +26,8 @@ pub(super) struct Outbound {
 }
 
 impl Outbound {
-    /// Tells the peer that a body is not needed. Without a connection or room, the peer finds that out later.
+    /// Tells the peer that a body is not needed. If the piece cannot be queued, the peer's search for abandoned bodies
+    /// finds the body later.
     pub(super) fn abandon(&self, id: MessageId) {
         let lane = if self.large.cancel(id) {
             &self.large
@@ -38,7 +39,6 @@ impl Outbound {
 }
 
 impl Bodies {
-    /// Keeps the streams open to every other member.
     pub(crate) async fn push_to_members(
         self,
         mut members: watch::Receiver<BTreeMap<u64, RaftNode>>,

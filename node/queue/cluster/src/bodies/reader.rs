@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use super::Bodies;
 
-/// Why a body could not be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BodyError {
     #[error("no node that answers has the body of {0}; the message is kept and tried again")]

@@ -22,8 +22,8 @@ use super::{ARRIVAL_STALL, Arrival, Bodies, storage};
 /// has not grown for the longest time is dropped. It is fetched if its entry arrives.
 const OPEN_MAX: usize = 256;
 
-/// An unfinished body without new data for this long is dropped. A peer for which this node is too slow does not
-/// announce the end. This is longer than a sender of mail may be silent.
+/// An unfinished body without new data for this long is dropped. A peer that stops sending a body because this node is
+/// too slow does not say so. This is longer than a sender of mail may be silent.
 const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 
 /// Complete bodies of one stream that may wait for their flush. Then the stream waits.
@@ -39,7 +39,6 @@ pub(super) struct Receiver {
 /// A body that is not complete yet.
 struct Open {
     writer: holdfast_storage::Writer,
-    /// Bytes.
     len: u64,
     touched: Instant,
 }
@@ -53,7 +52,7 @@ fn stored_already() -> Stored {
 }
 
 impl Bodies {
-    /// Stores the pieces of a peer's stream while its answers are read.
+    /// Stores the pieces of a peer's stream, and yields one answer for each complete body.
     pub(crate) fn receive<S: Stream<Item = wire::BodyPiece>>(
         &self,
         pieces: S,
@@ -89,9 +88,9 @@ impl Receiver {
         }
     }
 
-    /// Does what [`Self::take`] does, for a body whose message may never be accepted, as most in a flood of mail.
-    /// While the disk is nearly full, the body is skipped. If the message is accepted, the body is fetched with its
-    /// entry.
+    /// Does what [`Self::take`] does, for a body whose message may never be accepted, which is true of most messages in
+    /// a flood. While the disk is nearly full, the body is skipped. If the message is accepted, the body is fetched
+    /// with its entry.
     fn take_streamed(&mut self, piece: wire::BodyPiece) -> Result<Option<Stored>, Status> {
         if let (true, Some(id)) = (piece.first, MessageId::from_bytes(&piece.body)) {
             let newest = &self.bodies.0.newest;
@@ -203,7 +202,7 @@ impl Receiver {
         Ok(Some(stored))
     }
 
-    /// Drops unfinished bodies that no longer grow, so that there is a place for a new one.
+    /// Drops unfinished bodies that no longer grow, to make room for a new one.
     fn make_room(&mut self, now: Instant) {
         while let Some((id, touched)) = self
             .open
@@ -223,11 +222,13 @@ impl Receiver {
 
     pub(super) fn drop_body(&mut self, id: MessageId) {
         self.open.remove(&id);
+        self.end_arrival(id);
+    }
+
+    /// Another stream may write the body by now, because it had stopped growing. That stream's arrival stays.
+    fn end_arrival(&self, id: MessageId) {
         let mut arrivals = self.bodies.0.arrivals.lock();
-        if arrivals
-            .get(&id)
-            .is_some_and(|arrival| arrival.writer == self.token)
-        {
+        if arrivals.get(&id).is_some_and(|it| it.writer == self.token) {
             arrivals.remove(&id);
         }
     }
@@ -235,16 +236,7 @@ impl Receiver {
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        let mut arrivals = self.bodies.0.arrivals.lock();
-        for id in self.open.keys() {
-            // Another stream may write this body now, because it had stopped growing.
-            if arrivals
-                .get(id)
-                .is_some_and(|arrival| arrival.writer == self.token)
-            {
-                arrivals.remove(id);
-            }
-        }
+        self.open.keys().for_each(|id| self.end_arrival(*id));
     }
 }
 
@@ -274,12 +266,15 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_body_that_waits_for_its_flush_keeps_no_store_open() {
         let alone = Alone::start().await;
-        let bodies = {
-            let node = &alone.replica.bodies().0;
-            let (store, state) = (node.store.clone(), node.state.clone());
-            let rest = (node.voters.clone(), node.disk_space.clone());
-            Bodies::new(node.me, store, state, node.peers.clone(), rest)
-        };
+        let node = &alone.replica.bodies().0;
+        let bodies = Bodies::new(
+            node.me,
+            node.store.clone(),
+            node.state.clone(),
+            node.peers.clone(),
+            node.voters.clone(),
+            node.disk_space.clone(),
+        );
         let id = |number: u64| MessageId::new(crate::now(), number.into());
         let (flush_ends, held) = mpsc::channel::<()>();
         let mut earlier = bodies.store().begin(id(1));

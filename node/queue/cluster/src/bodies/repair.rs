@@ -18,7 +18,7 @@ use super::{Bodies, Need, unreadable_state};
 use crate::Replica;
 use crate::stores::remove_damaged_bodies;
 
-/// The delay between two rounds: so many times the length of a round, within these limits.
+/// The delay between two passes is this many times the duration of a pass, within these limits.
 const REST_FACTOR: u32 = 4;
 const REST_MIN: Duration = Duration::from_secs(1);
 const REST_MAX: Duration = Duration::from_secs(10);
@@ -27,7 +27,7 @@ pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
     let mut data_dir = Some(data_dir);
     loop {
         let began = Instant::now();
-        if let Err(error) = round(&replica).await {
+        if let Err(error) = pass(&replica).await {
             tracing::error!("cannot fetch the missing bodies; trying again: {error}");
         }
         if let Err(error) = damage::mark_repaired(&replica).await {
@@ -41,7 +41,7 @@ pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
 }
 
 /// Asks the peers once for each missing body.
-async fn round(replica: &Replica) -> io::Result<()> {
+async fn pass(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies();
     // The leader is asked last, because it has the most to do.
     let leader = replica.leader().map(|leader| leader.0);
@@ -49,7 +49,8 @@ async fn round(replica: &Replica) -> io::Result<()> {
     let members = peers.len();
     peers.retain(|peer| *peer != bodies.0.me);
     peers.sort_by_key(|peer| Some(*peer) == leader);
-    let (mut after, mut fetched) = (None, 0);
+    let mut after = None;
+    let mut fetched = 0;
     loop {
         let page = bodies.0.inventory.page(after, BULK_BODIES);
         let Some(last) = page.last() else {
@@ -57,8 +58,9 @@ async fn round(replica: &Replica) -> io::Result<()> {
         };
         after = Some(last.id);
         let applied = replica.0.applied.borrow().map(|id| id.index);
-        let (sorter, lacks) = (bodies.clone(), page.clone());
-        let wanted = blocking(move || sorter.still_wanted(&lacks, applied)).await??;
+        let lacks = page.clone();
+        let wanted = bodies.blocking(move |it| it.still_wanted(&lacks, applied));
+        let wanted = wanted.await?;
         // The last bytes of the disk are for the log.
         if bodies.is_disk_full() {
             continue;
@@ -83,7 +85,7 @@ async fn round(replica: &Replica) -> io::Result<()> {
 }
 
 /// Fetches from one peer after the other. Returns the bodies that are still missing, each with the nodes that have said
-/// that they lack it. A peer that fails is not asked again in this round.
+/// that they lack it. A peer that fails is not asked again in this pass.
 async fn ask(
     bodies: &Bodies,
     peers: &mut Vec<u64>,
@@ -97,7 +99,7 @@ async fn ask(
         }
         match bodies.fetch_many(peer, &wanted).await {
             Ok(lacks) => {
-                // What the peer has sent may still be arriving from another one.
+                // A body that the peer has sent is not lost, even if another stream is still writing it here.
                 denied.retain(|id, by| {
                     by.insert(peer);
                     lacks.contains(id)

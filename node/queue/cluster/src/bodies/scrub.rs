@@ -4,7 +4,6 @@
 //! them slowly, again and again. If RocksDB meets a damaged body first, the node reads them all at once.
 
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::query;
@@ -23,7 +22,7 @@ use crate::upkeep::state_hash::applied_in;
 const BYTES_PER_SECOND: u64 = 4 << 20;
 const BODIES_PER_SECOND: u64 = 200;
 
-/// The scrub rests for so many times the length of a pass, within these limits.
+/// The scrub pauses for this many times the duration of a pass, within these limits.
 const REST_FACTOR: u32 = 10;
 const REST_MIN: Duration = Duration::from_secs(10 * 60);
 const REST_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -51,9 +50,10 @@ pub struct BodyCheck {
     /// The last entry in the rows that name the bodies.
     pub applied: u64,
     pub good: u64,
-    /// Of the ids and digests of the good bodies.
+    /// A hash of the ids and digests of the good bodies.
     pub hash: [u8; 32],
-    /// Bodies that are missing or damaged on this disk, and the first of them. Those that a person has given up do not count.
+    /// Bodies that are missing or damaged on this disk, and the first of them. Damaged messages that an operator has
+    /// ended do not count.
     pub bad: u64,
     pub first_bad: Vec<MessageId>,
 }
@@ -64,10 +64,13 @@ impl Replica {
         self.bodies().store().empty_cache();
         let view = self.view();
         let applied = applied_in(&view)?;
-        let (mut hasher, mut good, mut bad, mut after) =
-            (blake3::Hasher::new(), 0, Vec::new(), None);
+        let mut hasher = blake3::Hasher::new();
+        let mut good = 0;
+        let mut bad = Vec::new();
+        let mut after = None;
         loop {
-            let (bodies, view) = (self.bodies().clone(), view.clone());
+            let bodies = self.bodies().clone();
+            let view = view.clone();
             let step = move || bodies.check_page(&view, after, Depth::Content);
             let checked = blocking(step).await??;
             let Some((last, _)) = checked.last() else {
@@ -122,20 +125,15 @@ async fn watch_garbage_collection(replica: &Replica) {
 }
 
 async fn drop_damaged_blobs(replica: &Replica) -> io::Result<()> {
-    let free_bytes = || replica.0.disk_free.load(Ordering::Relaxed);
-    // This shows the store whether the damage is in a table file, where no deletion helps.
-    let (bodies, free) = (replica.bodies().clone(), free_bytes());
-    blocking(move || bodies.store().rewrite_keys(free)).await??;
-    let mut before = None;
-    loop {
-        let bodies = replica.bodies().clone();
-        before = blocking(move || bodies.drop_bad_copies(before)).await??;
-        if before.is_none() {
-            break;
-        }
-    }
-    let (bodies, free) = (replica.bodies().clone(), free_bytes());
-    blocking(move || bodies.store().resume_garbage_collection(free)).await?
+    let bodies = replica.bodies();
+    // The rewrite reveals whether the damage is in a table file, where no deletion helps.
+    let free = replica.0.disk.free();
+    let rewritten = bodies.blocking(move |it| it.store().rewrite_keys(free));
+    rewritten.await?;
+    bodies.drop_bad_copies().await?;
+    let free = replica.0.disk.free();
+    let resumed = bodies.blocking(move |it| it.store().resume_garbage_collection(free));
+    resumed.await
 }
 
 async fn scrub(replica: &Replica) {
@@ -166,7 +164,8 @@ async fn scrub(replica: &Replica) {
     }
 }
 
-/// The log comes first. An entry that is applied meanwhile has its row when the rows are read.
+/// Checks the bodies that the log needs, and then those that the state needs. An entry that is applied meanwhile has
+/// its row when the rows are read.
 async fn check_all(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies().clone();
     let first = replica.0.applied.borrow().map_or(0, |id| id.index + 1);
@@ -192,7 +191,8 @@ async fn check_all(replica: &Replica) -> io::Result<()> {
 /// Checks the bodies of all messages, the oldest first. The scrub leaves mail that is much newer than its beginning to
 /// the next pass, because mail may come faster than it reads.
 async fn pass(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
-    let (mut after, began) = (None, crate::now());
+    let mut after = None;
+    let began = crate::now();
     loop {
         let step = bodies.clone();
         let checked = blocking(move || step.check_page(&step.0.state.view(), after, depth));
@@ -230,7 +230,8 @@ impl Bodies {
             Depth::Content => (SCRUB_PAGE, BYTES_PER_SECOND / 4),
         };
         let page = query::bodies(view, after, limit).map_err(unreadable_state)?;
-        let (mut checked, mut bytes) = (Vec::new(), 0);
+        let mut checked = Vec::new();
+        let mut bytes = 0;
         for body in page {
             let result = self.check(&body, depth);
             if let Err(error) = &result {

@@ -13,12 +13,12 @@ use super::bulk::{STREAM_BODIES_MAX, id_to_wire};
 use super::writer::PIECE_BYTES;
 use super::{Bodies, Need, storage};
 
-/// Pieces that wait for the line.
+/// How many pieces are read ahead of the connection.
 const QUEUED_PIECES: usize = 4;
 
 type Piece = Result<wire::BodyPiece, Status>;
 
-/// How far this node's log is.
+/// The indexes of this node's last applied entry and last stored entry.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LogState {
     pub(crate) applied: Option<u64>,
@@ -78,11 +78,14 @@ impl Bodies {
         offset: u64,
     ) -> io::Result<impl Iterator<Item = Piece> + Send + use<>> {
         let mut reader = self.0.store.reader(id)?;
-        let (bodies, end) = (self.clone(), reader.end());
-        let (mut read, mut is_over) = (0, false);
+        let bodies = self.clone();
+        let end = reader.end();
+        let mut read = 0;
+        let mut is_over = false;
         Ok(std::iter::from_fn(move || {
             while !is_over {
-                // Known chunks are read too: the store returns the last one only if the digest of all matches.
+                // Chunks before `offset` are read too: the store returns the last one only if the digest of all
+                // matches.
                 let mut data = match reader.next() {
                     Ok(chunk) => chunk.unwrap_or_default(),
                     Err(error) => {
@@ -139,9 +142,10 @@ fn send(mut pieces: impl Iterator<Item = Piece> + Send + 'static) -> mpsc::Recei
     queue
 }
 
-/// The next pieces, with as much data together as one may have.
+/// The next pieces, until they have `PIECE_BYTES` of data together.
 fn next_step(pieces: &mut impl Iterator<Item = Piece>) -> Vec<Piece> {
-    let (mut step, mut bytes) = (Vec::new(), 0);
+    let mut step = Vec::new();
+    let mut bytes = 0;
     while bytes < PIECE_BYTES
         && let Some(piece) = pieces.next()
     {

@@ -38,9 +38,8 @@ impl Drop for Waits<'_> {
 }
 
 impl Bodies {
-    /// Waits until `body` is durable on this node, or the entry at `index` may pass without it. The body arrives
-    /// without a request, because its sender streams it to all members. Otherwise it is fetched from `sources`, and then
-    /// from any member.
+    /// Waits until `body` is durable on this node, or the entry at `index` may pass without it. A body that does not
+    /// arrive by itself is fetched from `sources`, and then from any voter.
     pub(crate) async fn ensure(
         &self,
         body: &BodyRef,
@@ -110,7 +109,8 @@ impl Bodies {
     }
 
     /// How long a body may take to come by itself. The stream usually brings it within a round trip of its entry. If no
-    /// body is arriving, or only newer ones, the entry is old. A node that catches up would wait for ever.
+    /// body is arriving, or only newer ones, the entry is old. A node that catches up must not wait for each of those
+    /// bodies.
     fn wait_max(&self, id: MessageId) -> Duration {
         let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
         let is_moving = |arrival: &Arrival| arrival.touched.elapsed() < ARRIVAL_STALL;
@@ -125,7 +125,7 @@ impl Bodies {
     /// Whether the entry at `index` may pass without the body. Notes the body of a damaged message as missing.
     pub(super) fn may_pass(&self, id: MessageId, index: u64, need: Need) -> bool {
         if need == Need::Damaged {
-            // The highest index stands for a proposal or a reader, and no entry has it.
+            // `u64::MAX` stands for a proposal or a reader, which have no log entry.
             let index = Some(index).filter(|index| *index < u64::MAX);
             self.0.inventory.note(id, index);
         }
@@ -141,7 +141,8 @@ impl Bodies {
         rx
     }
 
-    /// What to call when the body has become durable on this node. It holds no store, so it can wait for a flush.
+    /// The callback for the moment when the body is durable on this node. It owns no handle to a store, so the flusher
+    /// may keep it.
     pub(super) fn on_arrival(&self, id: MessageId) -> impl FnOnce() + Send + use<> {
         let inventory = Arc::clone(&self.0.inventory);
         let arrivals = Arc::clone(&self.0.arrivals);

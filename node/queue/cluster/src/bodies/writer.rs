@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
-use holdfast_mail::{BodyRef, MessageId, NodeId};
+use holdfast_mail::{BodyRef, MessageId};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
@@ -18,8 +18,8 @@ use super::push::Outbound;
 /// its `Accept` is proposed, so that no follower delays its log for a long transfer.
 pub(super) const PIECE_BYTES: usize = holdfast_storage::CHUNK_BYTES;
 
-/// How long a large body waits for a quorum after its last byte: while no stream moves it on, and in all. A client
-/// waits ten minutes for its answer (RFC 5321 section 4.5.3.2.6).
+/// How long a large body waits for a quorum after its last byte: without any progress, and in total. A client waits ten
+/// minutes for its answer (RFC 5321 section 4.5.3.2.6).
 const QUORUM_SILENCE_MAX: Duration = Duration::from_secs(60);
 const QUORUM_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
@@ -37,25 +37,13 @@ impl Bodies {
     /// Starts a new body. It goes to this node's disk and, at the same time, to every member that can be reached.
     #[must_use]
     pub fn begin(&self, id: MessageId) -> BodyWriter {
-        self.begin_on(id, |_| true)
-    }
-
-    /// Starts a new body that goes only to some of the other members.
-    pub(crate) fn begin_on(&self, id: MessageId, is_holder: impl Fn(NodeId) -> bool) -> BodyWriter {
         let mut acks = self.0.acks.lock();
         acks.insert(id, BTreeSet::new());
         while acks.len() > ACKS_MAX {
             acks.pop_first();
         }
         drop(acks);
-        let targets = self
-            .0
-            .outbound
-            .lock()
-            .iter()
-            .filter(|(node, _)| is_holder(NodeId(**node)))
-            .map(|(_, outbound)| outbound.clone())
-            .collect();
+        let targets = self.0.outbound.lock().values().cloned().collect();
         BodyWriter {
             bodies: self.clone(),
             id,
@@ -107,7 +95,7 @@ pub struct BodyWriter {
 }
 
 impl BodyWriter {
-    /// Adds data to the body. It waits for no peer: each one gets the body from this disk at its own speed.
+    /// Adds data to the body. The writer waits for no peer: each peer gets the body from this disk at its own speed.
     pub fn write(&mut self, data: Bytes) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or_else(ended)?;
         writer.write(&data)?;
@@ -133,7 +121,9 @@ impl BodyWriter {
     /// Ends the body. It is durable on this node on return, and a large one also on a quorum.
     pub async fn finish(mut self) -> io::Result<BodyRef> {
         let mut writer = self.writer.take().ok_or_else(ended)?;
-        let (id, len, digest) = (self.id, self.len, writer.digest());
+        let id = self.id;
+        let len = self.len;
+        let digest = writer.digest();
         let small = (!self.is_large()).then(|| Bytes::copy_from_slice(writer.tail()));
         let (done, durable) = oneshot::channel();
         writer.finish(len, digest, move |result| {
@@ -211,9 +201,9 @@ impl Drop for BodyWriter {
             // Its pieces would stay on the disks for a day.
             self.bodies.abandon(self.id);
         } else {
-            self.targets
-                .iter()
-                .for_each(|it| it.large.withdraw(self.id));
+            for target in &self.targets {
+                target.large.withdraw(self.id);
+            }
         }
     }
 }

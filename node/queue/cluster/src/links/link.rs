@@ -1,4 +1,4 @@
-//! What the link from this node to another one lacks.
+//! Decides from unanswered probes what is wrong with the link from this node to another one.
 //!
 //! A probe may wait long behind the mail on its connection. So one connection carries nothing but probes: while that
 //! one answers, a link whose other answers are late is only busy.
@@ -10,7 +10,8 @@ use holdfast_cluster_proto::Lack;
 
 use crate::rpc::peers::Purpose;
 
-/// The connections whose probes fill a whole packet. That of the heartbeats must work also if such packets are lost.
+/// The connections whose probes fill a whole packet. The connection for heartbeats must work even if such packets are
+/// lost.
 pub(super) const LARGE: [Purpose; 4] = [Purpose::Log, Purpose::Mail, Purpose::Bulk, Purpose::Probe];
 
 /// An answer is late after this time. TCP has sent a lost packet several times by then.

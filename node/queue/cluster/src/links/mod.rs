@@ -1,4 +1,5 @@
-//! The links between the nodes. A heartbeat shows little of them: it is small, goes one way, and has its own connection.
+//! The links between the nodes. A heartbeat proves little about a link: it is small, goes one way, and has its own
+//! connection.
 //!
 //! | file | |
 //! |---|---|
@@ -45,7 +46,7 @@ impl Replica {
         }
     }
 
-    /// This node's row, for other nodes.
+    /// This node's row as it is sent to other nodes, with a new serial number.
     pub(crate) fn link_row(&self) -> wire::LinkRow {
         wire::LinkRow {
             serial: self.0.links.next_serial(),
@@ -72,7 +73,8 @@ impl Replica {
         if hangs || !self.has_quorum() || self.is_stalled() {
             return false;
         }
-        let (me, table) = (self.me().id.0, self.link_table());
+        let me = self.me().id.0;
+        let table = self.link_table();
         let is_silent = leader == me && self.0.silence.is_on();
         !is_silent && table.talk(me, leader) && table.sends_to_quorum(leader, &voter_sets(self))
     }
@@ -80,7 +82,8 @@ impl Replica {
     /// Whether other nodes accept mail, and this one does not because of a bad link.
     #[must_use]
     pub fn is_cut_off(&self) -> bool {
-        let (me, table) = (self.me().id.0, self.link_table());
+        let me = self.me().id.0;
+        let table = self.link_table();
         let is_apart = |row: &wire::LinkRow| row.commits && !table.talk(me, row.node);
         table.rows().any(is_apart) && !self.commits()
     }
@@ -88,7 +91,8 @@ impl Replica {
     /// The name of each other member, and whether it runs while the link from this node to it is broken.
     #[must_use]
     pub fn own_links(&self) -> Vec<(String, bool)> {
-        let (me, table) = (self.me().id.0, self.link_table());
+        let me = self.me().id.0;
+        let table = self.link_table();
         let is_broken = |node| table.has_row(node) && table.lack(me, node).is_some();
         let members = self.0.members.borrow();
         let others = members.iter().filter(|(node, _)| **node != me);

@@ -1,7 +1,7 @@
-//! Tries each connection to each other member, all the time.
+//! Probes each connection to each other member continuously.
 //!
-//! That also keeps the connections open which the nodes need when a leader is lost. The answers tell a removed node that
-//! it was removed, and their times decide who leads (`membership/leadership/placement.rs`).
+//! That also keeps the connections open which the nodes need when a leader is lost. The answers tell a removed node
+//! that it was removed, and their times decide who leads (`membership/leadership/placement.rs`).
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -24,16 +24,16 @@ use crate::rpc::peers::Purpose;
 /// The time between small probes, and between probes that fail.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Traffic between regions is paid for.
+/// The time between large probes. It is longer, because traffic between regions costs money.
 const LARGE_EVERY: Duration = Duration::from_secs(4);
 
-/// More than the segments that the cluster's connections send, so the probe has a packet of the largest size.
+/// The padding is longer than a TCP segment between nodes, so the probe fills a packet of the largest size.
 static PADDING: [u8; 1500] = [0; 1500];
 
 /// Waiting is counted in these steps.
 const STEP: Duration = Duration::from_millis(500);
 
-/// The pings of HTTP/2 end a dead connection sooner.
+/// The time-out of a probe. The pings of HTTP/2 end a dead connection sooner.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// Keeps a task for the link to each other member.
@@ -64,7 +64,8 @@ async fn try_link(replica: Replica, node: u64) {
 }
 
 async fn try_connection(replica: &Replica, node: u64, purpose: Purpose) {
-    let (links, is_small) = (&replica.0.links, purpose == Purpose::Pulse);
+    let links = &replica.0.links;
+    let is_small = purpose == Purpose::Pulse;
     loop {
         let begun = Instant::now();
         let Some(answer) = wait_for_answer(replica, node, purpose).await else {
@@ -88,7 +89,7 @@ async fn try_connection(replica: &Replica, node: u64, purpose: Purpose) {
     }
 }
 
-/// `None`: the node has moved meanwhile.
+/// `None`: the node's address has changed meanwhile.
 async fn wait_for_answer(
     replica: &Replica,
     node: u64,
@@ -104,14 +105,12 @@ async fn wait_for_answer(
         if addresses.of(node) != address {
             return None;
         }
-        replica
-            .0
-            .links
-            .with_link(node, |link| link.waited(purpose, STEP));
+        let links = &replica.0.links;
+        links.with_link(node, |link| link.waited(purpose, STEP));
     }
 }
 
-/// Sends one probe. Returns the process that answers at the node's address.
+/// Sends one probe. Returns the random number of the process that answers at the node's address.
 pub(crate) async fn send(
     replica: &Replica,
     node: u64,

@@ -1,4 +1,4 @@
-//! This node's links, and the rows that it has heard from other nodes.
+//! This node's links, and the rows of the other nodes. A *row* is one node's list of its broken outgoing links.
 //!
 //! Nodes pass on each other's rows. So a node learns of one that it cannot reach, and can tell a bad link from a dead
 //! node: a row is forgotten when no newer one follows.
@@ -36,16 +36,17 @@ impl Peer {
         (came.elapsed() < ROW_LASTS).then_some(row)
     }
 
-    /// `is_own_word`: the node has sent its row itself. Another node may still pass on that of its former process.
-    fn hear(&mut self, row: wire::LinkRow, is_own_word: bool) {
+    /// `is_first_hand`: the node has sent its row itself. A third node may still pass on a row from before that node's
+    /// restart.
+    fn hear(&mut self, row: wire::LinkRow, is_first_hand: bool) {
         match &self.row {
             Some((known, _)) if known.process == row.process => {
                 if row.serial <= known.serial {
                     return;
                 }
             }
-            _ if !is_own_word && self.fresh_row().is_some() => return,
-            // The node has started. Probes from the time when it was down say nothing about the link.
+            _ if !is_first_hand && self.fresh_row().is_some() => return,
+            // The node has restarted. Probes from the time when it was down say nothing about the link.
             _ => self.link = Link::default(),
         }
         self.row = Some((row, Instant::now()));
@@ -53,7 +54,7 @@ impl Peer {
 }
 
 impl Rows {
-    /// Keeps a place for exactly these nodes.
+    /// Tracks exactly these nodes.
     pub(super) fn set_peers(&self, nodes: &[u64]) {
         let mut peers = self.peers.lock();
         peers.retain(|node, _| nodes.contains(node));
@@ -89,8 +90,8 @@ impl Rows {
         let mut peers = self.peers.lock();
         for row in rows {
             if let Some(peer) = peers.get_mut(&row.node) {
-                let is_own_word = row.node == sender;
-                peer.hear(row, is_own_word);
+                let is_first_hand = row.node == sender;
+                peer.hear(row, is_first_hand);
             }
         }
     }

@@ -1,7 +1,8 @@
 //! Which nodes talk with each other.
 //!
 //! A link leads from the node that calls to the one that answers. Two nodes *talk* if both links work: entries go one
-//! way, proposals the other, and bodies both. A node up to level 7 has no row, and the links from it count as good.
+//! way, proposals the other, and bodies both. A node up to feature level 7 reports no row of broken links, and the
+//! links from it count as good.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -80,8 +81,8 @@ impl Table {
         }
     }
 
-    /// Those of the nodes that all talk with each other, and are worth most. Among equal groups the one with the lower
-    /// ids is chosen, so that all nodes choose the same.
+    /// The subset of `nodes` with the highest `worth` in which all nodes talk with each other. Among equal groups the
+    /// one with the lower ids is chosen, so that all nodes choose the same.
     pub(crate) fn best_group<W: Ord>(
         &self,
         nodes: BTreeSet<u64>,
@@ -126,7 +127,7 @@ impl BrokenLink {
             .find_map(|(one, other)| (one == node).then_some(other))
     }
 
-    /// A word for programs.
+    /// What is wrong with the link, as a stable keyword.
     #[must_use]
     pub fn lack(&self) -> &'static str {
         match self.lack {
@@ -137,7 +138,7 @@ impl BrokenLink {
         }
     }
 
-    /// What an operator does about it.
+    /// What an operator does about the link.
     #[must_use]
     pub fn fix(&self) -> String {
         let (from, to) = (&self.from.name, &self.to.name);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Refusal, Reply, query};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 use holdfast_net::{authority, connect};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, timeout};
@@ -23,15 +23,15 @@ use crate::raft::propose::ProposeError;
 /// bytes.
 pub(crate) const JOIN_BYTES_MAX: usize = 8 << 10;
 
-/// The longest name or address in the request, octets. Those of the DNS are not longer (RFC 1035 section 2.3.4).
+/// The longest name or address in the request, octets. No DNS name with a port is longer (RFC 1035 section 2.3.4).
 const TEXT_OCTETS_MAX: usize = 255 + 6;
 
 /// How long to wait for an invitation that another node made a moment ago.
 const INVITATION_WAIT: Duration = Duration::from_secs(3);
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
-/// Requests that may wait for an unknown invitation at a time, because any client can invent one. A request with a
-/// known invitation does not count.
+/// How many requests may wait for an unknown invitation at a time. There is a limit, because any client can invent a
+/// token. A request with a known invitation does not count.
 pub(crate) const WAITING_MAX: usize = 8;
 
 /// How long it may take to find the node that asks, and to connect to it.
@@ -53,7 +53,8 @@ pub(crate) async fn admit(
         .map_err(|_| Status::invalid_argument("a token id has 16 bytes"))?;
     // If this node is not ready, the new node asks another one. Its invitation is still valid.
     known(replica)?;
-    let (level, theirs) = (replica.level(), request.level.max(1));
+    let level = replica.level();
+    let theirs = request.level.max(1);
     if theirs < level {
         return Err(Status::failed_precondition(format!(
             "the node's version of Holdfast knows the feature levels up to {theirs}, and this cluster uses level \
@@ -113,7 +114,9 @@ pub(crate) async fn admit(
         Ok(other) => return Err(Status::internal(format!("{other:?}"))),
         Err(ProposeError::NotProposed(why)) => return Err(Status::unavailable(why)),
         Err(ProposeError::Unknown(why)) => {
-            return Err(Status::deadline_exceeded(in_doubt(&member.name, &why)));
+            return Err(Status::deadline_exceeded(
+                in_doubt(&member.name, &why).text(),
+            ));
         }
     };
     // The authority that was read before may have been retired since.
@@ -149,7 +152,7 @@ async fn remove_unfinished(replica: &Replica, member: &Member, deadline: Instant
     });
     let Some(unfinished) = unfinished else { return };
     let node = unfinished.id;
-    // A removal is for good. A node that is behind the leader may not know yet that the member takes part.
+    // A removal is permanent. A node that is behind the leader may not know yet that the member takes part.
     if !replica.read_barrier().await || takes_part(node.0) {
         return;
     }
@@ -168,23 +171,23 @@ async fn remove_unfinished(replica: &Replica, member: &Member, deadline: Instant
     }
 }
 
-/// Whether the node is where it says: the others would look for it there without end.
+/// Checks that the node can be reached at its `cluster.address`. Otherwise the others would call it there for ever.
 async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status> {
-    let Member {
-        name,
-        cluster_address: address,
-        ..
-    } = member;
+    let name = &member.name;
+    let address = &member.cluster_address;
     let me = &replica.me().name;
     let refused = |why: String| {
-        Status::failed_precondition(format!(
-            "{why}. The invitation is still good\nfix: set cluster.address in the file of {name} to where the other \
-             nodes reach it, restart it, and join again"
+        refusal(Advised::new(
+            format!("{why}. The invitation is still good"),
+            format!(
+                "set cluster.address in the file of {name} to where the other nodes reach it, restart it, and join \
+                 again"
+            ),
         ))
     };
     let finder = &replica.0.peers.finder;
-    let places = finder.find(address).await;
-    let places = places.map_err(|why| {
+    let endpoints = finder.find(address).await;
+    let endpoints = endpoints.map_err(|why| {
         refused(format!(
             "{me} does not find {address}, the cluster.address of {name}: {why}"
         ))
@@ -196,7 +199,7 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
             || finder
                 .find(&other.cluster_address)
                 .await
-                .is_ok_and(|found| found.iter().any(|place| places.contains(place)));
+                .is_ok_and(|found| found.iter().any(|endpoint| endpoints.contains(endpoint)));
         // A node that has lost its disk comes back as another member, at the same address.
         if same && answers(replica, &other).await {
             return Err(refused(format!(
@@ -206,8 +209,8 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
         }
     }
     let mut why = String::new();
-    for place in places {
-        match connect::tcp(place, REACH_TIME_MAX).await {
+    for endpoint in endpoints {
+        match connect::tcp(endpoint, REACH_TIME_MAX).await {
             Ok(_) => return Ok(()),
             Err(error) => why = error.to_string(),
         }
@@ -217,7 +220,7 @@ async fn check_address(replica: &Replica, member: &Member) -> Result<(), Status>
     )))
 }
 
-/// Customers' MX records name the nodes by their `smtp.name`. A node may take over that of a member that is gone.
+/// Customers' MX records name the nodes by their `smtp.name`. A node may take over the name of a member that is gone.
 async fn check_smtp_name(replica: &Replica, member: &Member) -> Result<(), Status> {
     let Member {
         name, smtp_name, ..
@@ -225,27 +228,36 @@ async fn check_smtp_name(replica: &Replica, member: &Member) -> Result<(), Statu
     for other in replica.members() {
         let is_same = other.name != *name && other.smtp_name.eq_ignore_ascii_case(smtp_name);
         if is_same && answers(replica, &other).await {
-            return Err(Status::failed_precondition(format!(
-                "{name} has the smtp.name of {other}, {smtp_name}: its file may have been copied from there. The \
-                 invitation is still good\nfix: set another smtp.name in the file of {name}, restart it, and join \
-                 again. To take over the name, stop {other} first, or set the name after {other} has left",
-                other = other.name
+            return Err(refusal(Advised::new(
+                format!(
+                    "{name} has the smtp.name of {other}, {smtp_name}: its file may have been copied from there. The \
+                     invitation is still good",
+                    other = other.name
+                ),
+                format!(
+                    "set another smtp.name in the file of {name}, restart it, and join again. To take over the name, \
+                     stop {other} first, or set the name after {other} has left",
+                    other = other.name
+                ),
             )));
         }
     }
     Ok(())
 }
 
-/// A node with shorter timers than its leader's begins elections while the leader is well.
+/// A node with shorter timers than its leader's begins elections while the leader is healthy.
 fn check_profile(replica: &Replica, name: &str, theirs: &str) -> Result<(), Status> {
     let ours = replica.0.profile.word();
     if theirs.is_empty() || theirs == ours {
         return Ok(());
     }
-    Err(Status::failed_precondition(format!(
-        "{name} has the wan_profile {theirs}, and {} has {ours}: all nodes need the same. The invitation is still \
-         good\nfix: set wan_profile = \"{ours}\" in the file of {name}, restart it, and join again",
-        replica.me().name
+    Err(refusal(Advised::new(
+        format!(
+            "{name} has the wan_profile {theirs}, and {} has {ours}: all nodes need the same. The invitation is still \
+             good",
+            replica.me().name
+        ),
+        format!("set wan_profile = \"{ours}\" in the file of {name}, restart it, and join again"),
     )))
 }
 
@@ -253,10 +265,17 @@ async fn answers(replica: &Replica, member: &Member) -> bool {
     member.id == replica.me().id || replica.request_status(member.id.0).await.is_ok()
 }
 
-fn in_doubt(name: &str, why: &str) -> String {
-    format!(
-        "{why}; the cluster may have let {name} in, and the invitation may be used up\nfix: where `holdfast cluster \
-         status` shows {name} as joining, remove it with `holdfast cluster leave {name}`; then join with a new token"
+fn refusal(why: Advised) -> Status {
+    Status::failed_precondition(why.text())
+}
+
+fn in_doubt(name: &str, why: &str) -> Advised {
+    Advised::new(
+        format!("{why}; the cluster may have let {name} in, and the invitation may be used up"),
+        format!(
+            "where `holdfast cluster status` shows {name} as joining, remove it with `holdfast cluster leave {name}`; \
+             then join with a new token"
+        ),
     )
 }
 
@@ -276,11 +295,16 @@ async fn known_since(replica: &Replica, node: NodeId) -> Result<query::ClusterRe
     if is_seen {
         return known(replica);
     }
-    Err(Status::deadline_exceeded(format!(
-        "the cluster admitted it as node {node}, but this node has not applied that yet and cannot \
-         give it a certificate\nfix: remove it (holdfast cluster leave {node}), and join with a \
-         new token, at another node"
-    )))
+    let why = Advised::new(
+        format!(
+            "the cluster admitted it as node {node}, but this node has not applied that yet and cannot give it a \
+             certificate"
+        ),
+        format!(
+            "remove it (holdfast cluster leave {node}), and join with a new token, at another node"
+        ),
+    );
+    Err(Status::deadline_exceeded(why.text()))
 }
 
 /// Whether the cluster made that invitation, as far as this node knows or learns soon.
@@ -293,7 +317,7 @@ async fn is_invited(
     if let Some(invited) = invited(replica, token_id, secret_hash)? {
         return Ok(invited);
     }
-    let Ok(_place) = waiting.try_acquire() else {
+    let Ok(_slot) = waiting.try_acquire() else {
         return Err(Status::resource_exhausted(
             "too many nodes are asking to join at this node now; the invitation is still good, try \
              again in a minute",
@@ -343,7 +367,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn who_has_no_invitation_waits_in_few_places_and_who_has_one_needs_none() {
+    async fn a_client_that_has_no_invitation_waits_in_few_slots_and_an_invited_one_needs_none() {
         let alone = Alone::start().await;
         let replica = &alone.replica;
         let waiting = Semaphore::new(WAITING_MAX);

@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Reply, level};
+use holdfast_mail::Advised;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -47,7 +48,7 @@ pub(crate) async fn run(replica: Replica) {
     let begun = Instant::now();
     let mut last_warning = String::new();
     loop {
-        // Also at each start, because an earlier run may have announced something else.
+        // Announce even without a change, because an earlier run may have announced something else.
         announce(&replica, me).await;
         let next = Instant::now() + EVERY;
         while !replica.has_quorum() && Instant::now() < next {
@@ -63,7 +64,7 @@ pub(crate) async fn run(replica: Replica) {
             Some(changes) if changes.is_empty() && is_current_in_raft(&replica, me) => return,
             Some(changes) if changes.is_empty() => {}
             Some(_) if !replica.has_quorum() && begun.elapsed() < MEETING_TIME_MAX => {}
-            Some(changes) => match change_ledger(&replica, me).await {
+            Some(changes) => match change_ledger(&replica, me).await.map_err(|why| why.text()) {
                 Ok(()) => tracing::info!("the cluster has this node's new {}", changes.join(", ")),
                 Err(why) if last_warning == why => {}
                 Err(why) => {
@@ -96,16 +97,12 @@ fn learn_addresses(replica: &Replica) {
     }
 }
 
-/// Takes a member's names and addresses, unless another process still answers at its known address. `by_itself`: the
-/// process of the member, if no other node has passed them on.
+/// Adopts a member's announced names and addresses, unless another process still answers at its known address.
+/// `by_itself` is the member's process number, or `None` if another node has passed the announcement on.
 pub(crate) fn receive(replica: &Replica, now: Member, by_itself: Option<u32>) {
     let take = move |replica: &Replica, now: Member| match by_itself {
         Some(_) => record(replica, now),
-        None => replica
-            .0
-            .peers
-            .addresses
-            .learn(now.id.0, &now.cluster_address),
+        None => replica.learn_address(now.id.0, &now.cluster_address),
     };
     let is_renamed = by_itself.is_some() && !replica.members().contains(&now);
     let known = replica.0.peers.addresses.of(now.id.0);
@@ -190,37 +187,35 @@ async fn announce(replica: &Replica, member: &Member) {
 }
 
 /// Changes the ledger. An error says what prevents this, and what to do.
-async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), String> {
+async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), Advised> {
     if !replica.has_quorum() {
-        return Err(
-            "this node cannot reach a quorum\nfix: bring the others back; where several nodes have \
-             moved, start them with their old addresses, and then move one node at a time"
-                .to_owned(),
-        );
+        return Err(Advised::new(
+            "this node cannot reach a quorum",
+            "bring the others back; where several nodes have moved, start them with their old addresses, and then \
+             move one node at a time",
+        ));
     }
     if replica.level() < level::MEMBERS_CHANGE {
-        return Err(
-            "nodes of an older version cannot read this change, and still show customers the old \
-             values\nfix: keep the old name and address in the DNS; upgrade every node; then: \
-             holdfast cluster finalize-upgrade. After that, this node updates the cluster \
-             automatically"
-                .to_owned(),
-        );
+        return Err(Advised::new(
+            "nodes of an older version cannot read this change, and still show customers the old values",
+            "keep the old name and address in the DNS; upgrade every node; then: holdfast cluster finalize-upgrade. \
+             After that, this node updates the cluster automatically",
+        ));
     }
     // Checked here too, because a refused command also takes space in the log.
     let is_taken = |other: &Member| other.id != me.id && other.name == me.name;
     if replica.recorded_members().iter().any(is_taken) {
-        return Err(format!(
-            "another node is called {}\nfix: choose another `name` in this node's configuration, and restart it",
-            me.name
+        return Err(Advised::new(
+            format!("another node is called {}", me.name),
+            "choose another `name` in this node's configuration, and restart it",
         ));
     }
     let member = me.clone();
     let changed = replica.propose(Command::ChangeMember { member }, Instant::now() + EVERY);
     match changed.await {
-        Ok(Reply::Refused(refusal)) => Err(refusal.to_string()),
+        Ok(Reply::Refused(refusal)) => Err(refusal.to_string().into()),
         Ok(_) => Ok(()),
-        Err(why) => Err(format!("{why}; it is tried again")),
+        Err(why) => Err(format!("{why}; it is tried again").into()),
     }
 }
 
@@ -236,7 +231,7 @@ pub(crate) async fn update_raft_nodes(replica: &Replica) {
     let nodes = format!("{:?}", raft_nodes.keys());
     // A wrong address is safe: certificates name the node, so no other node can answer in its place.
     let change = ChangeMembers::SetNodes(raft_nodes);
-    // Refused during another membership change. The next round tries again.
+    // openraft refuses this during another membership change. The next pass tries again.
     match replica.0.raft.change_membership(change, false).await {
         Ok(_) => tracing::info!(nodes, "members have new names or addresses"),
         Err(error) => tracing::debug!(nodes, "members keep their old addresses: {error}"),
@@ -251,6 +246,7 @@ mod tests {
 
     use super::super::{invite, promote, redeem};
     use super::*;
+    use crate::membership::pending_addresses::tests::member;
     use crate::tests::Alone;
     use crate::{create, reopen, start};
 
@@ -309,17 +305,6 @@ mod tests {
                 .iter()
                 .any(|it| it.smtp_name == "now.example")
         );
-    }
-
-    fn member(id: u64, name: &str) -> Member {
-        Member {
-            id: holdfast_mail::NodeId(id),
-            name: name.to_owned(),
-            region: "here".to_owned(),
-            cluster_address: format!("{name}.example:7400"),
-            smtp_name: format!("{name}.example"),
-            smtp_address: format!("{name}.example:25"),
-        }
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Which servers refuse a node, or cannot be reached by it, by the reports of all nodes.
+//! Which outside mail servers refuse a node or cannot be reached by it, according to the reports of all nodes.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -28,14 +28,13 @@ fn merged(
     let answered = reports.iter().filter_map(|it| it.status.as_ref().ok());
     let mut all: Vec<&Blocked> = answered.flat_map(|status| &status.blocked).collect();
     all.retain(|it| reports.iter().any(|report| report.member.id.0 == it.node));
-    // Of two reports about the same block, the older one says since when.
+    // Of two reports about the same block, the older one says when the block began.
     all.sort_by_key(|it| it.since_ms);
     let mut known = BTreeSet::new();
     all.retain(|it| known.insert((it.node, it.destination.clone())));
     let delivering: Vec<u64> = Fitness::of_all(reports)
-        .filter(|(report, it)| {
-            it.is_current() && report.status.as_ref().is_ok_and(|it| !it.drained)
-        })
+        .filter(|(_, fitness)| fitness.is_current())
+        .filter(|(report, _)| report.status.as_ref().is_ok_and(|it| !it.drained))
         .map(|(report, _)| report.member.id.0)
         .collect();
     let mut list = Vec::new();

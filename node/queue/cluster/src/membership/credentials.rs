@@ -68,7 +68,8 @@ impl NodeCredentials {
     pub(crate) async fn change(&self, credentials: Credentials, peers: &Peers) -> io::Result<()> {
         // Checked first, because a node must not store credentials that it cannot use after a restart.
         ClusterServer::for_nodes(&credentials).map_err(io::Error::other)?;
-        let (data_dir, written) = (self.data_dir.clone(), credentials.clone());
+        let data_dir = self.data_dir.clone();
+        let written = credentials.clone();
         holdfast_system::blocking(move || write(&data_dir, &written)).await??;
         for server in [&self.nodes, &self.people] {
             server.show(&credentials).map_err(io::Error::other)?;

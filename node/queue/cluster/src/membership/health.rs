@@ -1,11 +1,12 @@
-//! The one judgement of a node: it answers, it is current, it has room, and it talks with the other spares.
+//! Judges whether a node is healthy: it answers, it is current with the log, it has disk space, and its links to the
+//! other healthy nodes work. No other code decides this.
 //!
 //! Only a node with all four is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
-//! that is current delivers, and its copies count, also without room. All disks run low together, and only delivery
-//! frees them.
+//! that is current delivers, and its copies count, even without disk space. All disks run low together, and only
+//! delivery frees them.
 //!
-//! Time says whether a node is current (`status/lag.rs`). A count of entries cannot: a full disk stops the log a few entries
-//! behind, and a healthy node of a busy cluster is hundreds behind.
+//! Time says whether a node is current (`status/lag.rs`). A count of entries cannot: a full disk stops the log a few
+//! entries behind, and a healthy node of a busy cluster is hundreds behind.
 
 use std::collections::BTreeSet;
 use std::mem::discriminant;
@@ -20,10 +21,10 @@ use crate::{NodeReport, RaftMember, Replica};
 /// node that has just started or hears no leader.
 pub const ENTRIES_BEHIND_MAX: u64 = 1000;
 
-/// So many entries are fetched within a moment. While mail arrives, a follower is never completely up to date.
+/// This many entries are fetched within a moment. While mail arrives, a follower is never completely up to date.
 const ENTRIES_IN_TRANSIT_MAX: u64 = 64;
 
-/// Why a node is no spare. The text follows the node's name.
+/// Why a node is not a spare. In a sentence, the text follows the node's name.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unfit {
     #[error("does not answer ({0})")]
@@ -39,7 +40,7 @@ pub enum Unfit {
 }
 
 impl Unfit {
-    /// What an operator does about it.
+    /// What an operator does about the fault.
     #[must_use]
     pub fn fix(&self, name: &str) -> String {
         match self {
@@ -55,9 +56,9 @@ impl Unfit {
 /// What a node can be counted on for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fitness {
-    /// A cause comes before what follows from it.
+    /// The list has a cause before its consequences.
     faults: Vec<Unfit>,
-    /// Its link with the leader is bad. With another leader it may be a spare.
+    /// The node's link with the leader is bad. With another leader the node may be a spare.
     is_cut_off: bool,
 }
 
@@ -67,7 +68,7 @@ impl Fitness {
         Self::among(reports, |member| member.voter)
     }
 
-    /// The same for the time after `gone` has stopped. Then its links do not matter.
+    /// Judges the members as if `gone` had stopped, so that its links do not matter.
     pub fn without(
         reports: &[NodeReport],
         gone: NodeId,
@@ -75,8 +76,8 @@ impl Fitness {
         Self::among(reports, move |member| member.voter && member.id != gone)
     }
 
-    /// Of the members that will vote, only the best group in which all talk with each other is counted on. Then any quorum
-    /// of the spares can go on alone.
+    /// Of the members that will vote, only the best group in which all talk with each other is counted on. Then any
+    /// quorum of the spares can go on alone.
     pub(super) fn among(
         reports: &[NodeReport],
         votes: impl Fn(&RaftMember) -> bool,
@@ -152,7 +153,7 @@ impl Fitness {
         !matches!(self.fault(), Some(Unfit::Silent(_)))
     }
 
-    /// It applies what is committed. So it is fit to deliver.
+    /// Whether the node applies what is committed, and so may deliver.
     #[must_use]
     pub fn is_current(&self) -> bool {
         !self.may_be(&Unfit::Behind) && !self.is_cut_off
@@ -168,14 +169,14 @@ impl Fitness {
         self.faults.is_empty()
     }
 
-    /// Why it is no spare.
+    /// The first reason why the node is not a spare.
     #[must_use]
     pub fn fault(&self) -> Option<&Unfit> {
         self.faults.first()
     }
 
-    /// Why it cannot stand in for a node that stops or leaves. A fault that both have is no reason, because the cluster
-    /// loses nothing by it. So a full node can go while all disks are full.
+    /// Why the node cannot stand in for a node that stops or leaves. A fault that both have is no reason, because the
+    /// cluster loses nothing by it. So a full node can go while all disks are full.
     #[must_use]
     pub fn fault_in_place_of(&self, gone: &Self) -> Option<&Unfit> {
         let is_loss = |fault: &&Unfit| {
@@ -197,16 +198,17 @@ impl Fitness {
 pub struct Behind;
 
 impl Replica {
-    /// This node's judgement of itself.
     #[must_use]
     pub fn fitness(&self) -> Fitness {
         Fitness::answering(self.disk_low(), !self.is_current(), self.is_retiring())
     }
 
-    /// Whether people may be let in, and shown the state. Without a quorum they may: no node knows better.
+    /// Whether this node may sign people in and show them its state. Without a quorum it may, because no node has newer
+    /// state.
     ///
     /// # Errors
-    /// An account may be removed, and mail may be deleted, without this node knowing it. Another node can answer.
+    /// This node is behind, so it may not know that an account was removed or mail was deleted. Another node can
+    /// answer.
     pub fn may_answer_people(&self) -> Result<(), Behind> {
         self.behind_for().map_or(Ok(()), |_| Err(Behind))
     }
@@ -228,14 +230,14 @@ pub(super) fn newest(reports: &[NodeReport]) -> u64 {
     known.map(applied_index).max().unwrap_or(0)
 }
 
-/// Whether the entries that a log lacks up to `newest` will be there in a moment. Without room they may never come,
-/// and the node needs seconds to notice that.
+/// Whether the entries that a log lacks up to `newest` will be there in a moment. Without disk space they may never
+/// come, and the node needs seconds to notice that.
 pub(super) fn has_the_log(status: &wire::MemberStatus, newest: u64) -> bool {
     let lacks = newest.saturating_sub(last_index(status));
     lacks == 0 || lacks <= ENTRIES_IN_TRANSIT_MAX && !status.disk_low
 }
 
-/// Why a node cannot take on a new role at once: that of the leader, or of a voter. It needs no room for that.
+/// Why a node cannot take on a new role at once: that of the leader, or of a voter. Disk space is not needed for that.
 pub(super) fn weakness(status: &Result<wire::MemberStatus, String>, newest: u64) -> Option<String> {
     let faults = Fitness::of(status, newest).faults;
     if let Some(fault) = faults.iter().find(|fault| **fault != Unfit::Full) {

@@ -16,7 +16,7 @@ use std::path::{Path, PathBuf};
 use holdfast_mail::NodeId;
 use holdfast_system::last_copy::REPLACE;
 
-/// The three values that are also in the database.
+/// The file with the *seal*: cluster id, node id and incarnation. The database has a copy of the seal.
 const SEAL: &str = "seal";
 
 /// The seal before the identity is complete.
@@ -24,7 +24,6 @@ const NEW_SEAL: &str = "seal.new";
 
 const SEAL_BYTES: usize = 40;
 
-/// The key of the authority.
 const CA_KEY: &str = "ca.key";
 
 /// The identity of a node. It is written once, when the node joins.
@@ -67,7 +66,7 @@ pub enum IdentityError {
 }
 
 impl Identity {
-    /// The three values that are stored in the database and checked at every start.
+    /// Cluster id, node id and incarnation. They are stored in the database too, and compared at every start.
     #[must_use]
     pub fn seal(&self) -> Vec<u8> {
         let mut seal = Vec::with_capacity(SEAL_BYTES);
@@ -110,14 +109,7 @@ impl Identity {
         let Some(seal) = read_if_there(seal_name)? else {
             return Ok(None);
         };
-        let parts = (seal.len() == SEAL_BYTES)
-            .then(|| {
-                let cluster_id = seal[..16].try_into().ok()?;
-                let node_id = NodeId(u64::from_be_bytes(seal[16..24].try_into().ok()?));
-                Some((cluster_id, node_id, seal[24..].try_into().ok()?))
-            })
-            .flatten();
-        let Some((cluster_id, node_id, incarnation)) = parts else {
+        let Some((cluster_id, node_id, incarnation)) = parse_seal(&seal) else {
             let error = io::Error::new(io::ErrorKind::InvalidData, "it is not 40 bytes long");
             return Err(IdentityError::Unreadable {
                 path: dir.join(seal_name),
@@ -174,6 +166,13 @@ impl Identity {
         remove_if_there(&dir.join(CA_KEY))?;
         File::open(&dir)?.sync_all()
     }
+}
+
+fn parse_seal(seal: &[u8]) -> Option<([u8; 16], NodeId, [u8; 16])> {
+    let (cluster_id, rest) = seal.split_first_chunk()?;
+    let (node_id, incarnation) = rest.split_first_chunk()?;
+    let node_id = NodeId(u64::from_be_bytes(*node_id));
+    Some((*cluster_id, node_id, incarnation.try_into().ok()?))
 }
 
 fn remove_if_there(path: &Path) -> io::Result<()> {

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, query};
-use holdfast_mail::{NodeId, Timestamp};
+use holdfast_mail::{Advised, NodeId, Timestamp, released};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::{authority, grpc};
 use holdfast_system::random;
@@ -27,11 +27,13 @@ const TURNED_AWAY_TIME_MAX: Duration = Duration::from_secs(60);
 const TURNED_AWAY_DELAY: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// The logged time, from which a token or link must count if the ledger judges its end. This logs an entry, because
-    /// [`Self::time`] can be hours off in a quiet cluster, after a start or after the clocks were set back.
+    /// The logged time, which is the base for the expiry of any token or link that the ledger checks. This logs an
+    /// entry, because [`Self::time`] can be hours off in a quiet cluster, after a start or after the clocks were set
+    /// back.
     pub async fn time_for_tokens(&self) -> Result<Timestamp, MembershipError> {
         propose(self, Command::Note).await?;
-        // A node that is behind, as with a full disk, must still invite its successor. Its estimate counts then.
+        // A node that is behind, as with a full disk, must still invite its successor. It then uses its own estimate of
+        // the time.
         self.read_barrier().await;
         Ok(self.time())
     }
@@ -55,10 +57,9 @@ pub async fn invite(
         authority::fingerprint(ca).map_err(|e| MembershipError::Certificate(e.to_string()))
     };
     let view = replica.view();
-    let unread = |e: holdfast_ledger::KvError| MembershipError::Refused(e.0);
+    let unread = |e: holdfast_ledger::KvError| MembershipError::refused(e.0);
     let known = query::cluster(&view).map_err(unread)?;
-    let known =
-        known.ok_or_else(|| MembershipError::Refused("this node is still catching up".into()))?;
+    let known = known.ok_or_else(|| MembershipError::refused("this node is still catching up"))?;
     // A token that is made during a rotation of the authority is valid before and after it.
     let next = query::rotation(&view).map_err(unread)?;
     let next = next.map(|rotation| rotation.authority.to_vec());
@@ -120,6 +121,7 @@ pub async fn redeem(
         wan_profile: profile.word().into(),
     };
     let mut why = String::from("the token names no address");
+    let advice = |status: &tonic::Status| released::advised(status.message());
     let mut in_doubt = false;
     let mut turned_away = None;
     let ask_again_until = Instant::now() + TURNED_AWAY_TIME_MAX;
@@ -132,8 +134,8 @@ pub async fn redeem(
             Ok(Ok(reply)) => {
                 let reply = reply.into_inner();
                 if reply.cluster_id[..] != cluster_id[..] {
-                    return Err(MembershipError::Refused(
-                        "the node that answered belongs to another cluster than the token".into(),
+                    return Err(MembershipError::refused(
+                        "the node that answered belongs to another cluster than the token",
                     ));
                 }
                 let identity = Identity {
@@ -148,7 +150,7 @@ pub async fn redeem(
                 return Ok((identity, reply.members));
             }
             Ok(Err(status)) if was_not_sent(&status) => why = status.message().into(),
-            Ok(Err(status)) if is_of_the_line(&status) => {
+            Ok(Err(status)) if is_transport_error(&status) => {
                 in_doubt = true;
                 why = format!(
                     "the connection to {address} broke off: {}",
@@ -167,13 +169,15 @@ pub async fn redeem(
                 // The earlier request without an answer has probably used the token.
                 tonic::Code::PermissionDenied if in_doubt => break,
                 tonic::Code::DeadlineExceeded => {
-                    return Err(MembershipError::InDoubt(status.message().into()));
+                    return Err(MembershipError::InDoubt(advice(&status)));
                 }
                 tonic::Code::Unknown | tonic::Code::Internal | tonic::Code::Cancelled => {
                     in_doubt = true;
                     why = format!("{address} did not finish it: {}", status.message());
                 }
-                _ => return Err(MembershipError::Refused(status.message().into())),
+                _ => {
+                    return Err(MembershipError::Refused(advice(&status)));
+                }
             },
             Err(_) => {
                 in_doubt = true;
@@ -182,14 +186,17 @@ pub async fn redeem(
         }
     }
     if in_doubt {
-        return Err(MembershipError::InDoubt(format!(
-            "{why}; the token may be used up\nfix: where `holdfast cluster status` shows {name} as joining, remove it \
-             with `holdfast cluster leave {name}`; then join with a new token",
-            name = member.name
+        return Err(MembershipError::InDoubt(Advised::new(
+            format!("{why}; the token may be used up"),
+            format!(
+                "where `holdfast cluster status` shows {name} as joining, remove it with `holdfast cluster leave \
+                 {name}`; then join with a new token",
+                name = member.name
+            ),
         )));
     }
     if let Some(why) = turned_away {
-        return Err(MembershipError::Refused(why));
+        return Err(MembershipError::refused(why));
     }
     Err(MembershipError::Unreachable {
         addresses: token.addresses.join(", "),
@@ -204,7 +211,7 @@ fn read_token(text: &str) -> Result<wire::Token, MembershipError> {
     let (_, text) = text
         .split_once(TOKEN_PREFIX)
         .ok_or(MembershipError::NotAToken)?;
-    // A full stop behind it ends a sentence.
+    // A full stop after the token ends a sentence.
     let text = text.trim_end_matches('.');
     let bytes = URL_SAFE_NO_PAD.decode(text).ok();
     let token = bytes.and_then(|bytes| wire::Token::decode(&bytes[..]).ok());
@@ -213,7 +220,7 @@ fn read_token(text: &str) -> Result<wire::Token, MembershipError> {
 }
 
 /// Whether the status comes from the connection, not from the other node.
-fn is_of_the_line(status: &tonic::Status) -> bool {
+fn is_transport_error(status: &tonic::Status) -> bool {
     status.source().is_some()
 }
 
@@ -316,14 +323,12 @@ mod tests {
         };
         let (token, _) = invite(replica, STEP_TIME_MAX, |it| it).await.unwrap();
 
+        let finder = NodeFinder::default();
+        let join =
+            async |address| redeem(&at(&token, address), &member, WanProfile::Lan, &finder).await;
+
         // No process listens there.
-        let reported = redeem(
-            &at(&token, "127.0.0.1:1".into()),
-            &member,
-            WanProfile::Lan,
-            &NodeFinder::default(),
-        )
-        .await;
+        let reported = join("127.0.0.1:1".into()).await;
         assert!(matches!(reported, Err(MembershipError::Unreachable { .. })));
 
         // The node is admitted, but the answer is lost.
@@ -331,16 +336,11 @@ mod tests {
         let line = cut_line(&replica.me().cluster_address, move || {
             seen.members().len() == 2
         });
-        let reported = redeem(
-            &at(&token, line.await),
-            &member,
-            WanProfile::Lan,
-            &NodeFinder::default(),
-        )
-        .await;
+        let reported = join(line.await).await;
         let Err(MembershipError::InDoubt(reported)) = reported else {
             panic!("{:?}", reported.err());
         };
+        let reported = reported.text();
         assert!(reported.contains("the token may be used up"), "{reported}");
         assert!(
             reported.contains("holdfast cluster leave new"),
@@ -352,7 +352,8 @@ mod tests {
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     async fn a_token_counts_from_logged_time_after_a_fast_clock_was_corrected() {
         let alone = Alone::start().await;
-        let (replica, hour) = (&alone.replica, Duration::from_secs(3600));
+        let replica = &alone.replica;
+        let hour = Duration::from_secs(3600);
         let ahead = crate::now().plus(9 * hour);
         replica.0.peers.clock.logged(ahead);
         let (_, expires_at) = invite(replica, hour, |command| command).await.unwrap();

@@ -9,7 +9,7 @@ use holdfast_storage::View;
 /// The pretended level. Zero: the real one.
 static PRETENDED: AtomicU32 = AtomicU32::new(0);
 
-/// Makes this process act like an older version that supports only `level`. Only for sandboxes.
+/// Makes this process act like an older version that supports only `level`. Only test clusters use this.
 pub fn pretend(level: u32) {
     PRETENDED.store(level, Ordering::Relaxed);
 }

@@ -1,8 +1,8 @@
 //! Drained nodes, and nodes whose disk is nearly full.
 //!
 //! A drained node still replicates, votes and counts in the quorum. Nothing else depends on it: it gets no leases,
-//! sends no bounces, is left out when nodes are ranked, and hands leadership on if it is elected. The flag is in
-//! the ledger (`SetDrained`), so it survives a restart. Features follow [`Replica::drained`].
+//! sends no bounces, is left out when nodes are ranked, and transfers leadership if it is elected. The flag is in the
+//! ledger (`SetDrained`), so it survives a restart. Features follow [`Replica::drained`].
 //!
 //! A node that is nearly full leads only if no other node can.
 
@@ -19,6 +19,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 use super::leadership::transfer;
 use super::{MembershipError, level, voter_sets};
 use crate::handle::Replica;
+use crate::lifecycle::publish;
 
 /// How often the flag is read again. This is the longest delay after a lost effect.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -56,37 +57,31 @@ impl Replica {
     /// Whether this node is drained. The receiver gets every change.
     #[must_use]
     pub fn drained(&self) -> watch::Receiver<bool> {
-        self.0.drained.subscribe()
+        self.0.phase.drained.subscribe()
     }
 
     #[must_use]
     pub fn is_drained(&self) -> bool {
-        *self.0.drained.borrow()
+        *self.0.phase.drained.borrow()
     }
 
     /// The members that may get work: those that are not drained.
     #[must_use]
     pub fn on_duty(&self) -> Vec<NodeId> {
-        query::on_duty(&self.view()).unwrap_or_else(|error| {
-            tracing::error!("cannot read the members: {}", error.0);
-            Vec::new()
-        })
+        self.read_or_stop("the members", |view| query::on_duty(view))
     }
 
     /// When a node was drained. `None` if it is not drained.
     #[must_use]
     pub fn drained_since(&self, node: NodeId) -> Option<Timestamp> {
-        query::drained(&self.view(), node).unwrap_or_else(|error| {
-            tracing::error!("cannot read who is drained: {}", error.0);
-            None
-        })
+        self.read_or_stop("who is drained", |view| query::drained(view, node))
     }
 
     /// Counts a client, so that the operator does not stop the node while the client is connected.
     #[must_use]
     pub fn track_session(&self) -> Served {
-        self.0.served.fetch_add(1, Ordering::Relaxed);
-        Served(Arc::clone(&self.0.served))
+        self.0.phase.served.fetch_add(1, Ordering::Relaxed);
+        Served(Arc::clone(&self.0.phase.served))
     }
 
     /// What depends on a node, as far as that node and this one know.
@@ -97,13 +92,14 @@ impl Replica {
         } else {
             self.request_status_by_any_way(node.0, asked).await
         };
-        let (view, now) = (self.view(), crate::raft::clock::now());
+        let view = self.view();
+        let now = crate::raft::clock::now();
         let sender = query::bounce_sender(&view)?;
         Ok(Duties {
             leads: self.leader() == Some(node),
             leases: query::leases_of(&view, node, now)?,
             sends_bounces: sender.is_some_and(|sender| sender.node == node && sender.until > now),
-            // A node that is cut off cannot learn it, and accepts no mail anyway.
+            // A node that is cut off cannot learn that it is drained, and accepts no mail anyway.
             unaware: status.as_ref().is_ok_and(|it| !it.drained && !it.cut_off),
             served: status.ok().map(|it| if it.cut_off { 0 } else { it.served }),
         })
@@ -118,8 +114,8 @@ impl Duties {
     }
 }
 
-/// Follows this node's flag, and transfers leadership away while the flag is set.
-pub(crate) async fn follow(replica: Replica, fatal: Arc<dyn Fn(String) + Send + Sync>) {
+/// Follows this node's drain flag, and transfers leadership away while the node is drained or nearly full.
+pub(crate) async fn follow(replica: Replica) {
     let mut effects = replica.effects();
     let mut looks = interval(LOOK_EVERY);
     looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -136,7 +132,7 @@ pub(crate) async fn follow(replica: Replica, fatal: Arc<dyn Fn(String) + Send + 
         let level = replica.level();
         if level > level::known() {
             // The level came with a snapshot. A log entry above the known level would not be applied at all.
-            fatal(level::too_old(level));
+            (replica.0.fatal)(level::too_old(level));
             return;
         }
         let drained = read_flag(&replica);
@@ -158,7 +154,7 @@ pub(crate) async fn follow(replica: Replica, fatal: Arc<dyn Fn(String) + Send + 
             relief(&replica).map(Some)
         };
         if let Some(heir) = heir
-            && replica.leader() == Some(replica.me().id)
+            && replica.is_leader()
         {
             let why = if drained { "drained" } else { "nearly full" };
             match transfer(&replica, heir, HAND_OVER_TIME_MAX).await {
@@ -181,14 +177,10 @@ fn relief(replica: &Replica) -> Option<NodeId> {
     others.find(|node| *node != replica.me().id && on_duty.contains(node))
 }
 
-/// Reads the flag, and informs the features if it has changed.
+/// Reads the drain flag, and publishes it if it has changed.
 pub(crate) fn read_flag(replica: &Replica) -> bool {
     let drained = replica.drained_since(replica.me().id).is_some();
-    let changed = replica.0.drained.send_if_modified(|known| {
-        let changed = *known != drained;
-        *known = drained;
-        changed
-    });
+    let changed = publish(&replica.0.phase.drained, drained);
     if changed && drained {
         tracing::info!(
             "this node is drained: it accepts no mail and passes its work to the other nodes"

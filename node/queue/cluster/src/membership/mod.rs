@@ -8,7 +8,7 @@
 //! allocates its id, Raft adds it as a learner, and it becomes a voter once it lacks neither entries nor
 //! bodies.
 //!
-//! **Leaving.** A member may leave only if the remaining members can carry the quorum as well as it did. They must
+//! **Leaving.** A member may leave only if the remaining members that are as healthy as it form a quorum. They must
 //! also have a good copy of every message.
 //!
 //! | file | |
@@ -47,7 +47,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
@@ -73,8 +73,8 @@ pub(crate) const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(6 * 3600);
 /// Why a member could not join or leave.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    #[error("{0}")]
-    Refused(String),
+    #[error("{}", .0.text())]
+    Refused(Advised),
     #[error("not a join token: it must begin with {TOKEN_PREFIX} and be copied whole")]
     NotAToken,
     #[error("a part of the token is missing: copy all of what `holdfast cluster invite` printed")]
@@ -84,25 +84,32 @@ pub enum MembershipError {
     )]
     Unreachable { addresses: String, why: String },
     /// The step has begun, and its result is unknown, for example because a request got no answer.
-    #[error("{0}")]
-    InDoubt(String),
+    #[error("{}", .0.text())]
+    InDoubt(Advised),
     #[error("cannot make a certificate request: {0}")]
     Certificate(String),
 }
 
+impl MembershipError {
+    fn refused(why: impl Into<Advised>) -> Self {
+        Self::Refused(why.into())
+    }
+}
+
 async fn propose(replica: &Replica, command: Command) -> Result<Reply, MembershipError> {
-    match replica
-        .propose(command, Instant::now() + STEP_TIME_MAX)
-        .await
-    {
-        Ok(Reply::Refused(refusal)) => Err(MembershipError::Refused(refusal.to_string())),
+    let deadline = Instant::now() + STEP_TIME_MAX;
+    match replica.propose(command, deadline).await {
+        Ok(Reply::Refused(refusal)) => Err(MembershipError::refused(refusal.to_string())),
         Ok(reply) => Ok(reply),
-        Err(ProposeError::NotProposed(why)) => Err(MembershipError::Refused(format!(
+        Err(ProposeError::NotProposed(why)) => Err(MembershipError::refused(format!(
             "{why}; nothing was changed, try again"
         ))),
-        Err(ProposeError::Unknown(why)) => Err(MembershipError::InDoubt(format!(
-            "{why}; it may or may not have happened: look at the status before trying again"
-        ))),
+        Err(ProposeError::Unknown(why)) => Err(MembershipError::InDoubt(
+            format!(
+                "{why}; it may or may not have happened: look at the status before trying again"
+            )
+            .into(),
+        )),
     }
 }
 
@@ -114,11 +121,8 @@ pub(crate) fn voters(replica: &Replica) -> BTreeSet<u64> {
 pub(crate) fn voter_sets(replica: &Replica) -> VoterSets {
     let metrics = replica.0.raft.server_metrics();
     let metrics = metrics.borrow_watched();
-    metrics
-        .membership_config
-        .membership()
-        .get_joint_config()
-        .clone()
+    let membership = metrics.membership_config.membership();
+    membership.get_joint_config().clone()
 }
 
 pub(crate) fn name_of(replica: &Replica, node: NodeId) -> String {

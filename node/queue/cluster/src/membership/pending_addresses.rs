@@ -4,42 +4,36 @@ use std::collections::BTreeMap;
 
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-/// The announcements, by the members' ids.
 #[derive(Default)]
-pub(crate) struct Announced(Mutex<BTreeMap<NodeId, Change>>);
+pub(crate) struct PendingAddresses(Mutex<BTreeMap<NodeId, Change>>);
 
 struct Change {
-    /// The ledger's data at that time. If the ledger changes, the announcement no longer counts.
+    /// The ledger's data at the time of the announcement. If the ledger changes, the announcement no longer counts.
     before: Member,
     now: Member,
 }
 
-impl Announced {
-    /// Records a member's announcement.
+impl PendingAddresses {
     pub(crate) fn record(&self, before: Member, now: Member) {
-        self.lock().insert(now.id, Change { before, now });
+        self.0.lock().insert(now.id, Change { before, now });
     }
 
     /// The member's current data: the announcement if it still counts, otherwise the ledger's.
     pub(crate) fn now(&self, recorded: Member) -> Member {
-        match self.lock().get(&recorded.id) {
+        match self.0.lock().get(&recorded.id) {
             Some(change) if change.before == recorded => change.now.clone(),
             _ => recorded,
         }
     }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<NodeId, Change>> {
-        self.0.lock()
-    }
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
 
-    fn member(id: u64, name: &str) -> Member {
+    pub(crate) fn member(id: u64, name: &str) -> Member {
         Member {
             id: NodeId(id),
             name: name.to_owned(),
@@ -52,7 +46,7 @@ mod tests {
 
     #[test]
     fn what_a_member_says_of_itself_counts_until_the_ledger_has_anything_else() {
-        let announced = Announced::default();
+        let announced = PendingAddresses::default();
         announced.record(member(2, "old"), member(2, "new"));
         for (recorded, now) in [
             (member(2, "old"), "new"),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Member, query};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
@@ -25,32 +25,20 @@ const RESUME_EVERY: Duration = Duration::from_secs(5);
 /// `members` from the join.
 pub async fn promote(replica: &Replica, members: &[wire::Member]) -> Result<(), MembershipError> {
     for member in members {
-        replica
-            .0
-            .peers
-            .addresses
-            .learn(member.id, &member.cluster_address);
+        replica.learn_address(member.id, &member.cluster_address);
     }
-    let others = members
-        .iter()
-        .map(|m| m.id)
-        .filter(|id| *id != replica.me().id.0)
-        .collect();
-    at_leader(
-        replica,
-        Step::Promote(replica.me().id),
-        others,
-        CATCH_UP_TIME_MAX,
-    )
-    .await
+    let me = replica.me().id;
+    let others = members.iter().map(|it| it.id).filter(|id| *id != me.0);
+    let step = Step::Promote(me);
+    at_leader(replica, step, others.collect(), CATCH_UP_TIME_MAX).await
 }
 
-/// A node that is becoming a voter. Each node has only one such task.
+/// Marks a node as being promoted until it is dropped, so that only one task promotes the node.
 struct Promoting<'a>(&'a Replica, NodeId);
 
 impl<'a> Promoting<'a> {
     fn begin(replica: &'a Replica, node: NodeId) -> Option<Self> {
-        let mut promoting = replica.0.promoting.lock();
+        let mut promoting = replica.0.leading.promoting.lock();
         // `then`, not `then_some`: dropping an unused value would remove the entry of the other task.
         promoting.insert(node.0).then(|| Self(replica, node))
     }
@@ -58,7 +46,7 @@ impl<'a> Promoting<'a> {
 
 impl Drop for Promoting<'_> {
     fn drop(&mut self) {
-        self.0.0.promoting.lock().remove(&self.1.0);
+        self.0.0.leading.promoting.lock().remove(&self.1.0);
     }
 }
 
@@ -73,7 +61,7 @@ pub(crate) async fn promote_here(replica: &Replica, node: NodeId) -> Result<(), 
     };
     let find = || replica.members().into_iter().find(|m| m.id == node);
     let member = find().ok_or_else(|| {
-        NotDone::Refused(format!(
+        NotDone::refused(format!(
             "node {node} is not a member; it must join with a token first"
         ))
     })?;
@@ -93,7 +81,7 @@ pub(crate) async fn promote_here(replica: &Replica, node: NodeId) -> Result<(), 
         // Everything that was logged before the learner's own entry is applied now. That includes a removal under
         // an earlier leader.
         if find().is_none() {
-            return Err(NotDone::Refused(format!("node {node} left meanwhile")));
+            return Err(NotDone::refused(format!("node {node} left meanwhile")));
         }
         match has_caught_up(replica, node).await {
             Ok(true) => break,
@@ -107,7 +95,7 @@ pub(crate) async fn promote_here(replica: &Replica, node: NodeId) -> Result<(), 
             }
         }
         if Instant::now() >= deadline {
-            return Err(NotDone::Refused(format!(
+            return Err(NotDone::refused(format!(
                 "node {node} did not catch up in time; it continues, and votes as soon as it has caught up"
             )));
         }
@@ -122,17 +110,22 @@ pub(crate) async fn promote_here(replica: &Replica, node: NodeId) -> Result<(), 
 }
 
 /// The error for the operator of a new node that does not answer the leader.
-fn silent_learner(replica: &Replica, member: &Member, why: &str) -> String {
+fn silent_learner(replica: &Replica, member: &Member, why: &str) -> Advised {
     let Member {
         name,
         cluster_address,
         ..
     } = member;
-    format!(
-        "{}, which leads, gets no answer from {name} at {cluster_address}: {why}. {name} is a member already and does \
-         not vote yet; the leader goes on trying\nfix: let TCP through to {cluster_address}, or correct \
-         cluster.address in the file of {name} and restart it; then look at `holdfast cluster status`",
-        replica.me().name
+    Advised::new(
+        format!(
+            "{}, which leads, gets no answer from {name} at {cluster_address}: {why}. {name} is a member already and \
+             does not vote yet; the leader goes on trying",
+            replica.me().name
+        ),
+        format!(
+            "let TCP through to {cluster_address}, or correct cluster.address in the file of {name} and restart it; \
+             then look at `holdfast cluster status`"
+        ),
     )
 }
 
@@ -175,23 +168,16 @@ pub(crate) async fn resume_promotions(replica: Replica) {
         let joined = replica.members().into_iter();
         for member in joined.filter(|member| !voters.contains(&member.id.0)) {
             let node = member.id;
-            replica
-                .0
-                .peers
-                .addresses
-                .learn(node.0, &member.cluster_address);
+            replica.learn_address(node.0, &member.cluster_address);
             // A node that does not answer may never have started. A retiring node is leaving.
-            if !replica
-                .request_status(node.0)
-                .await
-                .is_ok_and(|it| !it.retiring)
-            {
+            let status = replica.request_status(node.0).await;
+            if !status.is_ok_and(|it| !it.retiring) {
                 continue;
             }
             let replica = replica.clone();
             tokio::spawn(async move {
                 if let Err(NotDone::Refused(why)) = promote_here(&replica, node).await {
-                    tracing::warn!(%node, "a joined node cannot become a voter: {why}");
+                    tracing::warn!(%node, "a joined node cannot become a voter: {}", why.text());
                 }
             });
         }
@@ -207,7 +193,7 @@ async fn take_out_removed(replica: &Replica) {
     }
     let nodes = format!("{removed:?}");
     let change = ChangeMembers::RemoveNodes(removed);
-    // Refused during another membership change. The next round tries again.
+    // openraft refuses this during another membership change. The next pass tries again.
     match replica.0.raft.change_membership(change, false).await {
         Ok(_) => tracing::info!(nodes, "removed nodes are no longer learners"),
         Err(error) => tracing::debug!(nodes, "removed nodes are still learners: {error}"),
@@ -239,7 +225,8 @@ mod tests {
     async fn a_removed_node_does_not_stay_a_learner_by_a_leader_that_did_not_know_it_yet() {
         let alone = Alone::start().await;
         let replica = &alone.replica;
-        let (token_id, secret_hash) = ([1; 16], hash(b"secret"));
+        let token_id = [1; 16];
+        let secret_hash = hash(b"secret");
         let invite = Command::Invite {
             token_id,
             secret_hash,

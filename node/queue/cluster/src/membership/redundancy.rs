@@ -1,15 +1,15 @@
-//! How many good copies every message has at least, by the reports of the nodes.
+//! A lower bound for the number of good copies of every message, from the reports of the nodes.
 //!
 //! A node that is not current counts only as a part of the quorum. A node that has not checked its bodies yet, or lacks
-//! more than its report names, may lack any. So the result is never too high. Nodes up to level 5 do not check, and
-//! count as complete.
+//! more than its report names, may lack any body. So the result is never too high. Nodes up to level 5 do not check,
+//! and count as complete.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_cluster_proto::MemberStatus;
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 
 use super::health::{Fitness, has_the_log, newest};
 use super::{blocked, name_of};
@@ -55,7 +55,8 @@ fn copies_without(reports: &[NodeReport], without: Option<NodeId>) -> u32 {
 
 /// How many of the nodes may lack the same body.
 fn lacking_together(nodes: &[&MemberStatus]) -> usize {
-    let (mut may_lack_any, mut lacking) = (0, BTreeMap::<&[u8], usize>::new());
+    let mut may_lack_any = 0;
+    let mut lacking = BTreeMap::<&[u8], usize>::new();
     for node in nodes {
         if node.bodies_unchecked || node.bodies_missing > node.missing.len() as u64 {
             may_lack_any += 1;
@@ -69,23 +70,32 @@ fn lacking_together(nodes: &[&MemberStatus]) -> usize {
 }
 
 /// Checks that the other nodes have every message. An error says why not, and what to do first.
-pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Result<(), String> {
-    let (name, view) = (name_of(replica, node), replica.view());
+pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Result<(), Advised> {
+    let name = name_of(replica, node);
+    let view = replica.view();
     let answers = reports
         .iter()
         .any(|it| it.member.id == node && it.status.is_ok());
     let damaged = query::damaged(&view, None, 1).map_err(|error| error.0)?;
     if let Some((id, _)) = damaged.first().filter(|_| !answers) {
-        return Err(format!(
-            "{name} does not answer, and may have the only copy of damaged messages such as {id}. Nothing was \
-             changed\nfix: bring back {name}, also from a copy of its disk; or bounce the messages that `holdfast \
-             status` names (holdfast mail bounce --on-hold ID); then try again"
+        return Err(Advised::new(
+            format!(
+                "{name} does not answer, and may have the only copy of damaged messages such as {id}. Nothing was \
+                 changed"
+            ),
+            format!(
+                "bring back {name}, also from a copy of its disk; or bounce the messages that `holdfast status` names \
+                 (holdfast mail bounce --on-hold ID); then try again"
+            ),
         ));
     }
     if has_mail(&view).map_err(|error| error.0)? && copies_without(reports, Some(node)) == 0 {
-        return Err(format!(
-            "{name} may have the last good copy of a message: the other nodes are still checking or fetching their \
-             bodies. Nothing was changed\nfix: wait until `holdfast status` calls them ready; then try again"
+        return Err(Advised::new(
+            format!(
+                "{name} may have the last good copy of a message: the other nodes are still checking or fetching \
+                 their bodies. Nothing was changed"
+            ),
+            "wait until `holdfast status` calls them ready; then try again",
         ));
     }
     Ok(())
@@ -142,7 +152,7 @@ pub(crate) async fn measure(replica: Replica) {
     loop {
         tokio::time::sleep(ASK_EVERY).await;
         let mut census = None;
-        if replica.leader() == Some(replica.me().id) {
+        if replica.is_leader() {
             let reports = replica.reports().await;
             census = Census::of(&replica.view(), &reports)
                 .inspect_err(|error| {
@@ -150,7 +160,7 @@ pub(crate) async fn measure(replica: Replica) {
                 })
                 .ok();
         }
-        *replica.0.census.lock() = census;
+        *replica.0.leading.census.lock() = census;
     }
 }
 

@@ -1,11 +1,11 @@
-//! Removes a member. It may leave only if the remaining members can carry the quorum.
+//! Removes a member. It may leave only if the remaining members form a healthy quorum.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Refusal, Reply};
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
@@ -29,9 +29,12 @@ pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), N
     let learner = replica.0.raft.learner_ids().any(|id| id == node.0);
     let known = replica.members().iter().any(|m| m.id == node);
     if !voters(replica).contains(&node.0) && !learner && !known {
-        return Err(NotDone::Refused(format!(
-            "{} is not a member; nothing was changed\nfix: see who is: holdfast cluster status",
-            name_of(replica, node)
+        return Err(NotDone::Refused(Advised::new(
+            format!(
+                "{} is not a member; nothing was changed",
+                name_of(replica, node)
+            ),
+            "see who is: holdfast cluster status",
         )));
     }
     may_go(replica, node).await.map_err(NotDone::Refused)?;
@@ -44,32 +47,31 @@ pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), N
     take_out(replica, node).await
 }
 
-/// Checks whether the cluster can continue without a node. An error says why not, and what to do first. The voters
-/// cannot be changed back, because those that remain must commit the change.
-pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), String> {
+/// Checks whether the cluster can continue without a node. An error says why not, and what to do first. A removal that
+/// costs the quorum cannot be undone, because the remaining voters would have to commit that.
+pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), Advised> {
     let reports = replica.reports().await;
     can_go_on(&reports, node, &name_of(replica, node))?;
     may_spare(replica, &reports, node)
 }
 
 /// Whether the remaining voters that can stand in for the node are a quorum.
-fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), String> {
+fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), Advised> {
     let voters = Fitness::without(reports, node).filter(|(report, _)| report.member.voter);
     let (gone, left): (Vec<_>, Vec<_>) = voters.partition(|(report, _)| report.member.id == node);
     if left.is_empty() {
-        return Err(
-            "it is the only node: without it, no mail can be stored; nothing was changed\nfix: let \
-             another node join first: holdfast cluster invite. If this cluster was created by mistake and has \
-             no mail: stop the node, empty its data_dir, and start it again"
-                .to_owned(),
-        );
+        return Err(Advised::new(
+            "it is the only node: without it, no mail can be stored; nothing was changed",
+            "let another node join first: holdfast cluster invite. If this cluster was created by mistake and has no \
+             mail: stop the node, empty its data_dir, and start it again",
+        ));
     }
     let troubles: Vec<(&str, &Unfit)> = left
         .iter()
         .filter_map(|(report, fitness)| {
             let fault = match gone.first() {
                 Some((_, gone)) => fitness.fault_in_place_of(gone),
-                // The voters stay the same. They only have to commit the change.
+                // A learner leaves, so the voters stay the same. They only have to commit the change.
                 None => fitness.fault().filter(|_| !fitness.answers()),
             };
             Some((report.member.name.as_str(), fault?))
@@ -84,11 +86,13 @@ fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), 
         .iter()
         .map(|(name, fault)| (format!("{name} {fault}"), fault.fix(name)))
         .unzip();
-    Err(format!(
-        "{}: without {without} only {good} of {all} voters could be counted on, and {quorum} are needed to accept \
-         mail. Nothing was changed\nfix: {}; then try again",
-        what.join(", "),
-        fix.join(", ")
+    Err(Advised::new(
+        format!(
+            "{}: without {without} only {good} of {all} voters could be counted on, and {quorum} are needed to accept \
+             mail. Nothing was changed",
+            what.join(", ")
+        ),
+        format!("{}; then try again", fix.join(", ")),
     ))
 }
 
@@ -123,16 +127,16 @@ pub(crate) async fn take_out(replica: &Replica, node: NodeId) -> Result<(), NotD
     };
     if let Some(why) = why {
         let name = name_of(replica, node);
-        return Err(NotDone::InDoubt(format!(
-            "{name} does not vote any more, and may still be a member: {why}\nfix: remove it again: holdfast cluster \
-             leave {name}"
+        return Err(NotDone::InDoubt(Advised::new(
+            format!("{name} does not vote any more, and may still be a member: {why}"),
+            format!("remove it again: holdfast cluster leave {name}"),
         )));
     }
     tracing::info!(%node, "a node left");
     Ok(())
 }
 
-/// Asks a node to give up its leases, and waits a little. If it does not answer, its leases expire.
+/// Asks a node to release its leases, and waits a little. If it does not answer, its leases expire.
 async fn retire(replica: &Replica, node: NodeId) {
     let Some(mut client) = replica.0.peers.members(node.0) else {
         return;
@@ -199,7 +203,7 @@ mod tests {
                 "wait until n3 has left",
             ),
         ] {
-            let why = leaves(nodes).unwrap_err();
+            let why = leaves(nodes).unwrap_err().text();
             assert!(why.starts_with(what), "{why}");
             assert!(
                 why.contains("without n1 only 1 of 2 voters could be counted on, and 2 are needed"),
@@ -207,7 +211,7 @@ mod tests {
             );
             assert!(why.contains(&format!("\nfix: {fix}")), "{why}");
         }
-        let why = leaves("well").unwrap_err();
+        let why = leaves("well").unwrap_err().text();
         assert!(why.contains("\nfix: let another node join"), "{why}");
         for nodes in [
             "well well busy",
@@ -225,7 +229,7 @@ mod tests {
     fn a_node_with_bad_links_may_leave_and_the_one_between_two_others_may_not() {
         let leaves = |broken| can_go_on(&linked("well well well", broken), NodeId(1), "n1");
         assert_eq!(leaves("1>2 3>1"), Ok(()));
-        let why = leaves("2>3").unwrap_err();
+        let why = leaves("2>3").unwrap_err().text();
         assert!(why.contains("(n2 cannot reach n3)"), "{why}");
         assert!(
             why.contains("\nfix: allow TCP from n2 to the cluster port of n3"),

@@ -35,12 +35,12 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 
 /// The shortest and the longest delay between two attempts to renew. In between, the delay is a small part of the
 /// remaining life.
-const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(3600));
+const RETRY_MIN: Duration = Duration::from_secs(2);
+const RETRY_MAX: Duration = Duration::from_secs(3600);
 
 /// Signing takes milliseconds. The rest is for a slow connection.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Runs until the process ends.
 pub(crate) async fn run(replica: Replica) {
     // A simulation has no TLS, and its time does not match the certificates.
     #[cfg(any(test, feature = "simulation"))]
@@ -50,7 +50,7 @@ pub(crate) async fn run(replica: Replica) {
     // Nodes that were installed together should not all renew in the same minute.
     let jitter = f64::from(u16::from_be_bytes(random())) / f64::from(u16::MAX);
     let mut next_try = Instant::now();
-    // By a clock that is far ahead, a new certificate is old at once.
+    // If this node's clock is far ahead, a new certificate looks old at once. It is not renewed again before this time.
     let mut is_new_until = Instant::now();
     let mut last = String::new();
     let mut every = tokio::time::interval(LOOK_EVERY);
@@ -80,8 +80,7 @@ pub(crate) async fn run(replica: Replica) {
         };
         match renew(&replica).await {
             Ok(()) => {
-                if let Ok((left, true)) = age(&replica.0.node_credentials.now().certificate, jitter)
-                {
+                if let Ok((left, true)) = age(&replica.0.credentials.now().certificate, jitter) {
                     is_new_until = Instant::now() + retry_delay(left);
                     tracing::warn!(
                         "by this node's clock, its new certificate is old already. The clock of this node or of \
@@ -158,7 +157,7 @@ impl Signer {
 }
 
 fn retry_delay(left: Duration) -> Duration {
-    (left / 100).clamp(RETRY.0, RETRY.1)
+    (left / 100).clamp(RETRY_MIN, RETRY_MAX)
 }
 
 /// How long a certificate is still valid, and whether it is old enough to be renewed.
@@ -169,10 +168,10 @@ fn age(certificate: &[u8], jitter: f64) -> Result<(Duration, bool), String> {
     Ok((left, left <= renew_below(begins, ends, jitter)))
 }
 
-/// How long this node's certificate is still valid. `None` if it does not need to be renewed. One that `is_new` is renewed
-/// only for a new authority.
+/// How long this node's certificate is still valid. `None` if it does not need to be renewed. A certificate that
+/// `is_new` is renewed only for a new authority.
 fn due(replica: &Replica, jitter: f64, is_new: bool) -> Result<Option<Duration>, String> {
-    let mine = replica.0.node_credentials.now();
+    let mine = replica.0.credentials.now();
     if query::cluster(&replica.view()).map_err(|e| e.0)?.is_none() {
         // This node has just joined, and has a new certificate.
         return Ok(None);
@@ -213,7 +212,7 @@ async fn renew(replica: &Replica) -> Result<(), String> {
     if authority::named_node(&certificate) != Some(me) {
         return Err("the signed certificate belongs to another node".into());
     }
-    let mine = replica.0.node_credentials.now();
+    let mine = replica.0.credentials.now();
     let issuer = mine
         .authorities
         .iter()
@@ -235,7 +234,7 @@ async fn renew(replica: &Replica) -> Result<(), String> {
     };
     let kept = replica
         .0
-        .node_credentials
+        .credentials
         .change(renewed, &replica.0.peers)
         .await;
     kept.map_err(|error| format!("the new certificate could not be stored: {error}"))?;
@@ -247,12 +246,8 @@ async fn renew(replica: &Replica) -> Result<(), String> {
 async fn certified(replica: &Replica, request: Vec<u8>) -> Result<Vec<u8>, String> {
     let me = replica.me().id;
     let leader = replica.leader();
-    let mut others: Vec<NodeId> = replica
-        .members()
-        .into_iter()
-        .map(|member| member.id)
-        .filter(|id| *id != me)
-        .collect();
+    let mut others: Vec<NodeId> = replica.members().iter().map(|it| it.id).collect();
+    others.retain(|id| *id != me);
     others.sort_by_key(|id| (leader != Some(*id), *id));
     if others.is_empty() {
         return sign_for(replica, me, &request).map_err(|status| status.message().to_owned());
@@ -276,7 +271,6 @@ async fn certified(replica: &Replica, request: Vec<u8>) -> Result<Vec<u8>, Strin
     Err(why)
 }
 
-/// Signs the request of a member.
 pub(crate) fn sign_for(replica: &Replica, node: NodeId, request: &[u8]) -> Result<Vec<u8>, Status> {
     if replica.members().iter().all(|member| member.id != node) {
         return Err(Status::permission_denied(format!(
@@ -298,7 +292,7 @@ async fn follow_rotation(replica: &Replica) -> Result<(), String> {
     };
     let rotation = query::rotation(&view).map_err(|e| e.0)?;
     drop(view);
-    let mine = replica.0.node_credentials.now();
+    let mine = replica.0.credentials.now();
     let authorities = trusted(&mine.authorities, known.ca_certificate, rotation.as_ref());
     if authorities != mine.authorities {
         let retired = authorities.len() < mine.authorities.len();
@@ -313,7 +307,7 @@ async fn follow_rotation(replica: &Replica) -> Result<(), String> {
         };
         let kept = replica
             .0
-            .node_credentials
+            .credentials
             .change(changed, &replica.0.peers)
             .await;
         kept.map_err(|error| format!("the new authority could not be stored: {error}"))?;
@@ -349,7 +343,7 @@ fn trusted(mine: &[Vec<u8>], current: Vec<u8>, rotation: Option<&Rotation>) -> V
 async fn report_progress(replica: &Replica, rotation: &Rotation) -> Result<(), String> {
     let me = replica.me().id;
     let is_me = |members: &[holdfast_ledger::Member]| members.iter().any(|m| m.id == me);
-    let mine = replica.0.node_credentials.now();
+    let mine = replica.0.credentials.now();
     let used = authority::is_issued_by(&mine.certificate, &rotation.certificate);
     let is_recorded = if used {
         !is_me(&rotation.not_using)

@@ -4,14 +4,14 @@
 //! If the new node were added first and the dead one removed later, the cluster would need three of four voters in
 //! between, and one of them is dead.
 //!
-//! A member whose disk is nearly full, or that has a bad link, can be replaced too. If it still answers, it leaves as any
-//! running node does, once the new node votes.
+//! A member whose disk is nearly full, or that has a bad link, can be replaced too. If it still answers, it leaves as
+//! any running node does, once the new node votes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use holdfast_ledger::{Member, query};
-use holdfast_mail::NodeId;
+use holdfast_ledger::{KvError, Member, query};
+use holdfast_mail::{Advised, NodeId};
 use openraft::ChangeMembers;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
@@ -19,7 +19,9 @@ use tokio::time::Instant;
 use super::promotion::promote_here;
 use super::removal::{remove_here, take_out};
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, may_spare, voters};
+use super::{
+    CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, may_spare, name_of, voter_sets, voters,
+};
 use crate::raft::types::RaftNode;
 use crate::{NodeReport, RaftMember, Replica, broken_links};
 
@@ -27,7 +29,6 @@ use crate::{NodeReport, RaftMember, Replica, broken_links};
 /// an operator can repeat the command right after the leader has died.
 const QUORUM_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How often the operator gets a progress report.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
 /// How often the leader checks whether another task has made the new node a voter.
@@ -71,7 +72,7 @@ pub async fn plan(replica: &Replica, dead: NodeId, new: NodeId) -> Result<Plan, 
     let status = replica
         .ask_what_it_lacks(new.0)
         .await
-        .map_err(MembershipError::Refused)?;
+        .map_err(MembershipError::refused)?;
     let all = replica.status().last_log.unwrap_or_default().index;
     let before = voters(replica);
     Ok(Plan {
@@ -147,12 +148,11 @@ async fn wait_for_quorum(replica: &Replica) -> Result<(), MembershipError> {
     let deadline = Instant::now() + QUORUM_TIME_MAX;
     while !replica.has_quorum() {
         if Instant::now() >= deadline {
-            return Err(MembershipError::Refused(
-                "there is no quorum, and without one no node can be replaced. What was \
-                 acknowledged is safe on the nodes' disks; nothing was changed\nfix: bring back a \
-                 node; if too many are lost for good: holdfast cluster recover"
-                    .into(),
-            ));
+            return Err(MembershipError::Refused(Advised::new(
+                "there is no quorum, and without one no node can be replaced. What was acknowledged is safe on the \
+                 nodes' disks; nothing was changed",
+                "bring back a node; if too many are lost for good: holdfast cluster recover",
+            )));
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
@@ -160,36 +160,30 @@ async fn wait_for_quorum(replica: &Replica) -> Result<(), MembershipError> {
 }
 
 /// Why the replacement is not allowed, as far as this node knows.
-async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), String> {
+async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Advised> {
     if dead == new {
-        return Err(format!(
-            "node {dead} cannot replace itself; nothing was changed\nfix: name the new node after --with"
+        return Err(Advised::new(
+            format!("node {dead} cannot replace itself; nothing was changed"),
+            "name the new node after --with",
         ));
     }
     let members = replica.members();
-    let name = |node: NodeId| {
-        let known = members.iter().find(|member| member.id == node);
-        known.map_or_else(|| format!("node {node}"), |member| member.name.clone())
-    };
     // A node that only simulates a failure in a drill comes back.
     replica.members_may_leave()?;
     for member in &members {
-        replica
-            .0
-            .peers
-            .addresses
-            .learn(member.id.0, &member.cluster_address);
+        replica.learn_address(member.id.0, &member.cluster_address);
     }
     if members.iter().all(|member| member.id != new) {
-        return Err(format!(
-            "node {new} is not a member; nothing was changed\nfix: on a member: holdfast cluster invite; on the new \
-             node: holdfast cluster join TOKEN"
+        return Err(Advised::new(
+            format!("node {new} is not a member; nothing was changed"),
+            "on a member: holdfast cluster invite; on the new node: holdfast cluster join TOKEN",
         ));
     }
     if let Err(why) = answers(replica, new).await {
-        let new = name(new);
-        return Err(format!(
-            "{new} does not answer ({why}); nothing was changed\nfix: start {new}, or name another node"
+        let new = name_of(replica, new);
+        return Err(Advised::new(
+            format!("{new} does not answer ({why}); nothing was changed"),
+            format!("start {new}, or name another node"),
         ));
     }
     if is_gone(replica, dead).map_err(|error| error.0)? {
@@ -202,10 +196,13 @@ async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Str
     if !has_bad_link
         && Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room())
     {
-        let dead = name(dead);
-        return Err(format!(
-            "{dead} answers and has disk space, so it is not lost; it was not removed\nfix: to take it out for good: \
-             holdfast cluster leave {dead}; for work on its machine: holdfast node drain {dead}"
+        let dead = name_of(replica, dead);
+        return Err(Advised::new(
+            format!("{dead} answers and has disk space, so it is not lost; it was not removed"),
+            format!(
+                "to take it out for good: holdfast cluster leave {dead}; for work on its machine: holdfast node drain \
+                 {dead}"
+            ),
         ));
     }
     will_talk(&reports, dead, new)?;
@@ -213,7 +210,7 @@ async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Str
 }
 
 /// Checks that no bad link keeps the voters after the replacement from being a quorum.
-fn will_talk(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), String> {
+fn will_talk(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), Advised> {
     let votes = |member: &RaftMember| member.id == new || member.voter && member.id != dead;
     let after = Vec::from_iter(Fitness::among(reports, votes).filter(|(it, _)| votes(&it.member)));
     let bad = Vec::from_iter(after.iter().filter_map(|(_, it)| match it.fault() {
@@ -222,9 +219,11 @@ fn will_talk(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), St
     }));
     let talking = after.iter().filter(|(_, it)| it.answers()).count() - bad.len();
     match bad.first() {
-        Some(link) if talking <= after.len() / 2 => Err(format!(
-            "{link}, so no quorum of the new voters would reach each other; nothing was changed\nfix: {}",
-            link.fix()
+        Some(link) if talking <= after.len() / 2 => Err(Advised::new(
+            format!(
+                "{link}, so no quorum of the new voters would reach each other; nothing was changed"
+            ),
+            link.fix(),
         )),
         _ => Ok(()),
     }
@@ -238,20 +237,13 @@ async fn answers(replica: &Replica, node: NodeId) -> Result<(), String> {
 }
 
 /// Whether the node is completely removed: from the voters and from the ledger.
-fn is_gone(replica: &Replica, node: NodeId) -> Result<bool, holdfast_ledger::KvError> {
+fn is_gone(replica: &Replica, node: NodeId) -> Result<bool, KvError> {
     let sits = voters(replica).contains(&node.0);
     Ok(!sits && query::is_removed(&replica.view(), node)?)
 }
 
 /// Whether the replacement was done before.
-///
-/// # Errors
-/// The rows cannot be read.
-pub fn is_done(
-    replica: &Replica,
-    dead: NodeId,
-    new: NodeId,
-) -> Result<bool, holdfast_ledger::KvError> {
+pub fn is_done(replica: &Replica, dead: NodeId, new: NodeId) -> Result<bool, KvError> {
     Ok(dead != new && voters(replica).contains(&new.0) && is_gone(replica, dead)?)
 }
 
@@ -285,16 +277,16 @@ fn majority<'a>(members: &'a [Member], voters: &BTreeSet<u64>) -> Option<&'a str
 struct Planned<'a>(&'a Replica, NodeId);
 
 impl<'a> Planned<'a> {
-    /// `None`: another task already does it.
+    /// `None`: another task is already running this replacement.
     fn begin(replica: &'a Replica, dead: NodeId, new: NodeId) -> Result<Option<Self>, NotDone> {
-        let mut replacing = replica.0.replacing.lock();
+        let mut replacing = replica.0.leading.replacing.lock();
         match replacing.get(&new.0) {
             None => {
                 replacing.insert(new.0, dead.0);
                 Ok(Some(Self(replica, new)))
             }
             Some(known) if *known == dead.0 => Ok(None),
-            Some(known) => Err(NotDone::Refused(format!(
+            Some(known) => Err(NotDone::refused(format!(
                 "node {new} is already replacing node {known}; nothing was changed"
             ))),
         }
@@ -303,7 +295,7 @@ impl<'a> Planned<'a> {
 
 impl Drop for Planned<'_> {
     fn drop(&mut self) {
-        self.0.0.replacing.lock().remove(&self.1.0);
+        self.0.0.leading.replacing.lock().remove(&self.1.0);
     }
 }
 
@@ -313,7 +305,7 @@ pub(crate) async fn admission(
     new: NodeId,
 ) -> (ChangeMembers<u64, RaftNode>, bool) {
     let add = ChangeMembers::AddVoterIds(BTreeSet::from([new.0]));
-    let dead = replica.0.replacing.lock().get(&new.0).copied();
+    let dead = replica.0.leading.replacing.lock().get(&new.0).copied();
     match dead {
         // The dead node may have come back while the new one fetched bodies for hours. Then both vote.
         Some(dead) if answers(replica, NodeId(dead)).await.is_err() => {
@@ -349,7 +341,7 @@ pub(crate) async fn replace_here(
         tokio::time::sleep(ASK_AGAIN).await;
     }
     must_lead(replica)?;
-    if is_gone(replica, dead).map_err(|error| NotDone::Refused(error.0))? {
+    if is_gone(replica, dead).map_err(|error| NotDone::refused(error.0))? {
         return Ok(());
     }
     refusal(replica, dead, new)
@@ -367,17 +359,10 @@ pub(crate) async fn replace_here(
 /// Finishes a joint change of the voters. If a leader dies between the two halves, the next leader does the second
 /// half.
 pub(crate) async fn finish_joint(replica: &Replica) {
-    let is_joint = {
-        use openraft::async_runtime::watch::WatchReceiver;
-        let metrics = replica.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let membership = metrics.membership_config.membership();
-        membership.get_joint_config().len() > 1
-    };
-    if !is_joint {
+    if voter_sets(replica).len() <= 1 {
         return;
     }
-    // Refused until the first half is committed. The next round tries again.
+    // openraft refuses this until the first half is committed. The next pass tries again.
     let change = ChangeMembers::AddVoterIds(BTreeSet::new());
     match replica.0.raft.change_membership(change, false).await {
         Ok(_) => tracing::info!("a change of the voters that broke off was finished"),
@@ -434,6 +419,7 @@ mod tests {
         assert!(
             with("2>3 4>2 4>3")
                 .unwrap_err()
+                .why
                 .starts_with("n2 cannot reach n3")
         );
     }

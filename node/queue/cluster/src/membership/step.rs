@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use holdfast_cluster_proto as wire;
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId, released};
 use tokio::time::{Instant, timeout_at};
 
 use super::leadership::hand_over_here;
@@ -14,11 +14,10 @@ use super::replace::replace_here;
 use super::{MembershipError, voters};
 use crate::handle::Replica;
 
-/// How long the leader may still work on a step after the time for it is over. It has limits of its own, and better
-/// errors.
+/// How long the leader may still work on a step after the time for it is over. The leader's own time-outs should strike
+/// first, because their errors say more.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
-/// A membership step that only the leader can do.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Step {
     Promote(NodeId),
@@ -33,21 +32,28 @@ pub(crate) enum Step {
 
 /// Why a step was not done on this node.
 pub(crate) enum NotDone {
-    Refused(String),
+    Refused(Advised),
     AskLeader(Option<u64>),
     /// No request was sent.
     NotAsked(String),
     /// The step may have begun, and can be requested again.
     NoAnswer(String),
     /// The step has begun, and must not be requested again.
-    InDoubt(String),
+    InDoubt(Advised),
+}
+
+impl NotDone {
+    pub(super) fn refused(why: impl Into<Advised>) -> Self {
+        Self::Refused(why.into())
+    }
 }
 
 impl From<MembershipError> for NotDone {
     fn from(error: MembershipError) -> Self {
         match error {
             MembershipError::InDoubt(why) => Self::InDoubt(why),
-            other => Self::Refused(other.to_string()),
+            MembershipError::Refused(why) => Self::Refused(why),
+            other => Self::refused(other.to_string()),
         }
     }
 }
@@ -117,13 +123,13 @@ pub(crate) async fn at_leader(
             }
         };
         if Instant::now() >= deadline && in_doubt {
-            return Err(MembershipError::InDoubt(format!(
-                "{why}; it may still be done, and nothing is lost\nfix: look at `holdfast cluster status` before \
-                 trying again"
+            return Err(MembershipError::InDoubt(Advised::new(
+                format!("{why}; it may still be done, and nothing is lost"),
+                "look at `holdfast cluster status` before trying again",
             )));
         }
         if Instant::now() >= deadline {
-            return Err(MembershipError::Refused(format!(
+            return Err(MembershipError::refused(format!(
                 "{why}; nothing was changed, try again when the cluster has a leader"
             )));
         }
@@ -142,47 +148,34 @@ async fn ask(replica: &Replica, step: Step, target: u64) -> Result<(), NotDone> 
     let mut client = replica.0.peers.members(target).ok_or_else(no_address)?;
     let envelope = replica.0.peers.envelope(target);
     let reply = match step {
-        Step::Promote(node) => {
-            client
-                .promote(wire::PromoteRequest {
-                    envelope,
-                    node_id: node.0,
-                })
-                .await
+        Step::Promote(NodeId(node_id)) => {
+            let request = wire::PromoteRequest { envelope, node_id };
+            client.promote(request).await
         }
-        Step::Remove(node) => {
-            client
-                .leave(wire::LeaveRequest {
-                    envelope,
-                    node_id: node.0,
-                })
-                .await
+        Step::Remove(NodeId(node_id)) => {
+            client.leave(wire::LeaveRequest { envelope, node_id }).await
         }
         Step::HandOver(to) => {
-            client
-                .hand_over(wire::LeaveRequest {
-                    envelope,
-                    node_id: to.map_or(0, |node| node.0),
-                })
-                .await
+            let node_id = to.map_or(0, |node| node.0);
+            let request = wire::LeaveRequest { envelope, node_id };
+            client.hand_over(request).await
         }
         Step::Replace { dead, new } => {
-            client
-                .replace(wire::ReplaceRequest {
-                    envelope,
-                    dead: dead.0,
-                    new: new.0,
-                })
-                .await
+            let request = wire::ReplaceRequest {
+                envelope,
+                dead: dead.0,
+                new: new.0,
+            };
+            client.replace(request).await
         }
     };
     match reply.map(tonic::Response::into_inner) {
         Ok(reply) => outcome(reply),
         Err(status) if status.code() == tonic::Code::PermissionDenied => {
-            Err(NotDone::Refused(status.message().into()))
+            Err(NotDone::Refused(released::advised(status.message())))
         }
         Err(status) if status.code() == tonic::Code::Unimplemented => {
-            Err(NotDone::Refused(format!(
+            Err(NotDone::refused(format!(
                 "node {target} leads and runs an older version that cannot do this; nothing was changed. Upgrade it first"
             )))
         }
@@ -200,41 +193,34 @@ fn outcome(reply: wire::MembershipReply) -> Result<(), NotDone> {
         (true, true) => Err(NotDone::NoAnswer(reply.refused)),
         (true, false) => Err(NotDone::AskLeader(leader)),
         (false, _) if reply.refused.is_empty() => Ok(()),
-        (false, true) => Err(NotDone::InDoubt(reply.refused)),
-        (false, false) => Err(NotDone::Refused(reply.refused)),
+        (false, true) => Err(NotDone::InDoubt(released::advised(&reply.refused))),
+        (false, false) => Err(NotDone::Refused(released::advised(&reply.refused))),
     }
 }
 
 /// The answer to another node that requested a step.
 pub(crate) fn reply(outcome: Result<(), NotDone>) -> wire::MembershipReply {
+    let mut reply = wire::MembershipReply::default();
     match outcome {
-        Ok(()) => wire::MembershipReply::default(),
-        Err(NotDone::Refused(refused)) => wire::MembershipReply {
-            refused,
-            ..wire::MembershipReply::default()
-        },
-        Err(NotDone::AskLeader(leader)) => wire::MembershipReply {
-            not_leader: true,
-            leader: leader.unwrap_or(0),
-            ..wire::MembershipReply::default()
-        },
-        Err(NotDone::InDoubt(refused)) => wire::MembershipReply {
-            refused,
-            in_doubt: true,
-            ..wire::MembershipReply::default()
-        },
-        Err(NotDone::NotAsked(_)) => wire::MembershipReply {
-            not_leader: true,
-            ..wire::MembershipReply::default()
-        },
+        Ok(()) => {}
+        Err(NotDone::Refused(why)) => reply.refused = why.text(),
+        Err(NotDone::AskLeader(leader)) => {
+            reply.not_leader = true;
+            reply.leader = leader.unwrap_or(0);
+        }
+        Err(NotDone::InDoubt(why)) => {
+            reply.refused = why.text();
+            reply.in_doubt = true;
+        }
+        Err(NotDone::NotAsked(_)) => reply.not_leader = true,
         // Versions that do not know `in_doubt` here look for the leader again too.
-        Err(NotDone::NoAnswer(refused)) => wire::MembershipReply {
-            refused,
-            not_leader: true,
-            in_doubt: true,
-            ..wire::MembershipReply::default()
-        },
+        Err(NotDone::NoAnswer(why)) => {
+            reply.refused = why;
+            reply.not_leader = true;
+            reply.in_doubt = true;
+        }
     }
+    reply
 }
 
 #[cfg(test)]
@@ -248,6 +234,7 @@ mod tests {
         let why = || "the leader changed".to_owned();
         let unfinished = requested(NotDone::NoAnswer(why()));
         assert!(matches!(unfinished, Err(NotDone::NoAnswer(reported)) if reported == why()));
+        let why = || Advised::new(why(), "try again");
         let begun = requested(NotDone::InDoubt(why()));
         assert!(matches!(begun, Err(NotDone::InDoubt(reported)) if reported == why()));
         let refused = requested(NotDone::Refused(why()));

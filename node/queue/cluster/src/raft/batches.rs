@@ -1,7 +1,8 @@
 //! Sends commands to the leader in batches.
 //!
-//! A batch begins when the last one is answered, or a moment after its start. Commands collect meanwhile, so a busy node
-//! causes one log entry and one reply for many messages, and no command waits for a round trip between regions.
+//! The next batch leaves when the previous one is answered, or `COLLECT_TIME_MAX` after that one left. Commands collect
+//! meanwhile, so a busy node causes one log entry and one reply for many messages, and no command waits for a round
+//! trip between regions.
 //!
 //! Nearly every command is safe to repeat: the ledger answers a repeated one as it answered the first.
 
@@ -71,11 +72,10 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
         let Ok(permit) = in_flight.clone().acquire_owned().await else {
             return;
         };
-        while next.len() < BATCH_COMMANDS_MAX {
-            match queue.try_recv() {
-                Ok(waiting) => next.push_back(waiting),
-                Err(_) => break,
-            }
+        while next.len() < BATCH_COMMANDS_MAX
+            && let Ok(waiting) = queue.try_recv()
+        {
+            next.push_back(waiting);
         }
         let mut batch = first_batch(&mut next);
         batch.retain(|waiting| {
@@ -89,7 +89,7 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
             carry(&replica, batch).await;
             drop(permit);
         });
-        // What is left here has not fitted into the batch.
+        // Commands that did not fit into the batch leave without a wait.
         if next.is_empty() {
             let _goes_on = tokio::time::timeout(COLLECT_TIME_MAX, carried).await;
         }
@@ -99,7 +99,8 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
 /// Takes the next commands that may share a batch.
 fn first_batch(next: &mut VecDeque<Waiting>) -> Vec<Waiting> {
     let mut batch: Vec<Waiting> = Vec::new();
-    let (mut commands, mut bytes) = (0, 0);
+    let mut commands = 0;
+    let mut bytes = 0;
     while let Some(waiting) = next.front() {
         commands += waiting.commands.len();
         bytes += waiting.bytes();
@@ -123,7 +124,7 @@ fn commands_of(batch: &[Waiting]) -> Vec<Bytes> {
 
 /// The result of one attempt.
 enum Try {
-    /// The replies, and the index of the entry. A leader up to level 6 names 0.
+    /// The replies, and the index of the entry. A leader up to feature level 6 sends 0 as the index.
     Done(Vec<Reply>, u64),
     /// Nothing entered a log.
     Not(String),
@@ -131,7 +132,7 @@ enum Try {
     Unknown(String),
 }
 
-/// Repeats a batch until it is answered or every caller has given up.
+/// Repeats a batch until it is answered or the deadline of every caller has passed.
 async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
     while !batch.is_empty() {
         let commands = commands_of(&batch);
@@ -242,21 +243,21 @@ async fn forward(replica: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try 
         batch: proposal.bytes.clone(),
     };
     use wire::propose_reply::Outcome;
-    match client
-        .propose(request)
-        .await
-        .map(tonic::Response::into_inner)
-        .map(|reply| reply.outcome.map(|outcome| (outcome, reply.index)))
-    {
-        Ok(Some((Outcome::Replies(bytes), index))) => match decode_replies(bytes) {
-            Some(replies) => Try::Done(replies, index),
+    let reply = match client.propose(request).await {
+        Ok(reply) => reply.into_inner(),
+        Err(status) => {
+            return Try::Unknown(format!("the leader does not answer: {}", status.message()));
+        }
+    };
+    match reply.outcome {
+        Some(Outcome::Replies(bytes)) => match decode_replies(bytes) {
+            Some(replies) => Try::Done(replies, reply.index),
             None => Try::Unknown("the leader's replies cannot be read".into()),
         },
-        Ok(Some((Outcome::NotLeader(_), _))) => Try::Not("leadership is moving".into()),
-        Ok(Some((Outcome::NotProposed(why), _))) => Try::Not(why),
-        Ok(Some((Outcome::Unknown(why), _))) => Try::Unknown(why),
-        Ok(None) => Try::Unknown("the leader's reply has no outcome".into()),
-        Err(status) => Try::Unknown(format!("the leader does not answer: {}", status.message())),
+        Some(Outcome::NotLeader(_)) => Try::Not("leadership is moving".into()),
+        Some(Outcome::NotProposed(why)) => Try::Not(why),
+        Some(Outcome::Unknown(why)) => Try::Unknown(why),
+        None => Try::Unknown("the leader's reply has no outcome".into()),
     }
 }
 
@@ -313,7 +314,7 @@ fn is_of_senders(command: &Command) -> bool {
     )
 }
 
-/// A mutant's answer before anything is committed.
+/// Answers before anything is committed. Only a mutant calls this: a deliberate fault that the tests must detect.
 fn lie(replica: &Arc<Inner>, proposal: Proposal) -> Try {
     let replies = proposal
         .batch

@@ -1,8 +1,8 @@
 //! The cluster's clock: the median of the voters' clocks.
 //!
-//! Logged time decides when mail expires and when a lease ends, and it never runs back. A single leader with a
-//! clock in the wrong year would return all queued mail to its senders. So every answer to a heartbeat has the time
-//! of the other node's clock, and a batch whose time is far from the median gets the median.
+//! *Logged time*, the time stamp in the log entries, decides when mail expires and when a lease ends, and it never runs
+//! back. A single leader with a clock in the wrong year would bounce all queued mail. So every answer to a heartbeat
+//! has the time of the other node's clock, and a batch whose time is far from the median gets the median.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -21,7 +21,6 @@ const SKEW_MAX_MS: u64 = 2_000;
 /// How long a reported clock counts.
 const KEPT: Duration = Duration::from_secs(60);
 
-/// The delay between two warnings about wrong clocks.
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The clocks of the other nodes.
@@ -46,12 +45,13 @@ impl Clock {
         if theirs.0 == 0 {
             return;
         }
-        self.lock().clocks.insert(node, (theirs, Instant::now()));
+        let mut reports = self.reports.lock();
+        reports.clocks.insert(node, (theirs, Instant::now()));
     }
 
     /// Records the logged time after an entry was applied.
     pub(crate) fn logged(&self, at: Timestamp) {
-        let mut reports = self.lock();
+        let mut reports = self.reports.lock();
         if reports.logged.is_none_or(|(last, _)| at > last) {
             reports.logged = Some((at, Instant::now()));
         }
@@ -60,20 +60,20 @@ impl Clock {
     /// The time according to the log: the last logged time, plus the time since it was applied here. Before the
     /// first entry, this is this node's clock.
     pub(crate) fn time(&self) -> Timestamp {
-        let logged = self.lock().logged;
+        let logged = self.reports.lock().logged;
         logged.map_or_else(now, |(at, since)| at.plus(since.elapsed()))
     }
 
     /// How far other clocks are ahead of this node's, milliseconds. Only clocks that were reported within the last
     /// minute count.
     pub(crate) fn others(&self) -> Vec<(NodeId, i64)> {
-        self.lock().ahead_of(now())
+        self.reports.lock().ahead_of(now())
     }
 
     /// Whether the clocks agree that it is later than in the log, because they were set forward.
     pub(crate) fn is_ahead_of_the_log(&self) -> bool {
         let own = now();
-        let reports = self.lock();
+        let reports = self.reports.lock();
         let expected = reports.expected(own);
         expected.is_some_and(|expected| {
             reports.agreed(own).0 > shifted(own, expected).0.saturating_add(SKEW_MAX_MS)
@@ -82,11 +82,11 @@ impl Clock {
 
     /// The time to log instead of `stamp` from `node`, if `stamp` is far off.
     ///
-    /// If the clocks were ahead and were set back, the log is later than they are, and it never runs back. It must
-    /// not stop either until they have caught up, because leases and sessions would not end. So it runs at half
-    /// speed.
+    /// If the clocks were ahead and were set back, the log is later than they are, and it never runs back. Logged time
+    /// must not stop either until the clocks have caught up, because leases and sessions would not end. So it runs at
+    /// half speed.
     pub(crate) fn correction(&self, stamp: Timestamp, node: NodeId) -> Option<Timestamp> {
-        let mut reports = self.lock();
+        let mut reports = self.reports.lock();
         let agreed = reports.agreed(now());
         if let Some((logged, since)) = reports.logged
             && logged.0 > agreed.0.saturating_add(SKEW_MAX_MS)
@@ -107,10 +107,6 @@ impl Clock {
             );
         }
         Some(agreed)
-    }
-
-    fn lock(&self) -> parking_lot::MutexGuard<'_, Reports> {
-        self.reports.lock()
     }
 }
 
@@ -144,7 +140,6 @@ impl Reports {
 /// How far this process's clock is ahead of the machine's clock, milliseconds. Only sandboxes and tests set it.
 static AHEAD_MS: AtomicI64 = AtomicI64::new(0);
 
-/// How often a sandbox's file is read.
 const READ_EVERY: Duration = Duration::from_millis(200);
 
 /// This node's own clock.
@@ -156,9 +151,6 @@ pub fn now() -> Timestamp {
 
 /// Moves this process's clock by the milliseconds in `file`, so that days can pass in a sandbox. The file is read
 /// before this returns, and again while the process runs. A missing file changes nothing.
-///
-/// # Errors
-/// The file cannot be read, or does not contain a number.
 pub fn follow(file: PathBuf) -> io::Result<()> {
     set(&file)?;
     tokio::spawn(async move {
@@ -173,9 +165,6 @@ pub fn follow(file: PathBuf) -> io::Result<()> {
 }
 
 /// Moves this process's clock by the milliseconds in `file`, once.
-///
-/// # Errors
-/// See [`follow`].
 pub fn set(file: &Path) -> io::Result<()> {
     let text = match std::fs::read_to_string(file) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),

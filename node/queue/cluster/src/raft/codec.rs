@@ -87,7 +87,7 @@ pub(crate) fn some_vote(from: Option<&wire::Vote>) -> Result<Vote, Undecodable> 
         .ok_or_else(|| Undecodable::new("a vote", "it is missing"))
 }
 
-/// Without the envelope, and not marked as a pre-vote.
+/// The caller adds the envelope and the flag for a pre-vote.
 pub(crate) fn vote_request_to_wire(rpc: &VoteRequest<Types>) -> wire::VoteRequest {
     wire::VoteRequest {
         vote: Some(vote_to_wire(&rpc.vote)),
@@ -100,8 +100,8 @@ pub(crate) fn vote_request_to_wire(rpc: &VoteRequest<Types>) -> wire::VoteReques
 
 /// A request for the vote of a node whose own vote is `own`.
 ///
-/// A node up to level 6 says that a leader has asked it to take over, but not which. That leader had the term before the
-/// candidate's, so the request counts against the lease of no other one.
+/// A node up to level 6 says that a leader has asked it to take over, but not which. That leader had the term before
+/// the candidate's, so the request overrides the lease of that leader only.
 pub(crate) fn vote_request(
     from: &wire::VoteRequest,
     own: Vote,

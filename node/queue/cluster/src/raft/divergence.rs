@@ -1,8 +1,8 @@
 //! Stops a node whose leader has another history.
 //!
-//! Raft promises that a leader has every committed entry, so openraft does not compare them. Disks that are set back
-//! break that promise. This node may then have the only copy of acknowledged mail, and following the leader would
-//! destroy it. So the node ends, and a file keeps it from starting again.
+//! Raft promises that a leader has every committed entry, so openraft does not compare them. Disks that are restored
+//! from an older snapshot break that promise. This node may then have the only copy of acknowledged mail, and following
+//! the leader would destroy it. So the node ends, and a file keeps it from starting again.
 
 use std::cmp::Ordering;
 use std::fs::{self, File};
@@ -52,8 +52,8 @@ pub(crate) fn check(
     let Some(theirs) = ids.into_iter().find(|id| contradict(*id, applied)) else {
         return Ok(());
     };
-    // A deposed leader may have other entries, and openraft refuses them. The vote is read after `applied`, and not from
-    // the metrics, so that it is never the older of the two.
+    // A deposed leader may have other entries, and openraft refuses them. The vote is read after `applied`, and not
+    // from the metrics, so that it is never the older of the two.
     let own = log_storage::stored_vote(&replica.store).map_err(broken)?;
     let is_accepted = Some(vote) >= own && vote.leader_id >= applied.leader_id;
     if !is_accepted || mutant("applied-entries-are-not-compared") {

@@ -1,7 +1,7 @@
 //! Takes a leader's entries and heartbeats: first the gate, then openraft, then the reply.
 //!
-//! The requests of a stream wait for their bodies together, and reach openraft in their order. The next one does not wait
-//! for the flush of the one before.
+//! The requests of a stream wait for their bodies together, and reach openraft in their order. The next one does not
+//! wait for the flush of the one before.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ struct Passed {
     pending: Pending,
 }
 
-/// What is needed of a request when openraft has answered it.
+/// The parts of a request that are needed for the reply, after openraft has handled it.
 struct Pending {
     has_entries: bool,
     no_room: bool,
@@ -66,7 +66,7 @@ pub(crate) fn append_all(
     stream::try_unfold(state, |mut state| async move {
         let (replica, results, pending) = &mut state;
         let result = results.next().await;
-        // Without a result, only the reason for the end may be left.
+        // If openraft has no more results, the channel may still have the error that ended the requests.
         let pending = pending.try_recv().ok().transpose()?;
         let Some((result, pending)) = result.zip(pending) else {
             return Ok(None);
@@ -76,7 +76,7 @@ pub(crate) fn append_all(
     })
 }
 
-/// If each request began to fetch its bodies after the one before, a full window would take as many round trips.
+/// Lets the requests wait at the gate concurrently. One after the other, each would cost a round trip for its bodies.
 fn admit_in_order(
     replica: Arc<Inner>,
     requests: impl Stream<Item = Result<Append, Status>> + Send,
@@ -138,7 +138,8 @@ fn decode(replica: &Inner, (request, leader): Append) -> Result<Passed, Status> 
 
 async fn pass_gate(replica: &Inner, append: Append) -> Result<Passed, Status> {
     let request = decode(replica, append)?;
-    let (leader, entries) = (request.leader, &request.rpc.entries);
+    let leader = request.leader;
+    let entries = &request.rpc.entries;
     if entries.is_empty() {
         return Ok(request);
     }

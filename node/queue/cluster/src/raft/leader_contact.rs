@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 
 #[derive(Default)]
@@ -26,27 +26,27 @@ struct Contact {
 impl LeaderContact {
     /// Records that entries or a heartbeat have arrived from `leader`.
     pub(crate) fn arrived(&self, leader: u64) {
-        self.lock().arrived.insert(leader, Instant::now());
+        self.0.lock().arrived.insert(leader, Instant::now());
     }
 
     /// Records a leader's last commit. openraft learns of it later, if the request has to wait for bodies.
     pub(crate) fn announce_commit(&self, index: u64) {
-        let mut contact = self.lock();
+        let mut contact = self.0.lock();
         contact.announced_commit = contact.announced_commit.max(index);
     }
 
     pub(crate) fn announced_commit(&self) -> u64 {
-        self.lock().announced_commit
+        self.0.lock().announced_commit
     }
 
     /// Records that openraft has accepted entries or a heartbeat.
     pub(crate) fn accepted(&self) {
-        self.lock().accepted = Some(Instant::now());
+        self.0.lock().accepted = Some(Instant::now());
     }
 
     /// Whether openraft has accepted entries or a heartbeat within this time.
     pub(crate) fn is_younger_than(&self, age: Duration) -> bool {
-        let accepted = self.lock().accepted;
+        let accepted = self.0.lock().accepted;
         accepted.is_some_and(|at| at.elapsed() < age)
     }
 
@@ -64,12 +64,8 @@ impl LeaderContact {
 
     /// When `leader` last sent something, if that was within this time.
     fn heard(&self, leader: u64, within: Duration) -> Option<Instant> {
-        let arrived = self.lock().arrived.get(&leader).copied();
+        let arrived = self.0.lock().arrived.get(&leader).copied();
         arrived.filter(|at| at.elapsed() < within)
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Contact> {
-        self.0.lock()
     }
 }
 

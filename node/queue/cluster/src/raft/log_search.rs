@@ -1,8 +1,8 @@
 //! Shortens openraft's search for the end of a follower's log, where the follower gives no hints.
 //!
 //! A new leader first assumes that a follower has all entries. If not, the follower's hint says where its log ends. A
-//! node up to level 6 gives none. Then openraft sends a few entries from the middle of the log, then from the middle of
-//! the rest, and so on: a dozen round trips for a long log, while no node accepts mail.
+//! node up to feature level 6 gives none. Then openraft sends a few entries from the middle of the log, then from the
+//! middle of the rest, and so on: a dozen round trips for a long log, while no node accepts mail.
 //!
 //! The follower's first success says how far it has applied the log. All nodes have the same committed entries, so the
 //! follower has everything up to there. Therefore this node answers the next requests of the search itself. The search
@@ -51,7 +51,9 @@ mod tests {
     /// The number of requests that the follower gets until the leader knows the end of its log. openraft searches in
     /// this way (`progress/entry/mod.rs`).
     fn requests(log: u64, applied: u64) -> u64 {
-        let (mut search, mut matching, mut sent) = (LogSearch::default(), 0, 0);
+        let mut search = LogSearch::default();
+        let mut matching = 0;
+        let mut sent = 0;
         while matching < log {
             let begin = matching + (log - matching) / 16 * 8;
             let last = (begin + 8).min(log);

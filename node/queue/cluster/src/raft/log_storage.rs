@@ -65,12 +65,13 @@ pub(crate) fn entries_from(store: &Store, first: u64) -> impl Iterator<Item = io
 }
 
 pub(super) fn stored_vote(store: &Store) -> io::Result<Option<Vote>> {
-    let Some(bytes) = store.meta(VOTE)? else {
-        return Ok(None);
-    };
-    let vote = wire::Vote::decode(&bytes[..])
-        .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
-    Ok(Some(codec::vote(&vote)))
+    let vote = store.meta(VOTE)?.map(|it| wire::Vote::decode(&it[..]));
+    Ok(vote.transpose()?.as_ref().map(codec::vote))
+}
+
+pub(super) fn stored_log_id(store: &Store, key: &[u8]) -> io::Result<Option<LogId>> {
+    let id = store.meta(key)?.map(|it| wire::LogId::decode(&it[..]));
+    Ok(id.transpose()?.as_ref().map(codec::log_id))
 }
 
 /// The decoded end of the log. Its indexes have no gap.
@@ -88,13 +89,9 @@ impl LogStorage {
         }
     }
 
-    fn recent(&self) -> parking_lot::MutexGuard<'_, RecentEntries> {
-        self.recent.lock()
-    }
-
     /// The entries `start..end`, up to `bytes_max` bytes, but at least one entry if there is one.
     fn read(&self, start: u64, end: u64, bytes_max: usize) -> io::Result<Vec<Entry>> {
-        if let Some(entries) = self.recent().read(start, end, bytes_max) {
+        if let Some(entries) = self.recent.lock().read(start, end, bytes_max) {
             return Ok(entries);
         }
         self.store
@@ -102,15 +99,6 @@ impl LogStorage {
             .into_iter()
             .map(|(_, bytes)| Ok(codec::entry(Bytes::from(bytes))?))
             .collect()
-    }
-
-    fn meta_log_id(&self, key: &[u8]) -> io::Result<Option<LogId>> {
-        let Some(bytes) = self.store.meta(key)? else {
-            return Ok(None);
-        };
-        let id = wire::LogId::decode(&bytes[..])
-            .map_err(|e| io::Error::new(io::ErrorKind::InvalidData, e))?;
-        Ok(Some(codec::log_id(&id)))
     }
 }
 
@@ -150,26 +138,20 @@ impl RecentEntries {
     }
 
     fn truncate_after(&mut self, last: Option<u64>) {
-        while self
-            .entries
-            .back()
-            .is_some_and(|(e, _)| last.is_none_or(|l| e.log_id.index > l))
+        while let Some((entry, len)) = self.entries.back()
+            && Some(entry.log_id.index) > last
         {
-            if let Some((_, len)) = self.entries.pop_back() {
-                self.bytes -= len;
-            }
+            self.bytes -= len;
+            self.entries.pop_back();
         }
     }
 
     fn purge(&mut self, upto: u64) {
-        while self
-            .entries
-            .front()
-            .is_some_and(|(e, _)| e.log_id.index <= upto)
+        while let Some((entry, len)) = self.entries.front()
+            && entry.log_id.index <= upto
         {
-            if let Some((_, len)) = self.entries.pop_front() {
-                self.bytes -= len;
-            }
+            self.bytes -= len;
+            self.entries.pop_front();
         }
     }
 }
@@ -193,27 +175,23 @@ impl RaftLogReader<Types> for LogStorage {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> Result<Vec<Entry>, io::Error> {
+    ) -> io::Result<Vec<Entry>> {
         let (start, end) = bounds(&range);
         self.read(start, end, usize::MAX)
     }
 
-    async fn read_vote(&mut self) -> Result<Option<VoteOf<Types>>, io::Error> {
+    async fn read_vote(&mut self) -> io::Result<Option<VoteOf<Types>>> {
         stored_vote(&self.store)
     }
 
-    async fn limited_get_log_entries(
-        &mut self,
-        start: u64,
-        end: u64,
-    ) -> Result<Vec<Entry>, io::Error> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         self.read(start, end, REPLICATE_BYTES_MAX)
     }
 
     async fn entries_stream<RB>(
         &mut self,
         range: RB,
-    ) -> impl Stream<Item = Result<Entry, io::Error>> + OptionalSend
+    ) -> impl Stream<Item = io::Result<Entry>> + OptionalSend
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
@@ -260,8 +238,8 @@ impl RaftLogReader<Types> for LogStorage {
 impl RaftLogStorage<Types> for LogStorage {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
-        let purged = self.meta_log_id(PURGED)?;
+    async fn get_log_state(&mut self) -> io::Result<LogState<Types>> {
+        let purged = stored_log_id(&self.store, PURGED)?;
         let last = match self.store.log_bounds()? {
             Some((_, last)) => self
                 .read(last, last + 1, usize::MAX)?
@@ -281,32 +259,28 @@ impl RaftLogStorage<Types> for LogStorage {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), io::Error> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let bytes = codec::vote_to_wire(vote).encode_to_vec();
         self.store.put_meta_durable(VOTE, &bytes).await
     }
 
-    async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> Result<(), io::Error> {
-        let bytes = committed
-            .as_ref()
-            .map(|id| codec::log_id_to_wire(id).encode_to_vec());
-        match bytes {
-            Some(bytes) => self.store.put_meta(COMMITTED, &bytes),
-            None => Ok(()),
-        }
+    async fn save_committed(&mut self, committed: Option<LogIdOf<Types>>) -> io::Result<()> {
+        let Some(id) = committed else { return Ok(()) };
+        let bytes = codec::log_id_to_wire(&id).encode_to_vec();
+        self.store.put_meta(COMMITTED, &bytes)
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogIdOf<Types>>, io::Error> {
-        self.meta_log_id(COMMITTED)
+    async fn read_committed(&mut self) -> io::Result<Option<LogIdOf<Types>>> {
+        stored_log_id(&self.store, COMMITTED)
     }
 
-    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> Result<(), io::Error>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<Types>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let mut rows = Vec::new();
-        let mut recent = self.recent();
+        let mut recent = self.recent.lock();
         for entry in entries {
             let bytes = codec::entry_to_bytes(&entry);
             let len = bytes.len();
@@ -318,14 +292,14 @@ impl RaftLogStorage<Types> for LogStorage {
             .append(rows, move |result| callback.io_completed(result))
     }
 
-    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> Result<(), io::Error> {
+    async fn truncate_after(&mut self, last: Option<LogIdOf<Types>>) -> io::Result<()> {
         let last = last.map(|id| id.index);
-        self.recent().truncate_after(last);
+        self.recent.lock().truncate_after(last);
         self.store.truncate_after(last)
     }
 
-    async fn purge(&mut self, upto: LogIdOf<Types>) -> Result<(), io::Error> {
-        self.recent().purge(upto.index);
+    async fn purge(&mut self, upto: LogIdOf<Types>) -> io::Result<()> {
+        self.recent.lock().purge(upto.index);
         self.store
             .put_meta(PURGED, &codec::log_id_to_wire(&upto).encode_to_vec())?;
         self.store.purge(upto.index)

@@ -40,6 +40,7 @@ pub(super) const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
 type Client = wire::raft_client::RaftClient<tonic::transport::Channel>;
 
 /// Creates connections for openraft.
+#[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
     pub(crate) disk_space: Arc<DiskSpace>,
@@ -50,16 +51,12 @@ pub(crate) struct Network {
 
 /// openraft's connection to one peer for one purpose.
 pub(crate) struct Connection {
-    peers: Arc<Peers>,
-    disk_space: Arc<DiskSpace>,
-    stall: Arc<Stall>,
-    silence: Arc<Silence>,
-    incidents: Arc<Incidents>,
+    network: Network,
     target: u64,
     name: String,
     purpose: Purpose,
     search: LogSearch,
-    /// The last entry that the follower has reported.
+    /// The last entry that the follower has acknowledged.
     stored: Option<u64>,
     /// The last request was a success, and the follower takes streams.
     may_stream: bool,
@@ -74,8 +71,8 @@ pub(super) struct Span {
 
 impl Span {
     pub(super) fn of(rpc: &AppendEntriesRequest<Types>) -> Self {
-        let (prev, last) = (rpc.prev_log_id, rpc.entries.last());
-        let last = last.map(|entry| entry.log_id).or(prev);
+        let prev = rpc.prev_log_id;
+        let last = rpc.entries.last().map(|entry| entry.log_id).or(prev);
         Self { prev, last }
     }
 }
@@ -86,11 +83,7 @@ impl Network {
             .addresses
             .learn_from_raft(target, &raft_node.cluster_address);
         Connection {
-            peers: self.peers.clone(),
-            disk_space: self.disk_space.clone(),
-            stall: self.stall.clone(),
-            silence: self.silence.clone(),
-            incidents: self.incidents.clone(),
+            network: self.clone(),
             target,
             name: raft_node.name.clone(),
             purpose,
@@ -123,7 +116,8 @@ impl Connection {
     }
 
     fn client_for(&self, purpose: Purpose) -> Result<Client, RPCError<Types>> {
-        self.peers.raft(self.target, purpose).ok_or_else(|| {
+        let client = self.network.peers.raft(self.target, purpose);
+        client.ok_or_else(|| {
             RPCError::Unreachable(Unreachable::from_string(format!(
                 "the address of node {} is not known yet",
                 self.target
@@ -132,7 +126,7 @@ impl Connection {
     }
 
     pub(super) fn may_send(&self) -> Result<(), Status> {
-        if self.silence.is_on() {
+        if self.network.silence.is_on() {
             Err(Status::unavailable(
                 "this leader is silent, because its links are bad",
             ))
@@ -151,14 +145,14 @@ impl Connection {
             failpoint::reach("before-send");
         }
         wire::AppendRequest {
-            envelope: self.peers.envelope(self.target),
+            envelope: self.network.peers.envelope(self.target),
             vote: Some(codec::vote_to_wire(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(codec::log_id_to_wire),
             entries: rpc.entries.iter().map(codec::entry_to_bytes).collect(),
             leader_commit: rpc.leader_commit.as_ref().map(codec::log_id_to_wire),
-            no_room: self.disk_space.check_quorum(),
-            room: self.disk_space.check_room(),
-            stalled: self.stall.is_on(),
+            no_room: self.network.disk_space.check_quorum(),
+            room: self.network.disk_space.check_room(),
+            stalled: self.network.stall.is_on(),
         }
     }
 
@@ -169,11 +163,10 @@ impl Connection {
         heartbeat_time_max: Duration,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         self.may_send().map_err(|status| self.failed(&status))?;
-        // What the follower once said of its log is no longer true. The heartbeats' connection may have found that out.
-        if self
-            .incidents
-            .has(wire::IncidentKind::NodeSetBack, self.target)
-        {
+        // The follower has lost entries, so its earlier report is no longer true. The connection for heartbeats may
+        // have noticed that first.
+        let incidents = &self.network.incidents;
+        if incidents.has(wire::IncidentKind::NodeSetBack, self.target) {
             self.search = LogSearch::Over;
         }
         let span = Span::of(&rpc);
@@ -182,24 +175,28 @@ impl Connection {
             Some(_) => APPEND_TIME_MAX,
             None => heartbeat_time_max,
         };
-        let (request, mut client) = (self.request(&rpc), self.client()?);
+        let request = self.request(&rpc);
+        let mut client = self.client()?;
         match within(limit, request, |request| client.append(request)).await {
             Ok(reply) => self.result(span, reply),
             Err(status) => Err(self.failed(&status)),
         }
     }
 
-    /// What the reply to a request means.
+    /// Records the follower's clock and disk space from its reply, and converts the reply for openraft.
     pub(super) fn result(
         &mut self,
         span: Span,
         reply: wire::AppendReply,
     ) -> Result<AppendResult<Types>, RPCError<Types>> {
         use wire::append_reply::Outcome;
-        let clock = &self.peers.clock;
+        let clock = &self.network.peers.clock;
         clock.record(self.target, Timestamp(reply.clock_ms));
-        let (is_low, room) = (reply.disk_low, reply.room);
-        self.disk_space.record(self.target, Report { is_low, room });
+        let disk = Report {
+            is_low: reply.disk_low,
+            room: reply.room,
+        };
+        self.network.disk_space.record(self.target, disk);
         self.may_stream = reply.takes_streams && matches!(reply.outcome, Some(Outcome::Success(_)));
         let stored = match (reply.outcome, span.prev) {
             (Some(Outcome::Success(_)), _) => {
@@ -232,7 +229,8 @@ impl Connection {
         let named = (self.purpose == Purpose::Pulse).then_some(prev);
         if let Some(stored) = self.stored.take_if(|stored| prev <= *stored).max(named) {
             let end = hint.and_then(|it| it.log_ids.last()).map(|id| id.index);
-            self.incidents
+            self.network
+                .incidents
                 .set_back(self.target, &self.name, end, stored);
         }
     }
@@ -343,13 +341,9 @@ impl RaftNetworkV2<Types> for Connection {
             SnapshotData::Received(_) => Ok(Vec::new()),
         };
         let head = wire::SnapshotPart {
-            envelope: self.peers.envelope(self.target),
+            envelope: self.network.peers.envelope(self.target),
             vote: Some(codec::vote_to_wire(&vote)),
-            last: snapshot
-                .meta
-                .last_log_id
-                .as_ref()
-                .map(codec::log_id_to_wire),
+            last: last.as_ref().map(codec::log_id_to_wire),
             membership: Some(codec::stored_membership_to_wire(
                 &snapshot.meta.last_membership,
             )),
@@ -376,7 +370,7 @@ impl RaftNetworkV2<Types> for Connection {
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<Types>, RPCError<Types>> {
         let request = wire::TransferRequest {
-            envelope: self.peers.envelope(self.target),
+            envelope: self.network.peers.envelope(self.target),
             from_leader: Some(codec::vote_to_wire(rpc.from_leader())),
             to_node: *rpc.to_node_id(),
             last: rpc.last_log_id().map(codec::log_id_to_wire),
@@ -404,7 +398,7 @@ impl Connection {
         pre_vote: bool,
     ) -> Result<VoteResponse<Types>, RPCError<Types>> {
         let request = wire::VoteRequest {
-            envelope: self.peers.envelope(self.target),
+            envelope: self.network.peers.envelope(self.target),
             pre_vote,
             ..codec::vote_request_to_wire(&rpc)
         };

@@ -28,17 +28,18 @@ pub(super) type Results<'a> = BoxStream<'a, Result<AppendResult<Types>, RPCError
 
 struct Pipeline<'a, S> {
     connection: &'a mut Connection,
-    /// Only this task reads it. It may hold a lock of openraft, which would stay taken if HTTP/2 kept a broken stream.
+    /// Only this task reads the input. The input may hold a lock of openraft, which would stay taken if HTTP/2 kept a
+    /// broken stream.
     input: Option<S>,
     requests: mpsc::UnboundedSender<wire::AppendRequest>,
     replies: BoxStream<'static, Result<wire::AppendReply, Status>>,
     /// The requests without a reply, each with its bytes.
     window: VecDeque<(Span, usize)>,
-    /// Since when the oldest of them is the oldest.
+    /// When the time-out of the oldest request in the window began.
     since: Instant,
 }
 
-/// The results of all requests, up to the first that is no success.
+/// The results of all requests, up to the first that fails.
 pub(super) fn send<S>(connection: &mut Connection, input: S) -> Result<Results<'_>, RPCError<Types>>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Send + Unpin + 'static,

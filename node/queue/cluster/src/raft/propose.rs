@@ -42,7 +42,7 @@ pub(crate) struct Waiting {
     /// Whether the command needs a batch of its own.
     pub(super) alone: bool,
     pub(super) deadline: Instant,
-    /// QUEUED until a batch takes the command. WITHDRAWN if the caller gave up before.
+    /// QUEUED until a batch takes the command. WITHDRAWN if the caller stopped waiting before that.
     pub(super) stage: Arc<AtomicU8>,
     pub(super) reply: oneshot::Sender<Result<Vec<Reply>, ProposeError>>,
     /// An attempt ended, and it is unknown whether the command entered a log.
@@ -122,7 +122,7 @@ impl Waiting {
             Reply::Refused(why) if self.ambiguous && self.repeat == Repeat::SafeIfAccepted => Err(
                 ProposeError::Unknown(format!("{why}, and an earlier try may be committed yet")),
             ),
-            // Without a doubt, the ledger has given the answer to the first message, and never accepts this one.
+            // Only this form of `Equal` is undecided. With the other, the ledger never accepts this message.
             Reply::Equal {
                 client_may_be_gone: true,
                 ..
@@ -192,7 +192,8 @@ pub(super) mod tests {
     #[tokio::test]
     async fn a_repeated_message_gets_the_answer_to_the_first_one_also_after_a_try_in_doubt() {
         let mut message = waiting(&long(1));
-        (message.repeat, message.ambiguous) = (Repeat::SafeIfAccepted, true);
+        message.repeat = Repeat::SafeIfAccepted;
+        message.ambiguous = true;
         let equal = |client_may_be_gone| Reply::Equal {
             message: MessageId(7),
             client_may_be_gone,

@@ -22,7 +22,6 @@ use prost::Message;
 use super::codec;
 use crate::raft::types::SnapshotMeta;
 
-/// The folder for snapshots in a data directory.
 const FOLDER: &str = "snapshots";
 
 const MAGIC: &[u8; 8] = b"HFSNAP1\n";
@@ -33,13 +32,12 @@ const ROW_BYTES_MAX: u32 = 64 << 20;
 /// The size at which a piece of a snapshot ends, bytes.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// One row of the state.
 pub(crate) type Row = (Vec<u8>, Vec<u8>);
 
 /// Durably deletes the snapshot files in a data directory.
 ///
-/// Older versions keep a file, and take it for the state at which their log begins. So it must be gone before this
-/// version shortens the log. Without the file, they make a new one when they start.
+/// Older versions keep a file, and take it for the state at which their log begins. So that file must be gone before
+/// this version shortens the log. Without the file, they make a new one when they start.
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(data_dir.join(FOLDER)) {
         Ok(()) => File::open(data_dir)?.sync_all(),
@@ -81,7 +79,7 @@ pub(crate) fn pieces<R: Iterator<Item = io::Result<Row>>>(
         ..wire::SnapshotPart::default()
     });
     let mut hasher = blake3::Hasher::new();
-    // Returns whether the piece is the last one.
+    // `fill` returns whether the piece is the last one.
     let mut fill = move |piece: &mut Vec<u8>| -> io::Result<bool> {
         if let Some(head) = head.take() {
             piece.extend(MAGIC);

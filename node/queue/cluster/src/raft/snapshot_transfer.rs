@@ -23,7 +23,7 @@ pub(crate) enum SnapshotData {
 }
 
 impl SnapshotData {
-    /// This and the iterator block.
+    /// This function and its iterator block on the disk.
     pub(super) fn rows(self) -> Box<dyn Iterator<Item = io::Result<Row>> + Send> {
         match self {
             Self::Own(view) => Box::new(view.rows()),
@@ -35,7 +35,8 @@ impl SnapshotData {
     }
 }
 
-/// The parts after the first one. If a read fails, they end early, and the receiver notices the missing end.
+/// The parts with the rows, which follow the part with the metadata. If a read fails, they end early, and the receiver
+/// notices the missing end.
 pub(super) fn parts(
     Snapshot { meta, snapshot }: Snapshot,
 ) -> impl Stream<Item = wire::SnapshotPart> {
@@ -56,7 +57,7 @@ pub(super) fn parts(
     })
 }
 
-/// Writes the parts after the first one to a file. It needs no sync, because it is of no use after a crash.
+/// Writes the parts with the rows to a file. The file needs no sync, because it is of no use after a crash.
 pub(crate) async fn receive(
     snapshots: &Snapshots,
     from: u64,
@@ -68,7 +69,8 @@ pub(crate) async fn receive(
     let created = blocking(move || snapshots.new_file(&name)).await;
     let file = created.flatten().map_err(broken)?;
     while let Some(part) = parts.next().await {
-        let (file, data) = (file.clone(), part?.data);
+        let file = file.clone();
+        let data = part?.data;
         let written = blocking(move || file.append(&data)).await;
         written.flatten().map_err(broken)?;
     }

@@ -1,5 +1,5 @@
-//! Whether entries commit. Heartbeats do not show that: a follower answers them also while its gate holds entries back,
-//! or while its disk does not flush them.
+//! Detects that entries do not commit. Heartbeats do not show that: a follower answers them even while its gate holds
+//! entries back, or while its disk does not flush them.
 //!
 //! The leader watches whether the voters that answer store its entries, and tells the followers. It needs no entry of
 //! its own for that, so a cluster without mail is judged too.
@@ -20,7 +20,7 @@ const COMMIT_TIME_MAX: Duration = Duration::from_secs(5);
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// The leader's judgement.
+/// Whether the log is stalled, as the leader has last said.
 #[derive(Debug, Default)]
 pub(crate) struct Stall(AtomicBool);
 
@@ -29,21 +29,21 @@ impl Stall {
         self.0.load(Ordering::Relaxed)
     }
 
-    /// Returns the value before.
+    /// Returns the previous value.
     pub(crate) fn set(&self, is_on: bool) -> bool {
         self.0.swap(is_on, Ordering::Relaxed)
     }
 }
 
 impl Replica {
-    /// Whether there is a quorum, and entries do not commit all the same.
+    /// Whether entries do not commit although there is a quorum.
     #[must_use]
     pub fn is_stalled(&self) -> bool {
         self.0.stall.is_on() && self.has_quorum() && !mutant("heartbeats-mean-health")
     }
 }
 
-/// Judges while this node is the leader.
+/// Watches for a stall while this node is the leader.
 pub(crate) async fn watch(replica: Replica) {
     // An entry that was not committed yet, and since when it is in the log at least.
     let mut awaited: Option<(u64, Instant)> = None;
@@ -74,7 +74,8 @@ fn progress(replica: &Replica) -> Option<(u64, u64)> {
     let silence_max = replica.0.profile.leader_silence_max();
     let metrics = replica.0.raft.metrics();
     let metrics = metrics.borrow_watched();
-    let (matched, heard) = (metrics.replication.as_ref()?, metrics.heartbeat.as_ref()?);
+    let matched = metrics.replication.as_ref()?;
+    let heard = metrics.heartbeat.as_ref()?;
     let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
     let stored_by = |voter: &u64| {
         let heard = heard.get(voter).and_then(Option::as_ref);

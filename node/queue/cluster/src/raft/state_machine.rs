@@ -22,7 +22,7 @@ use prost::Message;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::{clock, codec, divergence};
+use super::{clock, codec, divergence, log_storage};
 use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
@@ -40,8 +40,7 @@ pub(crate) struct StateMachine {
     clock: Arc<Clock>,
     applied: watch::Sender<Option<LogId>>,
     membership: StoredMembership,
-    /// How often all rows were replaced by the snapshot of another node.
-    replaced: Arc<AtomicU64>,
+    snapshots_installed: Arc<AtomicU64>,
     comparison: Arc<Comparison>,
     ended: CancellationToken,
 }
@@ -58,17 +57,9 @@ impl StateMachine {
         effects: broadcast::Sender<Effect>,
         clock: Arc<Clock>,
     ) -> io::Result<Self> {
-        let bad = |e: prost::DecodeError| io::Error::new(io::ErrorKind::InvalidData, e);
-        let applied = match store.meta(APPLIED)? {
-            Some(bytes) => Some(codec::log_id(
-                &wire::LogId::decode(&bytes[..]).map_err(bad)?,
-            )),
-            None => None,
-        };
+        let applied = log_storage::stored_log_id(&store, APPLIED)?;
         let membership = match store.meta(MEMBERSHIP)? {
-            Some(bytes) => {
-                codec::stored_membership(wire::StoredMembership::decode(&bytes[..]).map_err(bad)?)?
-            }
+            Some(bytes) => codec::stored_membership(wire::StoredMembership::decode(&bytes[..])?)?,
             None => StoredMembership::default(),
         };
         Ok(Self {
@@ -77,7 +68,7 @@ impl StateMachine {
             clock,
             applied: watch::Sender::new(applied),
             membership,
-            replaced: Arc::default(),
+            snapshots_installed: Arc::default(),
             comparison: Arc::default(),
             ended: CancellationToken::new(),
         })
@@ -97,9 +88,8 @@ impl StateMachine {
         self.comparison.clone()
     }
 
-    /// How often a snapshot was installed.
-    pub(crate) fn replaced(&self) -> Arc<AtomicU64> {
-        self.replaced.clone()
+    pub(crate) fn snapshots_installed(&self) -> Arc<AtomicU64> {
+        self.snapshots_installed.clone()
     }
 
     pub(crate) fn meta_rows(
@@ -170,7 +160,8 @@ impl RaftStateMachine<Types> for StateMachine {
             failpoint::reach("before-apply");
             self.store.commit(rows, &meta_rows)?;
             failpoint::reach("applied");
-            // Each leader begins with a blank entry. Mail has waited for it, so that is no time for other work.
+            // A blank entry within a term asks for a comparison of the states. The blank entry that begins a term does
+            // not, because mail has waited for the election.
             if matches!(entry.payload, EntryPayload::Blank) && end_of_term.is_none() {
                 self.comparison.begin(self.store.view());
             }
@@ -220,7 +211,7 @@ impl RaftStateMachine<Types> for StateMachine {
             store.replace_state(snapshot.rows(), &meta_rows)
         })
         .await??;
-        self.replaced.fetch_add(1, Ordering::Relaxed);
+        self.snapshots_installed.fetch_add(1, Ordering::Relaxed);
         tracing::info!(
             entry = meta.last_log_id.map_or(0, |id| id.index),
             "a snapshot from another node replaced this node's rows: it was too far behind for the log"

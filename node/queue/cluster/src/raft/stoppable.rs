@@ -1,7 +1,7 @@
-//! openraft, for a node that stops while requests still arrive.
+//! Wraps openraft, so that a node can stop while requests still arrive.
 //!
 //! openraft logs an error for each call that its stop interrupts, and for each later one. So the calls end here first,
-//! with the result that openraft would give. What only reads, as the metrics do, is reached through `Deref`.
+//! with the result that openraft would give. Methods that only read, such as the metrics, are reached through `Deref`.
 
 use std::ops::Deref;
 

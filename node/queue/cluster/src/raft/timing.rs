@@ -1,14 +1,15 @@
 //! Raft's timers, set together by the distance between the nodes.
 //!
-//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip. A follower up to level
-//! 6 also waits for its disk before it answers. An election must begin only after several missed heartbeats.
+//! The time-out of a heartbeat is its interval. So the interval must be longer than a round trip. A follower up to
+//! level 6 also waits for its disk before it answers. An election must begin only after several missed heartbeats.
 //!
 //! After the leader is lost, a follower waits for the longest time-out, and then for a random time between the shortest
 //! and the longest. Then some round trips follow: a pre-vote, a vote, the leader's first entry, and the proposals that
-//! have waited. If the other log is shorter, its end costs one more, or up to three without a hint (`log_search.rs`). No
-//! node accepts mail meanwhile. The connections for these requests are open before (`links/probe.rs`).
+//! have waited. If the follower's log is shorter, finding its end costs one more round trip, or up to three without a
+//! hint (`log_search.rs`). No node accepts mail meanwhile. The connections for these requests are open before
+//! (`links/probe.rs`).
 //!
-//! A node that starts counts that as a sign of life of its last leader, because it may have heard from it just before.
+//! A node counts its own start as a heartbeat of its last leader, because it may have received one just before.
 
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use serde::{Deserialize, Serialize};
@@ -33,7 +34,7 @@ pub enum WanProfile {
 }
 
 impl WanProfile {
-    /// As in the configuration file.
+    /// The profile's name in the configuration file.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Lan => "lan",
@@ -78,7 +79,8 @@ impl WanProfile {
             quorum_loss_probe_interval: Some(election_timeout_max * 5 / 2),
             enable_leader_restore: Some(false),
             // A follower with an older disk gets its entries again. That does not make it safe to set a disk back: the
-            // node may have voted before. But it votes without this too, and `divergence.rs` notices the harm.
+            // node may have voted before. But the node would vote without this option too, and `divergence.rs` notices
+            // the harm.
             allow_log_reversion: Some(true),
             removed_leader_step_down: StepDownPolicy::After(election_timeout_min),
             max_payload_entries: 128,

@@ -14,7 +14,7 @@ use std::io::{self, Read, Write};
 
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
-use holdfast_ledger::{KvRead, query};
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_storage::View;
 use prost::Message;
@@ -24,7 +24,7 @@ use crate::raft::state_machine::{APPLIED, MEMBERSHIP};
 
 const MAGIC: &[u8; 8] = b"HFCOPY1\n";
 
-/// How the output of other programs begins, and the command that reads it.
+/// The first bytes of a compressed or encrypted file, what was done to it, and the command that undoes that.
 const WRAPPED: [(&[u8], &str, &str); 12] = [
     (b"\x1f\x8b", "compressed", "gzip -dc"),
     (b"\x28\xb5\x2f\xfd", "compressed", "zstd -dc"),
@@ -67,15 +67,12 @@ pub enum Item {
     Chunk(Bytes),
 }
 
-/// Writes a copy.
 pub struct Writer<W> {
     out: W,
     hasher: blake3::Hasher,
 }
 
 impl<W: Write> Writer<W> {
-    /// # Errors
-    /// The output cannot be written.
     pub fn begin(out: W, head: &wire::CopyHead) -> io::Result<Self> {
         let hasher = blake3::Hasher::new();
         let mut writer = Self { out, hasher };
@@ -84,8 +81,6 @@ impl<W: Write> Writer<W> {
         Ok(writer)
     }
 
-    /// # Errors
-    /// The output cannot be written.
     pub fn row(&mut self, key: Vec<u8>, value: Vec<u8>) -> io::Result<()> {
         let row = wire::CopyRow {
             key: key.into(),
@@ -94,8 +89,6 @@ impl<W: Write> Writer<W> {
         self.frame(ROW, &row.encode_to_vec())
     }
 
-    /// # Errors
-    /// The output cannot be written.
     pub fn body(&mut self, body: &BodyRef, chunks: &[Bytes]) -> io::Result<()> {
         let header = wire::CopyBody {
             id: body.id.to_bytes().to_vec().into(),
@@ -109,8 +102,6 @@ impl<W: Write> Writer<W> {
         Ok(())
     }
 
-    /// # Errors
-    /// The output cannot be written.
     pub fn end(mut self) -> io::Result<W> {
         let digest = *self.hasher.finalize().as_bytes();
         self.frame(END, &digest)?;
@@ -136,9 +127,6 @@ impl<W: Write> Writer<W> {
 
 /// Writes the rows of a view, and the bodies that they name. `read` reads a complete body, or says that it is gone.
 /// The body is read completely before its first byte is written, because half a body would damage the copy.
-///
-/// # Errors
-/// Rows or bodies cannot be read, or the copy cannot be written.
 pub(crate) fn write<W: Write>(
     out: W,
     head: &wire::CopyHead,
@@ -174,8 +162,14 @@ pub(crate) fn membership(view: &View) -> io::Result<Option<wire::Membership>> {
     Ok(stored.membership)
 }
 
+/// Whether a copy is incomplete without this body. A damaged message does not prevent a copy: the new cluster lists it
+/// as lost.
+fn must_have_body(view: &View, id: MessageId) -> Result<bool, KvError> {
+    Ok(query::envelope(view, id)?.is_some() && !query::is_damaged(view, id)?)
+}
+
 impl Replica {
-    /// Writes a copy of all current rows and of the bodies that they name. Blocks.
+    /// Writes a copy of all current rows and of the bodies that they name. This call blocks.
     ///
     /// # Errors
     /// This node lacks a body, its data cannot be read, or `out` fails.
@@ -197,11 +191,7 @@ impl Replica {
         let bodies = self.bodies().store();
         let read = |body: &BodyRef| {
             let found = crate::recovery::offline::body_of(bodies, body)?;
-            let is_stored =
-                || query::envelope(&self.view(), body.id).is_ok_and(|envelope| envelope.is_some());
-            // A copy with such a message is better than none. A new cluster lists it as lost.
-            let is_damaged = || query::is_damaged(&self.view(), body.id).unwrap_or(false);
-            if found.is_none() && is_stored() && !is_damaged() {
+            if found.is_none() && must_have_body(&self.view(), body.id).map_err(io::Error::other)? {
                 return Err(io::Error::other(format!(
                     "the body of {} is not on this node, or damaged here; ask another node",
                     body.id
@@ -222,8 +212,6 @@ pub struct Reader<R> {
 }
 
 impl<R: Read> Reader<R> {
-    /// # Errors
-    /// The input is not a copy.
     pub fn open(mut input: R) -> io::Result<Self> {
         let mut magic = [0; MAGIC.len()];
         input
@@ -312,7 +300,6 @@ fn cut(error: io::Error) -> io::Error {
     }
 }
 
-/// What a copy contains.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Contents {
     pub head: wire::CopyHead,
@@ -323,9 +310,6 @@ pub struct Contents {
 }
 
 /// Reads and checks a whole copy. Returns what it contains.
-///
-/// # Errors
-/// The copy is damaged or cannot be read.
 pub fn inspect(file: impl Read) -> io::Result<Contents> {
     let mut contents = Contents::default();
     let mut body: Option<(wire::CopyBody, u64, blake3::Hasher)> = None;

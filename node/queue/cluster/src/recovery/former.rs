@@ -1,8 +1,8 @@
 //! Reports nodes of the former cluster that still run after a recovery.
 //!
 //! A majority of them would be a second cluster, which delivers the same mail again. The node that has founded the new
-//! cluster remembers the former one in a row that is not replicated: the cluster's id, and then a line `ADDRESS NAME` for
-//! each IP address of another member.
+//! cluster remembers the former one in a row that is not replicated: the cluster's id, and then a line `ADDRESS NAME`
+//! for each IP address of another member.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -20,7 +20,7 @@ pub(super) const KEY: &[u8] = b"former-cluster";
 /// A recovery does not wait long for the DNS. A machine whose address was not found is reported without its name.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The row about a cluster. Addresses are looked up now, because the names may soon lead to new machines.
+/// The row about the former cluster. Addresses are looked up now, because the names may soon lead to new machines.
 pub(super) async fn row(cluster_id: &[u8], members: &[Member], options: &Options) -> Vec<u8> {
     let own = &options.member.cluster_address;
     let others = members.iter().filter(|it| it.cluster_address != *own);

@@ -1,4 +1,4 @@
-//! Joins the data of all survivors of a cluster, and sorts the mail.
+//! Merges the data of all surviving nodes of a cluster, and decides which mail stays queued, goes on hold or is lost.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -59,7 +59,8 @@ impl Source {
 pub struct Merged {
     pub head: wire::CopyHead,
     pub(super) rows: MemoryKv,
-    /// The first entry of the new log, after which this is the state. It is also the id of the only node.
+    /// The index of the first entry of the new log. `rows` are the state after that entry. The index is also the id of
+    /// the only node.
     pub(super) first: NodeId,
     /// The queued messages.
     pub stored: query::Counts,

@@ -7,10 +7,10 @@
 //!   the copy first, committed or not, because one of them may have been acknowledged. So the copy may have a
 //!   message whose sender did not get `250`.
 //! - Data that only another survivor has (`merge.rs`) is added unchanged, recipient by recipient. Quotas do not apply.
-//! - To found a new cluster (`restore.rs`, `node/queue/ledger/src/members/restore_cluster/mod.rs`), all rows about the members of the old
-//!   one are removed, and queued and refused mail is put on hold. The rows become the state after one entry of a new
-//!   log. The index of this entry is higher than all of the old log, so mail keeps its order and no node id is used
-//!   twice. The identity is written last.
+//! - To found a new cluster (`restore.rs`, `node/queue/ledger/src/members/restore_cluster/mod.rs`), all rows about the
+//!   members of the old one are removed, and queued and refused mail is put on hold. The rows become the state after
+//!   one entry of a new log. The index of this entry is higher than all of the old log, so mail keeps its order and no
+//!   node id is used twice. The identity is written last.
 //! - The founding node remembers the old cluster (`former.rs`), and reports its nodes if they call.
 
 pub mod copy;

@@ -26,7 +26,7 @@ use crate::{Identity, Options, StartError, now};
 /// Octets of the log that are read at a time.
 const LOG_BYTES: usize = 16 << 20;
 
-/// Why it was not done.
+/// Why work on the data of a stopped node or on a copy has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum OfflineError {
     #[error(transparent)]
@@ -102,7 +102,8 @@ pub fn read(options: &Options) -> Result<Stopped, OfflineError> {
         for (at, bytes) in page {
             let entry = codec::entry(Bytes::from(bytes));
             let entry = entry.map_err(|error| OfflineError::Entry(error.to_string()))?;
-            (index, term) = (at, entry.log_id.leader_id.term);
+            index = at;
+            term = entry.log_id.leader_id.term;
             match &entry.payload {
                 EntryPayload::Blank => {}
                 EntryPayload::Normal(proposal) => {
@@ -133,17 +134,11 @@ pub fn read(options: &Options) -> Result<Stopped, OfflineError> {
 
 impl Stopped {
     /// The number and the size of the queued messages.
-    ///
-    /// # Errors
-    /// The rows cannot be read.
     pub fn stored(&self) -> Result<query::Counts, OfflineError> {
         Ok(query::total(&self.rows)?)
     }
 
-    /// What the node's cluster is for. One that is founded from its data is for the same.
-    ///
-    /// # Errors
-    /// The rows cannot be read.
+    /// Whether the node's cluster is a rehearsal. A cluster that is founded from its data inherits that.
     pub fn purpose(&self) -> Result<Purpose, OfflineError> {
         Ok(if query::is_rehearsal(&self.rows)? {
             Purpose::Rehearsal
@@ -153,9 +148,6 @@ impl Stopped {
     }
 
     /// The data for a new cluster. Nothing is written.
-    ///
-    /// # Errors
-    /// See [`restore`].
     pub fn merge(self, others: &[PathBuf], keep_queued: bool) -> Result<Merged, OfflineError> {
         let mut bodies = BTreeSet::new();
         for body in query::bodies(&self.rows, None, usize::MAX)? {
@@ -173,9 +165,6 @@ impl Stopped {
     }
 
     /// Writes a copy of the data, durably.
-    ///
-    /// # Errors
-    /// The data cannot be read, or the copy cannot be written.
     pub fn save(&self, path: &Path) -> Result<(), OfflineError> {
         let file = private_file(path).map_err(|error| {
             let text = format!("{}: {error}", path.display());
@@ -185,9 +174,6 @@ impl Stopped {
     }
 
     /// Writes a copy of the data to any output.
-    ///
-    /// # Errors
-    /// The data cannot be read, or the copy cannot be written.
     pub fn write<W: Write>(&self, out: W) -> Result<W, OfflineError> {
         let rows = self.rows.rows();
         let rows = rows.map(|(key, value)| Ok((key.to_vec(), value.to_vec())));

@@ -10,6 +10,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_ledger::members::restore_cluster::{Founding, Purpose, found_again};
 use holdfast_ledger::{Command, Member, level, query};
 use holdfast_mail::{MessageId, NodeId};
+use holdfast_net::authority;
 use holdfast_storage::BodyStore;
 
 use super::copy::{Item, Reader};
@@ -26,14 +27,14 @@ use crate::{Options, StartError, found, now};
 /// be the last copy.
 const DATA: [&str; 4] = ["ledger", "bodies", "identity", "snapshots/current"];
 
-/// The result of a restore.
 #[derive(Clone, Debug)]
 pub struct Restored {
     pub cluster_id: [u8; 16],
     pub node: NodeId,
     pub bodies: u64,
     pub purpose: Purpose,
-    /// The operator can say that the nodes are back only after the upgrade is finalized.
+    /// The feature level is too low for the command that ends a recovery, so the operator must finalize the upgrade
+    /// first.
     pub needs_upgrade: bool,
     pub merged: Merged,
 }
@@ -69,8 +70,8 @@ pub async fn restore(
     };
     let node = merged.first;
     // The certificate has the node's id in its name.
-    let (key, request) = holdfast_net::authority::request().map_err(tls)?;
-    identity.certificate = holdfast_net::authority::sign(
+    let (key, request) = authority::request().map_err(tls)?;
+    identity.certificate = authority::sign(
         &ca_certificate,
         &ca_key,
         &request,
@@ -78,8 +79,9 @@ pub async fn restore(
         identity.cluster_id,
     )
     .map_err(tls)?;
-    (identity.key, identity.node_id) = (key, node);
-    // The rows have it.
+    identity.key = key;
+    identity.node_id = node;
+    // The restored rows get the authority's key, so the identity need not keep it.
     identity.ca_key = None;
     let level = query::level(&merged.rows)?.min(level::NEWEST);
     let first = Member {
@@ -111,20 +113,15 @@ pub async fn restore(
         },
         index: node.0,
     };
-    let raft_node = RaftNode {
-        name: first.name,
-        region: first.region,
-        cluster_address: first.cluster_address,
-    };
     let membership = Membership::new(
         vec![BTreeSet::from([node.0])],
-        BTreeMap::from([(node.0, raft_node)]),
+        BTreeMap::from([(node.0, RaftNode::of(&first))]),
     )
     .map_err(|error| OfflineError::Rows(error.to_string()))?;
     let membership = StoredMembership::new(Some(applied), membership);
     let mut meta = StateMachine::meta_rows(applied, Some(&membership));
     meta.push((SEAL, identity.seal()));
-    // Beside a rehearsal, the old cluster is meant to run.
+    // During a rehearsal the old cluster keeps running, so its nodes are not reported.
     if purpose == Purpose::Recovery {
         let row = former::row(&merged.head.cluster_id, &former_members, options).await;
         meta.push((former::KEY, row));
@@ -135,7 +132,7 @@ pub async fn restore(
         .map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
     ledger.replace_state(all, &meta)?;
     snapshot::forget(dir)?;
-    // The file is about the data that an operator has moved away.
+    // The mark of divergence concerns the data that an operator has moved away.
     if dir.join(divergence::MARK).exists() {
         std::fs::remove_file(dir.join(divergence::MARK))?;
     }
@@ -150,8 +147,6 @@ pub async fn restore(
     })
 }
 
-/// # Errors
-/// The directory has data of a node.
 pub fn must_be_empty(dir: &Path) -> Result<(), OfflineError> {
     if DATA.iter().any(|name| dir.join(name).exists()) {
         return Err(OfflineError::NotEmpty(dir.to_owned()));

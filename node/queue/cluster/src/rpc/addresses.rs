@@ -1,13 +1,12 @@
 //! The address at which this node calls each other node.
 //!
-//! The newest word counts. Raft's membership is the last to get a new address, and repeats the old one at every
-//! election. So an address from Raft counts only when it has changed there.
+//! The address that was learned last counts. Raft's membership is the last to get a new address, and repeats the old
+//! one at every election. So an address from Raft counts only when it has changed there.
 
 use std::collections::HashMap;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-/// The addresses of the cluster listeners.
 #[derive(Default)]
 pub(crate) struct Addresses(Mutex<HashMap<u64, Known>>);
 
@@ -18,14 +17,14 @@ struct Known {
 }
 
 impl Addresses {
-    /// Records an address that a node has told, or that the ledger has.
+    /// Records an address that a node has announced, or that the ledger has.
     pub(crate) fn learn(&self, node: u64, address: &str) {
-        address.clone_into(&mut self.lock().entry(node).or_default().in_use);
+        address.clone_into(&mut self.0.lock().entry(node).or_default().in_use);
     }
 
     /// Records the address in Raft's membership.
     pub(crate) fn learn_from_raft(&self, node: u64, address: &str) {
-        let mut all = self.lock();
+        let mut all = self.0.lock();
         let known = all.entry(node).or_default();
         if known.in_raft.as_deref() != Some(address) {
             known.in_raft = Some(address.to_owned());
@@ -34,11 +33,7 @@ impl Addresses {
     }
 
     pub(crate) fn of(&self, node: u64) -> Option<String> {
-        self.lock().get(&node).map(|known| known.in_use.clone())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<u64, Known>> {
-        self.0.lock()
+        self.0.lock().get(&node).map(|known| known.in_use.clone())
     }
 }
 

@@ -17,13 +17,10 @@ impl Replica {
         R: PeerRequest,
         F: Future<Output = Result<R::Reply, String>> + Send + 'static,
     {
-        self.0.requests.add::<R, F>(answer);
+        self.0.hooks.requests.add::<R, F>(answer);
     }
 
     /// Sends a request to another node and returns its answer.
-    ///
-    /// # Errors
-    /// The reason why there is no answer.
     pub async fn ask<R: PeerRequest>(
         &self,
         node: NodeId,

@@ -9,13 +9,14 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a process keeps the node's identity after its last answer. Then a copy may take its place.
+/// How long a process keeps the node's identity after its last answer. After that, another process may use the
+/// identity.
 const ANSWER_LASTS: Duration = Duration::from_secs(10);
 
 /// A caller that was silent for this time is forgotten.
 const CALLER_LASTS: Duration = Duration::from_secs(60);
 
-/// So many probes of a process that has ended may still arrive: one on each connection.
+/// This many probes of a process that has ended may still arrive: one on each connection.
 const LATE_PROBES_MAX: u32 = 5;
 
 #[derive(Default)]
@@ -45,7 +46,8 @@ impl Clones {
             others,
         });
         if asked_at >= node.asked_at {
-            (node.process, node.asked_at) = (process, asked_at);
+            node.process = process;
+            node.asked_at = asked_at;
             node.others.remove(&process);
         }
     }
@@ -91,7 +93,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_node_that_restarts_is_never_refused_and_its_late_probes_are_no_clone() {
-        let (clones, asked_at) = (Clones::default(), Instant::now());
+        let clones = Clones::default();
+        let asked_at = Instant::now();
         clones.answered(2, 70, asked_at);
         sleep(SECOND).await;
         assert!(clones.admits(2, 71));

@@ -112,7 +112,8 @@ mod tests {
     async fn a_caller_without_a_certificate_may_only_join() {
         let mut members = PeerAuth::before(Named("members"), Some(Named("unauthenticated")));
         let mut raft = PeerAuth::before(Named("members"), None);
-        let (join, other) = ("/holdfast.Members/Join", "/holdfast.Members/Propose");
+        let join = "/holdfast.Members/Join";
+        let other = "/holdfast.Members/Propose";
         assert_eq!(served(&mut members, join, true).await, Some("members"));
         assert_eq!(served(&mut members, other, true).await, Some("members"));
         assert_eq!(

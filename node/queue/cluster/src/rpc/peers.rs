@@ -5,6 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_cluster_proto as wire;
+use holdfast_cluster_proto::bodies_client::BodiesClient;
+use holdfast_cluster_proto::members_client::MembersClient;
+use holdfast_cluster_proto::raft_client::RaftClient;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use parking_lot::Mutex;
@@ -22,10 +25,9 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 16 << 20;
 /// The metadata key in the refusal to a removed node.
 pub(crate) const REMOVED: &str = "holdfast-removed";
 
-/// The same for a second process with a node's identity.
+/// The metadata key in the refusal to a second process with a node's identity.
 pub(crate) const CLONE: &str = "holdfast-clone";
 
-/// The purpose of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) enum Purpose {
     /// Heartbeats and votes.
@@ -47,7 +49,7 @@ pub(crate) struct Peers {
     channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
     /// The runtime of consensus. The connections run there, whichever task uses one first.
     runtime: Handle,
-    /// Tells this process from others with the same identity. Never 0.
+    /// A random number that distinguishes this process from others with the same identity. It is never 0.
     pub process: u32,
     pub addresses: Addresses,
     pub finder: NodeFinder,
@@ -93,46 +95,31 @@ impl Peers {
         self.channels.lock().clear();
     }
 
-    pub(crate) fn raft(
-        &self,
-        node: u64,
-        purpose: Purpose,
-    ) -> Option<wire::raft_client::RaftClient<Channel>> {
+    pub(crate) fn raft(&self, node: u64, purpose: Purpose) -> Option<RaftClient<Channel>> {
+        let client = RaftClient::new(self.channel(node, purpose)?);
         Some(
-            wire::raft_client::RaftClient::new(self.channel(node, purpose)?)
+            client
                 .max_decoding_message_size(MESSAGE_BYTES_MAX)
                 .max_encoding_message_size(usize::MAX),
         )
     }
 
-    pub(crate) fn bodies(
-        &self,
-        node: u64,
-        purpose: Purpose,
-    ) -> Option<wire::bodies_client::BodiesClient<Channel>> {
-        Some(
-            wire::bodies_client::BodiesClient::new(self.channel(node, purpose)?)
-                .max_decoding_message_size(MESSAGE_BYTES_MAX),
-        )
+    pub(crate) fn bodies(&self, node: u64, purpose: Purpose) -> Option<BodiesClient<Channel>> {
+        let client = BodiesClient::new(self.channel(node, purpose)?);
+        Some(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
-    pub(crate) fn members(
-        &self,
-        node: u64,
-    ) -> Option<wire::members_client::MembersClient<Channel>> {
+    pub(crate) fn members(&self, node: u64) -> Option<MembersClient<Channel>> {
         self.members_over(node, Purpose::Log)
     }
 
-    /// Does what [`Self::members`] does, over the connection with another purpose.
     pub(crate) fn members_over(
         &self,
         node: u64,
         purpose: Purpose,
-    ) -> Option<wire::members_client::MembersClient<Channel>> {
-        Some(
-            wire::members_client::MembersClient::new(self.channel(node, purpose)?)
-                .max_decoding_message_size(MESSAGE_BYTES_MAX),
-        )
+    ) -> Option<MembersClient<Channel>> {
+        let client = MembersClient::new(self.channel(node, purpose)?);
+        Some(client.max_decoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// The envelope that every request to `node` needs.

@@ -1,4 +1,5 @@
-//! Requests between nodes that features add. The cluster transports them, and does not know their contents.
+//! Requests between nodes that other modules and crates add. The cluster transports them, and does not know their
+//! contents.
 //!
 //! On the wire, each is a method of the service `Members`.
 
@@ -24,7 +25,7 @@ use crate::rpc::peers::MESSAGE_BYTES_MAX;
 pub trait PeerRequest: 'static {
     type Message: Message + Default + 'static;
     type Reply: Message + Default + 'static;
-    /// Its method in the service `Members`.
+    /// The request's method in the service `Members`.
     const METHOD: &'static str;
     /// How long the other node may take.
     const TIME_MAX: Duration;
@@ -40,7 +41,7 @@ type Answer = Arc<dyn Fn(Arc<dyn SenderCheck>, http::Request<Body>) -> Served + 
 
 /// Finds out which node has sent a request.
 pub(crate) trait SenderCheck: Send + Sync {
-    /// The sender of a request. `in_drills`: also while a drill cuts this node off.
+    /// The sender of a request. With `in_drills`, the request is admitted even while a drill cuts this node off.
     fn sender<'a>(
         &'a self,
         extensions: &'a Extensions,
@@ -102,7 +103,8 @@ where
     type Future = BoxFuture<'static, Result<Response<R::Reply>, Status>>;
 
     fn call(&mut self, mut request: Request<R::Message>) -> Self::Future {
-        let (check, answer) = (self.check.clone(), self.answer.clone());
+        let check = self.check.clone();
+        let answer = self.answer.clone();
         Box::pin(async move {
             let envelope = R::envelope(request.get_mut()).take();
             let from = check

@@ -58,32 +58,23 @@ impl Service {
         }
     }
 
-    /// The answers of features.
     pub(crate) fn requests(&self) -> &Requests {
-        &self.replica.requests
+        &self.replica.hooks.requests
     }
 
     /// The sender of a request, after it was checked. An error says why the request is refused.
     pub(crate) async fn sender<T: Sync>(
         &self,
         request: &Request<T>,
-        envelope: Option<&wire::Envelope>,
+        envelope: fn(&T) -> &Option<wire::Envelope>,
     ) -> Result<u64, Status> {
-        let node = self.authenticated(request, envelope)?;
+        let envelope = envelope(request.get_ref()).as_ref();
+        let node = self.authenticate(request.extensions(), envelope)?;
         self.replica.faults.admit(NodeId(node)).await?;
         Ok(node)
     }
 
-    /// The sender of a request, also while a drill cuts this node off.
-    pub(crate) fn authenticated<T>(
-        &self,
-        request: &Request<T>,
-        envelope: Option<&wire::Envelope>,
-    ) -> Result<u64, Status> {
-        self.authenticated_by(request.extensions(), envelope)
-    }
-
-    fn authenticated_by(
+    fn authenticate(
         &self,
         extensions: &Extensions,
         envelope: Option<&wire::Envelope>,
@@ -133,16 +124,18 @@ impl Service {
         )
     }
 
-    /// Tells the operators of a clone whose request was refused.
+    /// Records an incident if the refused request comes from a clone that still runs.
     fn report_clone(&self, request: &Request<wire::MemberStatusRequest>) {
-        let (asked, info) = (request.get_ref(), request.extensions().get::<ConnectInfo>());
+        let asked = request.get_ref();
+        let info = request.extensions().get::<ConnectInfo>();
         if let (Some(envelope), Some(probe), Some(info)) = (&asked.envelope, &asked.probe, info)
             && self
                 .replica
                 .clones
                 .keeps_probing(envelope.from, envelope.process)
         {
-            let (ip, address) = (info.address.ip().to_canonical(), &probe.address);
+            let ip = info.address.ip().to_canonical();
+            let address = &probe.address;
             let second = format!("one that calls from {ip} with cluster.address {address}");
             let text = self.two_processes(NodeId(envelope.from), &second);
             self.replica.incidents.cloned(envelope.from, text);
@@ -150,7 +143,7 @@ impl Service {
     }
 }
 
-/// A refusal that the caller recognises by a key.
+/// A refusal that the caller recognises by a key in the metadata.
 fn refusal(key: &'static str, why: String) -> Status {
     let mut status = Status::permission_denied(why);
     status
@@ -167,7 +160,7 @@ impl SenderCheck for Service {
         in_drills: bool,
     ) -> BoxFuture<'a, Result<NodeId, Status>> {
         Box::pin(async move {
-            let node = NodeId(self.authenticated_by(extensions, envelope)?);
+            let node = NodeId(self.authenticate(extensions, envelope)?);
             if !in_drills {
                 self.replica.faults.admit(node).await?;
             }
@@ -236,9 +229,7 @@ impl wire::raft_server::Raft for Service {
     type AppendStreamStream = ReplyStream<wire::AppendReply>;
 
     async fn append(&self, request: Request<wire::AppendRequest>) -> Reply<wire::AppendReply> {
-        let from = self
-            .sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        let from = self.sender(&request, |it| &it.envelope).await?;
         let reply = follower::append(&self.replica, (request.into_inner(), from));
         reply.await.map(Response::new)
     }
@@ -263,8 +254,7 @@ impl wire::raft_server::Raft for Service {
     }
 
     async fn vote(&self, request: Request<wire::VoteRequest>) -> Reply<wire::VoteReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let request = request.into_inner();
         let own = self.replica.raft.metrics().borrow_watched().vote;
         let rpc = codec::vote_request(&request, own).map_err(broken)?;
@@ -285,20 +275,14 @@ impl wire::raft_server::Raft for Service {
         &self,
         request: Request<wire::TransferRequest>,
     ) -> Reply<wire::TransferReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let request = request.into_inner();
         let from = codec::some_vote(request.from_leader.as_ref()).map_err(broken)?;
         let last = request.last.as_ref().map(codec::log_id);
         let rpc = TransferLeaderRequest::new(from, request.to_node, last);
         use wire::transfer_reply::Outcome;
-        let outcome = match self
-            .replica
-            .raft
-            .handle_transfer_leader(rpc)
-            .await
-            .map_err(broken)?
-        {
+        let handled = self.replica.raft.handle_transfer_leader(rpc).await;
+        let outcome = match handled.map_err(broken)? {
             Ok(()) => Outcome::Accepted(true),
             Err(refused) => Outcome::Refused(refused.to_string()),
         };
@@ -397,8 +381,7 @@ impl wire::bodies_server::Bodies for Service {
     }
 
     async fn pull(&self, request: Request<wire::PullRequest>) -> Reply<Self::PullStream> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let log = LogState {
             applied: self.replica.applied.borrow().map(|id| id.index),
             last: self.replica.raft.metrics().borrow_watched().last_log_index,
@@ -411,8 +394,7 @@ impl wire::bodies_server::Bodies for Service {
         &self,
         request: Request<wire::PullManyRequest>,
     ) -> Reply<Self::PullManyStream> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let pieces = self.replica.bodies.serve_many(&request.get_ref().bodies)?;
         Ok(Response::new(stream(pieces)))
     }
@@ -425,11 +407,9 @@ fn stream<T: Send + 'static>(mut queue: mpsc::Receiver<Result<T, Status>>) -> Re
 #[tonic::async_trait]
 impl wire::members_server::Members for Service {
     async fn propose(&self, request: Request<wire::ProposeRequest>) -> Reply<wire::ProposeReply> {
-        let from = self
-            .sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        let from = self.sender(&request, |it| &it.envelope).await?;
         let batch = request.into_inner().batch;
-        // The caller may give up, but every command that has entered the log needs an answer.
+        // The caller may disconnect, but every command that has entered the log needs an answer.
         let replica = self.replica.clone();
         let answer = tokio::spawn(async move { batches::answer(&replica, batch, from).await });
         Ok(Response::new(answer.await.map_err(broken)?))
@@ -446,16 +426,15 @@ impl wire::members_server::Members for Service {
         &self,
         request: Request<wire::MemberStatusRequest>,
     ) -> Reply<wire::MemberStatus> {
-        let from = self
-            .sender(&request, request.get_ref().envelope.as_ref())
-            .await;
+        let from = self.sender(&request, |it| &it.envelope).await;
         if from
             .as_ref()
             .is_err_and(|it| it.metadata().contains_key(CLONE))
         {
             self.report_clone(&request);
         }
-        let (from, mut asked) = (from?, request.into_inner());
+        let from = from?;
+        let mut asked = request.into_inner();
         let replica = Replica(self.replica.clone());
         if let Some(probe) = asked.probe.take() {
             return Ok(Response::new(probe::answer(&replica, from, probe)));
@@ -479,8 +458,7 @@ impl wire::members_server::Members for Service {
         &self,
         request: Request<wire::PromoteRequest>,
     ) -> Reply<wire::MembershipReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let node = NodeId(request.into_inner().node_id);
         let replica = Replica(self.replica.clone());
         let done = tokio::spawn(async move { promote_here(&replica, node).await });
@@ -488,8 +466,7 @@ impl wire::members_server::Members for Service {
     }
 
     async fn leave(&self, request: Request<wire::LeaveRequest>) -> Reply<wire::MembershipReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let node = NodeId(request.into_inner().node_id);
         let replica = Replica(self.replica.clone());
         let done = tokio::spawn(async move { remove_here(&replica, node).await });
@@ -497,9 +474,7 @@ impl wire::members_server::Members for Service {
     }
 
     async fn renew(&self, request: Request<wire::RenewRequest>) -> Reply<wire::RenewReply> {
-        let from = self
-            .sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        let from = self.sender(&request, |it| &it.envelope).await?;
         let replica = Replica(self.replica.clone());
         let asked = &request.get_ref().certificate_request;
         let certificate = renewal::sign_for(&replica, NodeId(from), asked)?;
@@ -512,22 +487,18 @@ impl wire::members_server::Members for Service {
         &self,
         request: Request<wire::LeaveRequest>,
     ) -> Reply<wire::MembershipReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let node = request.into_inner().node_id;
         let to = (node != 0).then_some(NodeId(node));
-        let replica = Replica(self.replica.clone());
-        Ok(Response::new(step::reply(
-            hand_over_here(&replica, to).await,
-        )))
+        let done = hand_over_here(&Replica(self.replica.clone()), to).await;
+        Ok(Response::new(step::reply(done)))
     }
 
     async fn replace(
         &self,
         request: Request<wire::ReplaceRequest>,
     ) -> Reply<wire::MembershipReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         let request = request.into_inner();
         let (dead, new) = (NodeId(request.dead), NodeId(request.new));
         let replica = Replica(self.replica.clone());
@@ -540,8 +511,7 @@ impl wire::members_server::Members for Service {
         &self,
         request: Request<wire::MemberStatusRequest>,
     ) -> Reply<wire::MembershipReply> {
-        self.sender(&request, request.get_ref().envelope.as_ref())
-            .await?;
+        self.sender(&request, |it| &it.envelope).await?;
         Replica(self.replica.clone()).retire().await;
         Ok(Response::new(wire::MembershipReply::default()))
     }

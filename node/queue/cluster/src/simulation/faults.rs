@@ -71,7 +71,8 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
     let count = 2 + dice.roll(7);
     let mut faults: Vec<Fault> = (0..count)
         .map(|_| {
-            let (at, host) = (dice.roll(FAULTS_MS), dice.host());
+            let at = dice.roll(FAULTS_MS);
+            let host = dice.host();
             let ms = 100 + dice.roll(12_000);
             let kind = match dice.roll(16) {
                 0..=5 => Kind::Crash {
@@ -105,7 +106,8 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
     // A separate random generator, so that old seeds keep their meaning.
     let mut dice = Dice(seed ^ 0xb1ac);
     if dice.roll(3) == 0 {
-        let (at, ms) = (dice.roll(FAULTS_MS), 100 + dice.roll(12_000));
+        let at = dice.roll(FAULTS_MS);
+        let ms = 100 + dice.roll(12_000);
         faults.push(Fault {
             number: 0,
             at,
@@ -119,7 +121,8 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
     });
     let mut dice = Dice(seed ^ 0xda75);
     for _ in 0..dice.roll(3) {
-        let (at, ms) = (dice.roll(FAULTS_MS), 100 + dice.roll(3_000));
+        let at = dice.roll(FAULTS_MS);
+        let ms = 100 + dice.roll(3_000);
         // All of them together stay within the default lifetime of queued mail.
         let hours = 13 + dice.roll(36);
         faults.push(Fault {
@@ -130,7 +133,9 @@ pub(super) fn faults(seed: u64) -> Vec<Fault> {
     }
     let mut dice = Dice(seed ^ 0x11c5);
     for _ in 0..dice.roll(4) {
-        let (at, from, ms) = (dice.roll(FAULTS_MS), dice.host(), 100 + dice.roll(25_000));
+        let at = dice.roll(FAULTS_MS);
+        let from = dice.host();
+        let ms = 100 + dice.roll(25_000);
         let to = (from + 1 + usize::from(dice.roll(2) == 0)) % HOSTS;
         let kind = match dice.roll(2) {
             0 => Kind::Refused { from, to, ms },

@@ -10,7 +10,7 @@ use holdfast_mail::{Domain, MessageId, NodeId};
 use holdfast_storage::View;
 use parking_lot::Mutex;
 
-use super::senders::{DOMAIN, Letter};
+use super::senders::{DOMAIN, Mail};
 use crate::Replica;
 
 /// What senders and the primary have seen.
@@ -21,11 +21,11 @@ pub struct History {
     /// Messages without an answer to the sender.
     pub(super) unanswered: u64,
     pub(super) refused: BTreeSet<MessageId>,
-    /// The letters that their senders bring again, each with the node that did not accept it.
-    pub(super) retries: Vec<(NodeId, Letter)>,
-    /// The content of the letters that were offered, by their row in the ledger's table of fingerprints.
+    /// The messages that their senders send again, each with the node that did not accept it.
+    pub(super) retries: Vec<(NodeId, Mail)>,
+    /// The content of the messages that were offered, by their row in the ledger's table of fingerprints.
     rows: BTreeMap<[u8; 2], BTreeSet<Vec<u8>>>,
-    /// The letters that were offered so long ago that the ledger no longer recognises them.
+    /// The messages that were offered so long ago that the ledger no longer recognises them.
     forgotten: BTreeSet<Vec<u8>>,
     /// The first message with each content that the primary accepted.
     first_copies: BTreeMap<Vec<u8>, MessageId>,
@@ -48,13 +48,12 @@ pub struct History {
     pub(super) story: Option<Box<dyn Story>>,
 }
 
-/// More that happens in a run, with rules of its own. The crates above this one tell it.
+/// Further events in a run, with rules of their own. The crates above this one implement it.
 pub trait Story: Any + Send {
     /// Called at the end, with a running node. `None`: another rule has ended the run early.
     fn broken_rules(&mut self, replica: Option<&Replica>) -> Vec<String>;
 }
 
-/// The shared history.
 pub type Shared = Arc<Mutex<History>>;
 
 /// What a sender gets at the end of its message.
@@ -82,15 +81,15 @@ impl History {
         self.forgotten.extend(self.rows.values().flatten().cloned());
     }
 
-    /// A letter that another node did not accept.
-    pub(super) fn retry_at(&mut self, node: NodeId) -> Option<Letter> {
+    /// A message that another node did not accept.
+    pub(super) fn retry_at(&mut self, node: NodeId) -> Option<Mail> {
         let at = self.retries.iter().position(|(last, _)| *last != node)?;
         Some(self.retries.remove(at).1)
     }
 
-    pub(super) fn offered(&mut self, letter: &Letter) {
-        let row = self.rows.entry(letter.row()).or_default();
-        row.insert(letter.content.clone());
+    pub(super) fn offered(&mut self, mail: &Mail) {
+        let row = self.rows.entry(mail.row()).or_default();
+        row.insert(mail.content.clone());
     }
 
     /// Records the answer to a sender.
@@ -129,7 +128,7 @@ impl History {
     }
 
     /// Records the leases and deliveries in a node's state.
-    pub(super) fn sees(&mut self, (host, life): (usize, u64), view: &View) {
+    pub(super) fn sees(&mut self, host: usize, life: u64, view: &View) {
         let domain = Domain::parse(DOMAIN).unwrap();
         if let Some(lease) = query::lease(view, &domain).unwrap() {
             let holder = lease.node.0;

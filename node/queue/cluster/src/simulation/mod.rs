@@ -2,28 +2,29 @@
 //! again. Then the simulation removes its faults one by one, as long as it still fails. `ops/dev/simulate` runs many
 //! seeds; every test run plays those of `seeds.txt`.
 //!
-//! **Real**: the ledger; everything in this crate; delivery with its leases, queue, connections, records and SMTP
-//! to a primary (`node/queue/delivery/src/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with their
-//! recovery, poisoned directories and durability marks.
+//! **Real**: the ledger; everything in this crate; delivery with its leases, queue, connections, records and SMTP to a
+//! primary (`node/src/tests/simulation.rs`); openraft, gRPC and HTTP/2; both RocksDB databases with
+//! their recovery, poisoned directories and durability marks.
 //!
 //! **Simulated**: time (each host has its own, which moves a millisecond at a time); the network (delays, late
 //! data, cuts in one or both directions, hosts that disappear); the time and the failure of a flush; random
 //! numbers.
 //!
-//! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are
-//! up to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass, links that are
-//! refused or pass only small packets (all their states: `tests/links.rs`), disks that are set back (`tests/restored.rs`). Nodes that are
-//! half well have a simulation of their own (`stage.rs`, `node/queue/delivery/src/tests/half_well/`).
+//! **Faults**: power failures of one host or of all, isolated hosts, cuts in one direction, pauses, clocks that are up
+//! to five minutes wrong, a failing disk, a damaged body, requests that come late, days that pass, links that are
+//! refused or pass only small packets (all their states: `tests/links.rs`), disks that are set back
+//! (`tests/restored.rs`). Nodes that run but are impaired have a simulation of their own (`stage.rs`,
+//! `node/queue/delivery/src/tests/half_well/`).
 //!
 //! **Rules**: nothing acknowledged is lost or changed; nothing refused is delivered; a repeat is recognised; nothing
 //! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log
 //! without its body, unless its message is completed; equal entries lead to equal state; mail moves again after all
 //! faults. With the real delivery, a [`Story`] adds a second customer and its rules: the books balance, and mail
-//! arrives in order (`node/queue/delivery/src/tests/books/`).
+//! arrives in order (`node/src/tests/books/`).
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/queue/system` (wall
-//! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the flusher in
-//! `node/queue/storage`.
+//! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the flusher
+//! in `node/queue/storage`.
 //!
 //! The simulation is weaker than real nodes in these points:
 //!
@@ -49,8 +50,9 @@ mod quiet;
 mod seeds;
 mod senders;
 pub mod stage;
-mod template;
-pub(crate) mod tests;
+pub(crate) mod template;
+#[cfg(test)]
+mod tests;
 pub mod undisturbed;
 
 use std::sync::Arc;
@@ -227,7 +229,7 @@ impl Simulation {
                 let applied = metrics.last_applied.map_or(0, |id| id.index);
                 (metrics.current_term, metrics.state.is_leader(), applied)
             };
-            history.sees((number, host.life), &replica.view());
+            history.sees(number, host.life, &replica.view());
             let me = replica.me().id.0;
             self.switch.note(&[1, me, term, u64::from(leads), applied]);
             if self.now.is_multiple_of(1000) {
@@ -274,7 +276,9 @@ impl Simulation {
             profile: self.profile,
             ..options(host, &at.dir, snapshot_every(self.seed), &at.fatal)
         };
-        let (slot, fatal, history) = (at.replica.clone(), at.fatal.clone(), self.history.clone());
+        let slot = at.replica.clone();
+        let fatal = at.fatal.clone();
+        let history = self.history.clone();
         let deliverer = self.deliverer;
         self.switch.up(host);
         self.switch.note(&[2, host as u64]);

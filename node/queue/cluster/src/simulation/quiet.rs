@@ -1,22 +1,22 @@
 //! The start of special scenarios: three healthy nodes, a domain whose mail is not delivered, and no senders.
 
-use holdfast_ledger::{Command, Primary, Reply, query};
-use holdfast_mail::{Address, BodyRef, Domain, Envelope, Recipient};
+use holdfast_ledger::{Reply, query};
+use holdfast_mail::{Address, BodyRef, Envelope, Recipient};
 
 use super::Simulation;
 use super::deliver::in_a_loop;
 use super::senders::propose;
-use super::template::Template;
+use super::template::{Template, set_domain};
 use crate::Replica;
 use crate::acceptor::{Outcome, Sender};
 
 pub(super) const DOMAIN: &str = "undelivered.example";
 
-/// Has a message of this size accepted. Returns its body if that worked.
+/// Offers a message of this size. Returns its body if that worked.
 pub(super) async fn undelivered(replica: Replica, bytes: usize) -> Option<BodyRef> {
     const PIECE: usize = 256 << 10;
     let to = Address::parse(&format!("a@{DOMAIN}"), false).unwrap();
-    let mut draft = replica.acceptor().begin(to.domain());
+    let mut draft = replica.acceptor().begin();
     for at in (0..bytes).step_by(PIECE) {
         let piece = vec![b'x'; PIECE.min(bytes - at)];
         draft.write(piece.into()).ok()?;
@@ -40,17 +40,8 @@ impl Simulation {
             (0..simulation.hosts.len()).all(|host| simulation.replica(host).is_some_and(well))
         };
         assert!(self.until(30_000, well));
-        let set = Command::SetDomain {
-            domain: Domain::parse(DOMAIN).unwrap(),
-            primary: Primary {
-                host: "127.0.0.1".into(),
-                port: 1,
-            },
-            must_be_new: false,
-            must_exist: false,
-        };
         let done = self.on(0, 30_000, move |replica| async move {
-            propose(&replica, set).await
+            propose(&replica, set_domain(DOMAIN)).await
         });
         assert!(matches!(done, Some(Ok(Reply::Done))), "{done:?}");
         self

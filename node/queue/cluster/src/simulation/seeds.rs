@@ -86,7 +86,8 @@ pub fn play(deliverer: Deliverer) {
         numbers.map(|number| number.parse().unwrap()).collect()
     });
     let template = template();
-    let (mut simulated, mut failed) = (Duration::ZERO, Vec::new());
+    let mut simulated = Duration::ZERO;
+    let mut failed = Vec::new();
     for seed in seeds {
         match check(&template, seed, only.as_deref(), deliverer) {
             Ok(went) => {

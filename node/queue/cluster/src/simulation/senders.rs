@@ -1,10 +1,10 @@
-//! Senders. They hand their letters to the acceptor, as port 25 does, and bring them to another node until they are
+//! Senders. They hand their messages to the acceptor, as port 25 does, and retry at another node until they are
 //! accepted.
 
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply};
-use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, NodeId, Recipient};
+use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient};
 use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
@@ -17,23 +17,24 @@ pub(super) const DOMAIN: &str = "b.example";
 /// The number of mailboxes that senders write to.
 pub const MAILBOXES: u64 = 8;
 
-/// How long an answer takes to the sender. A node that dies in this time has accepted the message in vain.
+/// How long an answer takes to the sender. A node that dies in this time has accepted a message that its sender will
+/// repeat.
 const ANSWER_TIME: Duration = Duration::from_millis(100);
 
-/// The mailbox of a letter whose first attempt had this id.
+/// The mailbox of a message whose first attempt had this id.
 pub fn mailbox(id: MessageId) -> u64 {
     (id.0 % u128::from(MAILBOXES)) as u64
 }
 
 /// A message with a Message-ID, as its sender has it.
 #[derive(Clone, Debug)]
-pub(super) struct Letter {
+pub(super) struct Mail {
     pub(super) to: Address,
     pub(super) content: Vec<u8>,
 }
 
-impl Letter {
-    /// A new letter. `id` is that of its first attempt.
+impl Mail {
+    /// A new message. `id` is that of its first attempt.
     pub(super) fn new(id: MessageId) -> Self {
         let to = format!("m{}@{DOMAIN}", mailbox(id));
         Self {
@@ -61,7 +62,7 @@ impl Letter {
         }
     }
 
-    /// The ledger remembers one letter in each row, and no longer recognises the one that was there before.
+    /// The ledger remembers one message in each row, and no longer recognises the one that was there before.
     pub(super) fn row(&self) -> [u8; 2] {
         let no_body = BodyRef {
             id: MessageId(0),
@@ -72,16 +73,12 @@ impl Letter {
         [first, second]
     }
 
-    /// Hands the letter to the acceptor.
+    /// Hands the message to the acceptor.
     pub(super) async fn offer(&self, mut draft: Draft) -> Outcome {
         draft.write(self.content.clone().into()).unwrap();
         let envelope = |body| self.envelope(body);
         draft.commit(self.sender(), envelope).await
     }
-}
-
-pub(super) fn begin(replica: &Replica) -> Draft {
-    replica.acceptor().begin([&Domain::parse(DOMAIN).unwrap()])
 }
 
 /// The senders at one node, one after the other.
@@ -95,10 +92,10 @@ pub(super) async fn send(replica: Replica, history: Shared) {
         if history.lock().calm {
             return;
         }
-        let draft = begin(&replica);
+        let draft = replica.acceptor().begin();
         let retry = history.lock().retry_at(me);
-        let letter = retry.unwrap_or_else(|| Letter::new(draft.id()));
-        attempt(&history, me, letter, draft).await;
+        let mail = retry.unwrap_or_else(|| Mail::new(draft.id()));
+        attempt(&history, me, mail, draft).await;
     }
 }
 
@@ -107,38 +104,39 @@ struct Connection<'a> {
     history: &'a Shared,
     node: NodeId,
     id: MessageId,
-    letter: &'a Letter,
+    mail: &'a Mail,
     answer: Answer,
 }
 
 impl Drop for Connection<'_> {
     fn drop(&mut self) {
         let mut history = self.history.lock();
-        history.answered(self.id, self.letter.content.clone(), self.answer);
+        history.answered(self.id, self.mail.content.clone(), self.answer);
         if !matches!(self.answer, Answer::Accepted) {
-            history.retries.push((self.node, self.letter.clone()));
+            history.retries.push((self.node, self.mail.clone()));
         }
     }
 }
 
-/// Returns whether the sender heard that the letter is accepted.
-async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -> bool {
-    history.lock().offered(&letter);
+/// Returns whether the sender heard that the message is accepted.
+async fn attempt(history: &Shared, node: NodeId, mail: Mail, draft: Draft) -> bool {
+    history.lock().offered(&mail);
     let mut connection = Connection {
         history,
         node,
         id: draft.id(),
-        letter: &letter,
+        mail: &mail,
         answer: Answer::None,
     };
-    match letter.offer(draft).await {
+    match mail.offer(draft).await {
         Outcome::Accepted(receipt) => {
             sleep(ANSWER_TIME).await;
             // Some connections break first.
             if random::<1>() < [8] {
                 return false;
             }
-            (connection.id, connection.answer) = (receipt.message(), Answer::Accepted);
+            connection.id = receipt.message();
+            connection.answer = Answer::Accepted;
             receipt.heard().await;
             return true;
         }
@@ -151,28 +149,30 @@ async fn attempt(history: &Shared, node: NodeId, letter: Letter, draft: Draft) -
 /// Two proposals that come late, as the network can make them: one after its `Cancel`, and one again after its
 /// delivery.
 pub(super) async fn send_late(replica: Replica, history: Shared) {
-    let mut draft = begin(&replica);
-    let (id, letter) = (draft.id(), Letter::new(draft.id()));
-    draft.write(letter.content.clone().into()).unwrap();
-    let finished = draft.finish(letter.sender(), |body| letter.envelope(body));
+    let mut draft = replica.acceptor().begin();
+    let id = draft.id();
+    let mail = Mail::new(draft.id());
+    draft.write(mail.content.clone().into()).unwrap();
+    let finished = draft.finish(mail.sender(), |body| mail.envelope(body));
     if let Ok(message) = finished.await {
         let cancelled = propose(&replica, Command::Cancel { message: id }).await;
         if matches!(cancelled, Ok(Reply::Cancelled)) {
             history
                 .lock()
-                .answered(id, letter.content.clone(), Answer::Refused);
+                .answered(id, mail.content.clone(), Answer::Refused);
         }
         let _unheard = message.commit().await;
     }
 
-    let draft = begin(&replica);
-    let (id, letter) = (draft.id(), Letter::new(draft.id()));
-    let envelope = letter.envelope(BodyRef {
+    let draft = replica.acceptor().begin();
+    let id = draft.id();
+    let mail = Mail::new(draft.id());
+    let envelope = mail.envelope(BodyRef {
         id,
-        len: letter.content.len() as u64,
-        digest: letter.hash(),
+        len: mail.content.len() as u64,
+        digest: mail.hash(),
     });
-    if attempt(&history, replica.me().id, letter, draft).await {
+    if attempt(&history, replica.me().id, mail, draft).await {
         while !history.lock().settled.contains(&id) {
             sleep(Duration::from_millis(100)).await;
         }

@@ -1,4 +1,5 @@
-//! Three nodes for the stories of the crates above this one. A story moves the time, and decides what ails a host.
+//! Three nodes for the scenarios of the crates above this one. A scenario advances the time, and decides how a host is
+//! impaired.
 
 use holdfast_mail::NodeId;
 
@@ -17,13 +18,13 @@ const BETWEEN_STALLS_MS: u64 = 500;
 /// How much longer data takes between continents, milliseconds.
 const CONTINENTS_MS: u64 = 140;
 
-/// What keeps a host from being well, although it runs and answers. It outlasts a crash.
+/// What impairs a host, although it runs and answers. It outlasts a crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Ailment {
     DiskFull,
     /// Flushes keep their speed. Instead the whole host stands still for most of the time.
     DiskSlow,
-    /// To and from the other hosts.
+    /// The links to and from the other hosts are slow.
     LineSlow,
 }
 

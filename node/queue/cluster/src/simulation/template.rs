@@ -38,7 +38,9 @@ pub(super) fn template_of(count: usize) -> Template {
     for (host, (runtime, machine)) in hosts.iter().enumerate() {
         let dir = dir.path().join(host.to_string());
         let options = options(host, &dir, crate::SNAPSHOT_EVERY, &fatal);
-        let (identities, replicas, switch) = (identities.clone(), replicas.clone(), switch.clone());
+        let identities = identities.clone();
+        let replicas = replicas.clone();
+        let switch = switch.clone();
         enter(Some(machine.clone()));
         let made = runtime.spawn(async move {
             if host == 0 {
@@ -54,16 +56,7 @@ pub(super) fn template_of(count: usize) -> Template {
                     switch.host(other, (identity.node_id, identity.cluster_id));
                     identities.lock().push(identity);
                 }
-                let domain = Command::SetDomain {
-                    domain: Domain::parse(DOMAIN).unwrap(),
-                    primary: Primary {
-                        host: "127.0.0.1".into(),
-                        port: 1,
-                    },
-                    must_be_new: false,
-                    must_exist: false,
-                };
-                propose(&replica, domain).await.unwrap();
+                propose(&replica, set_domain(DOMAIN)).await.unwrap();
                 replicas.lock().push(replica);
             } else {
                 // The nodes join one after the other.
@@ -75,14 +68,8 @@ pub(super) fn template_of(count: usize) -> Template {
                 let replica = crate::start(options, stores, listener(), None)
                     .await
                     .unwrap();
-                let members: Vec<_> = {
-                    let first = replicas.lock()[0].clone();
-                    first
-                        .members()
-                        .iter()
-                        .map(membership::codec::member_to_wire)
-                        .collect()
-                };
+                let members = replicas.lock()[0].members();
+                let members = Vec::from_iter(members.iter().map(membership::codec::member_to_wire));
                 membership::promote(&replica, &members).await.unwrap();
                 replicas.lock().push(replica);
             }
@@ -149,5 +136,17 @@ async fn admit(replica: &Replica, host: usize) -> Identity {
         key,
         ca_certificate: known.ca_certificate,
         ca_key: None,
+    }
+}
+
+pub(crate) fn set_domain(name: &str) -> Command {
+    Command::SetDomain {
+        domain: Domain::parse(name).unwrap(),
+        primary: Primary {
+            host: "127.0.0.1".into(),
+            port: 1,
+        },
+        must_be_new: false,
+        must_exist: false,
     }
 }

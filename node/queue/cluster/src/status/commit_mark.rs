@@ -12,10 +12,9 @@ use tokio::time::{sleep, timeout};
 use crate::Replica;
 use crate::raft::types::LogId;
 
-/// How long a node waits for its own state. A client waits too.
+/// How long a node waits until it has applied the known commits. The time is short, because a client waits too.
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// How often the node looks for a leader in this time.
 const LEADER_POLL: Duration = Duration::from_millis(50);
 
 /// The commits that a node knew of at one moment.
@@ -33,7 +32,8 @@ impl CommitMark {
 }
 
 impl Replica {
-    /// The commits that this node knows of now. `None`: it reaches no quorum, so there may be any number of them.
+    /// The commits that this node knows of now. `None`: this node reaches no quorum, so it may have missed any number
+    /// of commits.
     #[must_use]
     pub fn commit_mark(&self) -> Option<CommitMark> {
         self.has_quorum().then(|| {
@@ -58,7 +58,6 @@ impl Replica {
         self.catch_up_within(CATCH_UP_TIME_MAX).await
     }
 
-    /// Does what [`Self::catch_up`] does, and waits for this time at most.
     pub async fn catch_up_within(&self, limit: Duration) -> bool {
         let caught_up = async {
             let mark = loop {
@@ -76,7 +75,8 @@ impl Replica {
     /// Waits until a new leader has applied what was committed before its term. Returns whether it has.
     pub(crate) async fn knows_earlier_terms(&self, limit: Duration) -> bool {
         let term = self.0.raft.metrics().borrow_watched().current_term;
-        let (mark, mut applied) = (CommitMark { index: 0, term }, self.0.applied.clone());
+        let mark = CommitMark { index: 0, term };
+        let mut applied = self.0.applied.clone();
         let reached = timeout(limit, applied.wait_for(|id| mark.is_reached_by(*id))).await;
         reached.is_ok_and(|reached| reached.is_ok())
     }

@@ -1,5 +1,6 @@
-//! What one node has seen and operators must learn. It is not in the ledger, because it may be about the log itself.
-//! The node keeps it in memory for a while, and its report takes it to `status`, `events` and the metrics.
+//! Incidents: faults that one node has seen and that operators must know of. They are not in the ledger, because they
+//! may concern the log itself. The node keeps them in memory for a while, and its report carries them to `status`,
+//! `events` and the metrics.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +14,10 @@ use crate::recovery::former;
 use crate::upkeep::comparison;
 use crate::{NodeReport, Replica};
 
-/// How long something that is over stays listed.
+/// How long an incident that is over stays listed.
 const LISTED: Duration = Duration::from_secs(3600);
 
-/// The same for a process that would call again if it still ran.
+/// How long a clone stays listed. It would call again within this time if it still ran.
 const CALLER_LISTED: Duration = Duration::from_secs(15);
 
 pub(crate) struct Incidents {
@@ -57,7 +58,7 @@ impl Incidents {
         self.list(IncidentKind::NodeSetBack, node, text, LISTED);
     }
 
-    /// A second process claims to be this node. It may be this process.
+    /// Two processes claim to be `node`. This process may be one of them.
     pub(crate) fn cloned(&self, node: u64, text: String) {
         if !self.has(IncidentKind::NodeCloned, node) {
             tracing::warn!(node, "{text}");
@@ -83,7 +84,7 @@ pub(crate) fn incident(kind: IncidentKind, node: u64, text: String) -> wire::Inc
 
 impl Replica {
     pub(crate) fn own_incidents(&self) -> Vec<wire::Incident> {
-        let former = former::callers(&self.0.store, &self.0.node_credentials.nodes());
+        let former = former::callers(&self.0.store, &self.0.credentials.nodes());
         let former = former
             .into_iter()
             .map(|text| incident(IncidentKind::FormerNode, 0, text));

@@ -1,11 +1,10 @@
 //! How far this node's state is behind the cluster's, in time, and since when it has followed one leader closely.
 //!
-//! A count of entries says little: a quiet cluster writes few, and one of them may be a pause or a deletion. So the node
-//! measures how long it takes to apply the commits that it knows of.
+//! A count of entries says little: a quiet cluster writes few, and one of them may be a pause or a deletion. So the
+//! node measures how long it takes to apply the commits that it knows of.
 
 use std::time::Duration;
 
-use openraft::Instant as _;
 use openraft::async_runtime::watch::WatchReceiver;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -53,31 +52,19 @@ impl Replica {
         is_near && self.behind_for().is_none()
     }
 
-    /// Since when entries have committed under the present leader, and this node has applied them, without a break. Only
-    /// in this time does the silence of another node in the log say something about that node. `None`: they do not now.
+    /// Since when entries have committed under the present leader, and this node has applied them, without a break.
+    /// Only in that period does a missing entry of another node, such as a lease renewal, show that the node has
+    /// failed. `None`: there is a break now.
     #[must_use]
     pub fn steady_since(&self) -> Option<Instant> {
         let (term, since) = self.0.lag.0.lock().steady?;
         (self.led_term() == Some(term)).then_some(since)
     }
 
-    /// The term, if its leader was heard lately and commits entries. This ends sooner than [`Self::has_quorum`].
+    /// The term, if its leader was heard lately and commits entries. The time-out is half that of [`Self::has_quorum`].
     fn led_term(&self) -> Option<u64> {
-        if !self.has_quorum() || self.is_stalled() {
-            return None;
-        }
-        let silence_max = self.0.profile.leader_silence_max();
-        let metrics = self.0.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        let me = self.0.me.id.0;
-        let is_heard = if metrics.current_leader == Some(me) {
-            let acked = metrics.last_quorum_acked.as_ref();
-            metrics.membership_config.voter_ids().eq([me])
-                || acked.is_some_and(|at| at.elapsed() < silence_max)
-        } else {
-            self.0.leader_contact.is_younger_than(silence_max)
-        };
-        is_heard.then_some(metrics.current_term)
+        let term = self.term_heard_within(self.0.profile.leader_silence_max());
+        term.filter(|_| !self.is_stalled())
     }
 }
 

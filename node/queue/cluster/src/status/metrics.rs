@@ -10,7 +10,6 @@ use crate::handle::Replica;
 use crate::membership::redundancy::Census;
 use crate::raft::types::LogId;
 
-/// The current values.
 #[derive(Clone, Debug)]
 pub struct Measurements {
     pub term: u64,
@@ -24,7 +23,7 @@ pub struct Measurements {
     pub voters: usize,
     /// The voters that this node, as leader, has heard from recently, with itself.
     pub voters_answering: Option<usize>,
-    /// Only a leader has one, from some seconds after its election.
+    /// Only a leader has a census, from some seconds after its election.
     pub census: Option<Census>,
     pub disk_free_bytes: u64,
     pub disk_total_bytes: u64,
@@ -39,7 +38,7 @@ impl Replica {
     #[must_use]
     pub fn measure(&self) -> Measurements {
         let inner = &self.0;
-        let node_credentials = inner.node_credentials.now();
+        let node_credentials = inner.credentials.now();
         let metrics = inner.raft.metrics();
         let metrics = metrics.borrow_watched();
         let index = |id: &Option<LogId>| id.map_or(0, |id| id.index);
@@ -59,14 +58,14 @@ impl Replica {
             term: metrics.current_term,
             leader: metrics.current_leader.map(NodeId),
             leader_changes: inner.leader_changes.load(Ordering::Relaxed),
-            snapshots_installed: inner.replaced.load(Ordering::Relaxed),
+            snapshots_installed: inner.snapshots_installed.load(Ordering::Relaxed),
             last_log: metrics.last_log_index.unwrap_or(0),
             apply_lag: index(&metrics.cluster_committed).saturating_sub(applied),
             voters: membership.voter_ids().count(),
             voters_answering: leads.then(|| membership.voter_ids().filter(answers).count()),
-            census: inner.census.lock().clone().filter(|_| leads),
-            disk_free_bytes: inner.disk_free.load(Ordering::Relaxed),
-            disk_total_bytes: inner.disk_total.load(Ordering::Relaxed),
+            census: inner.leading.census.lock().clone().filter(|_| leads),
+            disk_free_bytes: inner.disk.free(),
+            disk_total_bytes: inner.disk.total.load(Ordering::Relaxed),
             clocks_ahead: inner.peers.clock.others(),
             certificate: node_credentials.certificate.clone(),
             authorities: node_credentials.authorities.clone(),

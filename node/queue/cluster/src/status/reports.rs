@@ -22,10 +22,10 @@ pub(crate) const ANSWER_TIME_MAX: Duration = Duration::from_secs(2);
 const COUNT_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
 impl Replica {
-    /// This node's status.
     #[must_use]
     pub fn status(&self) -> wire::MemberStatus {
-        let (bodies, stalled) = (self.bodies().report(), self.is_stalled());
+        let bodies = self.bodies().report();
+        let stalled = self.is_stalled();
         let behind = self.behind_for().unwrap_or_default();
         let to_wire =
             |ids: &[MessageId]| ids.iter().map(|id| id.to_bytes().to_vec().into()).collect();
@@ -41,8 +41,8 @@ impl Replica {
             applied: metrics.last_applied.as_ref().map(codec::log_id_to_wire),
             term: metrics.current_term,
             leader: metrics.current_leader.unwrap_or(0),
-            disk_free_bytes: self.0.disk_free.load(Ordering::Relaxed),
-            disk_total_bytes: self.0.disk_total.load(Ordering::Relaxed),
+            disk_free_bytes: self.0.disk.free(),
+            disk_total_bytes: self.0.disk.total.load(Ordering::Relaxed),
             bodies_missing: bodies.missing,
             missing: to_wire(&bodies.first_missing),
             unreadable: to_wire(&bodies.unreadable),
@@ -57,9 +57,9 @@ impl Replica {
             clock_ms: clock::now().0,
             level: level::known(),
             drained: self.is_drained(),
-            served: self.0.served.load(Ordering::Relaxed),
+            served: self.0.phase.served.load(Ordering::Relaxed),
             certificate_ends_ms: self.certificate_ends().0,
-            certificate_late: self.0.node_credentials.is_late(),
+            certificate_late: self.0.credentials.is_late(),
             round_trips: self.0.placement.round_trips(),
             keeps_leader: self.0.placement.keeps_leader(),
             wan_profile: self.0.profile.word().into(),
@@ -70,7 +70,7 @@ impl Replica {
     /// This node's status, with the additional data that the request asks for.
     pub(crate) fn status_for(&self, request: &wire::MemberStatusRequest) -> wire::MemberStatus {
         let mut status = self.status();
-        if let Some(extend) = self.0.status_extension.get() {
+        if let Some(extend) = self.0.hooks.status_extension.get() {
             extend(&self.view(), request, &mut status);
         }
         status.disk_low = self.disk_low();
@@ -152,14 +152,15 @@ impl Replica {
         futures::future::join_all(asks).await
     }
 
-    /// Goes round a bad link, so that all nodes judge by the same reports: through a third node, or with a request and
-    /// an answer that fit into small packets.
+    /// Asks for a status in a way that avoids a bad link, so that all nodes judge by the same reports: through a third
+    /// node, or with a request and an answer that fit into small packets.
     pub(crate) async fn request_status_by_any_way(
         &self,
         node: u64,
         mut request: wire::MemberStatusRequest,
     ) -> Result<wire::MemberStatus, String> {
-        let (me, table) = (self.me().id.0, self.link_table());
+        let me = self.me().id.0;
+        let table = self.link_table();
         let way = |works: &dyn Fn(u64, u64) -> bool| {
             let others = table.rows().map(|row| row.node).filter(|it| *it != me);
             [node]
@@ -229,11 +230,8 @@ impl Replica {
         mut request: wire::MemberStatusRequest,
         limit: Duration,
     ) -> Result<wire::MemberStatus, String> {
-        let mut client = self
-            .0
-            .peers
-            .members_over(node, purpose)
-            .ok_or("its address is not known")?;
+        let client = self.0.peers.members_over(node, purpose);
+        let mut client = client.ok_or("its address is not known")?;
         request.envelope = self.0.peers.envelope(node);
         match tokio::time::timeout(limit, client.standing(request)).await {
             Ok(Ok(reply)) => Ok(reply.into_inner()),
@@ -241,7 +239,7 @@ impl Replica {
                 if status.code() == tonic::Code::PermissionDenied
                     && status.metadata().contains_key(REMOVED)
                 {
-                    self.0.removed.send_replace(true);
+                    self.0.phase.removed.send_replace(true);
                 }
                 if status.metadata().contains_key(CLONE) {
                     self.0
@@ -254,7 +252,8 @@ impl Replica {
         }
     }
 
-    /// Why a node does not answer. A certificate that names another one tells that another one listens there.
+    /// Explains why a node does not answer. If rustls reports a certificate for another name, another node listens at
+    /// the address.
     fn explain_error(&self, node: u64, why: &str) -> String {
         let mut members = self.members().into_iter();
         match members.find(|member| member.id.0 == node) {
@@ -267,7 +266,8 @@ impl Replica {
     }
 }
 
-/// A node that names fewer missing bodies than it counts may lack any, so no judgement gets better by this.
+/// Shortens a status to fit into a small packet. This is safe: a node that lists fewer missing bodies than it counts is
+/// assumed to lack any body.
 fn without_lists(status: wire::MemberStatus) -> wire::MemberStatus {
     wire::MemberStatus {
         missing: Vec::new(),
@@ -287,10 +287,10 @@ pub struct NodeReport {
     pub member: RaftMember,
     /// The error says why the status is unknown.
     pub status: Result<wire::MemberStatus, String>,
-    /// Its links. Another node may have passed them on, so a node that does not answer can have them too.
+    /// The member's links. Another node may have passed them on, so a node that does not answer can have them too.
     pub links: Option<wire::LinkRow>,
     pub round_trip: Duration,
-    /// By the clock of the node that asked.
+    /// The time is by the clock of the node that asked.
     pub answered_at: Timestamp,
 }
 

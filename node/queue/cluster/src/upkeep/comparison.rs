@@ -1,8 +1,8 @@
 //! The nodes compare their states.
 //!
-//! The leader writes a blank entry within its term. Each node hashes its state after that entry, from a view and beside
-//! the mail, and reports the hash. Older versions apply the entry and report nothing. A difference stops no node: the
-//! hashes do not say which state is right.
+//! The leader writes a blank entry within its term. Each node hashes its state after that entry, in the background, and
+//! reports the hash. Older versions apply the entry and report nothing. A difference stops no node: the hashes do not
+//! say which state is right.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(60);
 
 const COMPARE_EVERY: Duration = Duration::from_secs(23 * 3600);
 
-/// A node that restarts all the time must not keep the others reading.
+/// The shortest time between two comparisons, so that a node that restarts often does not keep the others hashing.
 const REST: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
@@ -69,7 +69,7 @@ async fn hash(comparison: &Comparison) {
 async fn ask_for_hashes(replica: &Replica) {
     loop {
         sleep(LOOK_EVERY).await;
-        let leads = replica.leader() == Some(replica.me().id) && replica.commits();
+        let leads = replica.is_leader() && replica.commits();
         if !leads || !is_due(&replica.reports().await) {
             continue;
         }
@@ -107,7 +107,9 @@ pub(crate) fn differences(reports: &[NodeReport]) -> Vec<wire::Incident> {
         let others = Vec::from_iter(comparable.clone().filter(|(.., its)| its != hash));
         if 2 * others.len() >= comparable.count() {
             let others = Vec::from_iter(others.iter().map(|(it, ..)| it.name.as_str()));
-            let (name, others, index) = (&member.name, others.join(", "), group.0);
+            let name = &member.name;
+            let others = others.join(", ");
+            let index = group.0;
             let text =
                 format!("the state of {name} differs from that of {others} after entry {index}");
             found.push(incident(IncidentKind::StateDiffers, member.id.0, text));

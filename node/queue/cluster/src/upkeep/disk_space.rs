@@ -15,21 +15,21 @@
 //! The space between the two limits is for messages that were already being received when the node became low. A
 //! full quorum would stop the log, and with it the deliveries that free space.
 //!
-//! Before that, at half above the first limit, a node is *tight*. It has finished mail give up its content
-//! (`mod.rs`), so that copies never cost new mail. Refused mail whose sender was not notified goes only if half of
-//! the voters are tight. If a quorum stays tight, the domains that store most get no new
-//! mail ([`share`]), and the rest of the room is for the others.
+//! Earlier, below one and a half times the limit, a node is *tight*. It evicts the content of finished mail (`mod.rs`),
+//! so that this content never displaces new mail. Refused mail whose sender was not notified is evicted only if half of
+//! the voters are tight. If a quorum stays tight, the domains that store most get no new mail ([`share`]), and the rest
+//! of the room is for the others.
 //!
-//! RocksDB gives the space of deleted bodies back when it compacts, and it compacts when new mail comes. A low
-//! node takes none, so a tight one compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it has
-//! the space that this needs.
+//! RocksDB frees the space of deleted bodies when it compacts, and it compacts when new mail comes. A low node accepts
+//! no mail, so a tight node compacts every few seconds (`BodyStore::reclaim`). A full node does so too, as long as it
+//! has the space that this needs.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use holdfast_mail::NodeId;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -46,7 +46,7 @@ pub(crate) struct DiskSpace {
     full: AtomicBool,
     /// Bytes to be freed. Zero unless the node is tight.
     wanted: AtomicU64,
-    /// The bytes from tight to low.
+    /// The distance between the limits for tight and for low, bytes.
     margin: AtomicU64,
     reports: Mutex<Reports>,
 }
@@ -55,22 +55,22 @@ pub(crate) struct DiskSpace {
 #[derive(Clone, Copy)]
 pub(crate) struct Report {
     pub(crate) is_low: bool,
-    /// Bytes until it is low. `None`: it is not tight.
+    /// Free bytes above the limit for low. `None`: the node is not tight.
     pub(crate) room: Option<u64>,
 }
 
 /// What all domains store while the disks are tight.
 #[derive(Clone, Copy)]
 pub(crate) struct Stored {
-    /// By one domain, bytes.
+    /// The bytes of the domain that stores most.
     pub(crate) most: u64,
     pub(crate) can_evict_finished: bool,
 }
 
-/// The bytes that a domain may store and still get mail, if a quorum has `room` left of its `margin`. `None`: any.
+/// The bytes that a domain may store and still get mail, if a quorum has `room` left of its `margin`. `None`: no limit.
 ///
-/// At first only the largest users stop. If the room goes on shrinking, no domain may have more than is left, so a
-/// second and a third one cannot take it all either.
+/// At first only the largest domains get no mail. If the room goes on shrinking, no domain may have more than is left,
+/// so a second and a third one cannot take it all either.
 fn share(room: u64, margin: u64, stored: Option<Stored>) -> Option<u64> {
     let of_largest = stored.map(|it| (it.most / 2).max(room / 2));
     if room > margin / 2 {
@@ -112,7 +112,7 @@ impl DiskSpace {
         // More is freed, so that the next mail does not make the node tight again.
         let relieved = tight.saturating_add(margin / 2);
         self.margin.store(margin, Ordering::Relaxed);
-        self.lock().own_room = (free < tight).then(|| free.saturating_sub(free_min));
+        self.reports.lock().own_room = (free < tight).then(|| free.saturating_sub(free_min));
         let wanted = if free < tight { relieved - free } else { 0 };
         self.wanted.store(wanted, Ordering::Relaxed);
         self.full.store(free < free_min / 2, Ordering::Relaxed);
@@ -138,17 +138,18 @@ impl DiskSpace {
 
     /// Records the report of another node. Only the leader gets these.
     pub(crate) fn record(&self, node: u64, report: Report) {
-        self.lock().nodes.insert(node, (report, Instant::now()));
+        let mut reports = self.reports.lock();
+        reports.nodes.insert(node, (report, Instant::now()));
     }
 
     pub(crate) fn own_room(&self) -> Option<u64> {
-        self.lock().own_room
+        self.reports.lock().own_room
     }
 
-    /// The room of a tight quorum, which the leader tells the other nodes. It also records this for itself.
+    /// On the leader: computes and records the room of the best quorum, if that is tight. The followers get the result.
     pub(crate) fn check_room(&self) -> Option<u64> {
         let voters = self.voters();
-        let reports = self.lock();
+        let reports = self.reports.lock();
         let room_of = |voter: &u64| match reports.nodes.get(voter) {
             _ if *voter == self.me => Some(reports.own_room),
             Some((report, at)) if at.elapsed() < KEPT => {
@@ -173,36 +174,35 @@ impl DiskSpace {
     }
 
     pub(crate) fn set_quorum_room(&self, room: Option<u64>) {
-        self.lock().quorum_room = room.map(|room| (room, Instant::now()));
+        self.reports.lock().quorum_room = room.map(|room| (room, Instant::now()));
     }
 
     /// `None`: no quorum is tight.
     pub(crate) fn quorum_room(&self) -> Option<u64> {
-        let told = self.lock().quorum_room;
+        let told = self.reports.lock().quorum_room;
         told.filter(|(_, at)| at.elapsed() < KEPT)
             .map(|(room, _)| room)
     }
 
     pub(crate) fn set_stored(&self, stored: Option<Stored>) {
-        self.lock().stored = stored;
+        self.reports.lock().stored = stored;
     }
 
-    /// See [`share`].
     pub(crate) fn share(&self) -> Option<u64> {
         let room = self.quorum_room()?;
         share(
             room,
             self.margin.load(Ordering::Relaxed),
-            self.lock().stored,
+            self.reports.lock().stored,
         )
     }
 
     /// Records whether the leader says that no quorum has space.
     pub(crate) fn set_quorum_full(&self, is_full: bool) {
-        self.lock().quorum_full = is_full.then(Instant::now);
+        self.reports.lock().quorum_full = is_full.then(Instant::now);
     }
 
-    /// What the leader tells the other nodes. It also records this for itself.
+    /// On the leader: computes and records whether no quorum has space. The followers get the result.
     pub(crate) fn check_quorum(&self) -> bool {
         let is_full = self.lacks_a_quorum();
         self.set_quorum_full(is_full);
@@ -211,14 +211,14 @@ impl DiskSpace {
 
     /// Whether the leader said recently that no quorum has space.
     pub(crate) fn is_quorum_full(&self) -> bool {
-        let full = self.lock().quorum_full;
+        let full = self.reports.lock().quorum_full;
         full.is_some_and(|at| at.elapsed() < KEPT)
     }
 
     /// The voters with space that answered this node recently. Only the leader knows them.
     pub(crate) fn with_space(&self) -> Vec<NodeId> {
         let voters = self.voters();
-        let reports = self.lock();
+        let reports = self.reports.lock();
         let with_space = reports
             .nodes
             .iter()
@@ -249,10 +249,8 @@ impl DiskSpace {
             if *voter == self.me {
                 self.is_low()
             } else {
-                self.lock()
-                    .nodes
-                    .get(voter)
-                    .is_some_and(|(it, _)| it.is_low)
+                let reports = self.reports.lock();
+                reports.nodes.get(voter).is_some_and(|(it, _)| it.is_low)
             }
         };
         let voters = self.voters();
@@ -263,10 +261,6 @@ impl DiskSpace {
                     .filter(|voter| with_space.contains(&NodeId(**voter)));
                 holders.count() <= set.len() / 2
             })
-    }
-
-    fn lock(&self) -> MutexGuard<'_, Reports> {
-        self.reports.lock()
     }
 }
 
@@ -376,7 +370,7 @@ mod tests {
 
     /// Two threads record reports, one tells them, and one changes the membership.
     #[test]
-    fn who_tells_and_who_asks_never_wait_for_each_other_in_a_ring() {
+    fn reports_and_changes_of_the_voters_do_not_deadlock() {
         const TIMES: u64 = 20_000;
         let (changes, voters) = watch::channel(vec![BTreeSet::from_iter(1..=3)]);
         let space = DiskSpace::new(1, voters);

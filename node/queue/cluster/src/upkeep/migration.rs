@@ -28,7 +28,7 @@ pub(crate) async fn run(replica: Replica) {
     let mut done: Option<Instant> = None;
     loop {
         ticks.tick().await;
-        if replica.leader() != Some(replica.me().id) || replica.level() < level::MERGES {
+        if !replica.is_leader() || replica.level() < level::MERGES {
             done = None;
         } else if done.is_none_or(|at| at.elapsed() >= LOOK_EVERY) {
             done = merge(&replica).await.then(Instant::now);

@@ -1,4 +1,4 @@
-//! Regular work of a node: deletes bodies, and watches the disk.
+//! The periodic work of a node. This file deletes bodies, watches the disk, and evicts the content of finished mail.
 
 pub(crate) mod comparison;
 pub(crate) mod disk_space;
@@ -33,20 +33,18 @@ const DISK_CHECK_EVERY: Duration = Duration::from_millis(250);
 /// deleted meanwhile.
 const RECLAIM_EVERY: Duration = Duration::from_secs(5);
 
-/// How long finished mail that gave way may take to leave the disk. No more gives way in this time.
-const GIVE_WAY_EVERY: Duration = Duration::from_secs(15);
+/// How long evicted content may take to leave the disk. Nothing more is evicted in this time.
+const EVICT_EVERY: Duration = Duration::from_secs(15);
 
 /// How long a command that removes rows may take.
 const SWEEP_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// How often the regular maintenance runs.
 const CHORES_EVERY: Duration = Duration::from_secs(2);
 
-/// How often this node searches for abandoned bodies.
 const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
 
-/// The same while the disk is nearly full. Only this search finds bodies that were released before the last restart,
-/// and a full disk is a cause of restarts.
+/// The shorter interval while the disk is nearly full. Only this search finds bodies that were released before the last
+/// restart, and a full disk is a cause of restarts.
 const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
 
 /// A search reads the id of every body. The delay after it is at least this many times as long as it took.
@@ -87,21 +85,18 @@ pub(crate) async fn release_bodies(replica: Replica) {
 }
 
 pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
-    let free_min = inner.disk_free_min.load(Ordering::Relaxed);
+    let free_min = inner.disk.free_min.load(Ordering::Relaxed);
     match disk.look(free_min) {
         Ok(space) => {
-            inner.disk_free.store(space.free, Ordering::Relaxed);
-            inner.disk_total.store(space.total, Ordering::Relaxed);
+            inner.disk.free.store(space.free, Ordering::Relaxed);
+            inner.disk.total.store(space.total, Ordering::Relaxed);
             if let Some(low) = inner.disk_space.update(space.free, free_min) {
-                tracing::warn!(
-                    free_bytes = space.free,
-                    "{}",
-                    if low {
-                        "the disk is nearly full: this node accepts no new mail"
-                    } else {
-                        "the disk has enough free space again"
-                    }
-                );
+                let text = if low {
+                    "the disk is nearly full: this node accepts no new mail"
+                } else {
+                    "the disk has enough free space again"
+                };
+                tracing::warn!(free_bytes = space.free, "{text}");
             }
         }
         Err(error) => tracing::error!("cannot read the free disk space: {error}"),
@@ -112,18 +107,19 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 /// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
 pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
     let mut reclaiming = tokio::spawn(std::future::ready(()));
-    let mut giving_way = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
+    let mut evicting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
     let mut counting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
     let mut every = tokio::time::interval(DISK_CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
-        let (inner, disk) = (replica.0.clone(), disk.clone());
+        let inner = replica.0.clone();
+        let disk = disk.clone();
         if let Err(error) = holdfast_system::blocking(move || check_disk(&inner, &disk)).await {
             tracing::error!("the check of the free disk space failed: {error}");
         }
-        // A leader without followers sends no heartbeats.
-        if replica.leader() == Some(replica.me().id) {
+        // The room is otherwise computed for each heartbeat, and a leader without followers sends none.
+        if replica.is_leader() {
             replica.0.disk_space.check_room();
         }
         if replica.0.disk_space.quorum_room().is_none() {
@@ -137,20 +133,19 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
         if reclaiming.is_finished() {
             reclaiming = tokio::spawn(reclaim(replica.clone()));
         }
-        if giving_way.is_finished() {
-            giving_way = AbortOnDropHandle::new(tokio::spawn(give_way(replica.clone())));
+        if evicting.is_finished() {
+            evicting = AbortOnDropHandle::new(tokio::spawn(evict(replica.clone())));
         }
     }
 }
 
-/// Finds out what the largest user stores. Among many domains that takes a while, and so is done less often.
+/// Finds out what the largest domain stores. Among many domains that takes a while, and so is done less often.
 async fn count_stored(replica: Replica) {
-    let (view, begun) = (replica.view(), Instant::now());
+    let view = replica.view();
+    let begun = Instant::now();
     let counted = holdfast_system::blocking(move || {
-        let (most, can_evict_finished) = (
-            allowance::most_stored(&view)?,
-            query::can_evict_finished(&view)?,
-        );
+        let most = allowance::most_stored(&view)?;
+        let can_evict_finished = query::can_evict_finished(&view)?;
         Ok::<_, KvError>(Stored {
             most,
             can_evict_finished,
@@ -167,14 +162,14 @@ async fn count_stored(replica: Replica) {
     tokio::time::sleep(begun.elapsed() * 10).await;
 }
 
-/// Has finished mail give up its content, so that this node's disk stays above its limit. The ledger decides which.
-async fn give_way(replica: Replica) {
+/// Evicts the content of finished mail, so that the free space stays above its limit. The ledger chooses the messages.
+async fn evict(replica: Replica) {
     let command = match eviction(&replica).await {
         Ok(Some(command)) => command,
         Ok(None) => return tokio::time::sleep(CHORES_EVERY).await,
         Err(error) => {
             tracing::error!("cannot read the finished mail: {error}");
-            return tokio::time::sleep(GIVE_WAY_EVERY).await;
+            return tokio::time::sleep(EVICT_EVERY).await;
         }
     };
     loop {
@@ -200,13 +195,13 @@ async fn give_way(replica: Replica) {
             }
         }
     }
-    tokio::time::sleep(GIVE_WAY_EVERY).await;
+    tokio::time::sleep(EVICT_EVERY).await;
 }
 
 /// The command that makes room on this node's disk. `None`: nothing may be evicted.
 ///
-/// Content goes on all nodes. So a minority of the disks never costs undelivered mail whose sender was not notified. Below
-/// feature level 8 no command spares that mail, and a minority evicts nothing.
+/// An eviction deletes content on all nodes. So a minority of tight disks never evicts undelivered mail whose sender
+/// was not notified. Below feature level 8 no command spares that mail, and a minority evicts nothing.
 async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     // A node that catches up would ask for too much. A full one cannot catch up before there is room.
     let is_behind = !replica.is_current() && !replica.0.disk_space.is_full();
@@ -224,8 +219,8 @@ async fn eviction(replica: &Replica) -> Result<Option<Command>, KvError> {
     Ok(may_evict.then_some(Command::EvictCopies { content_bytes }))
 }
 
-/// Whether fewer than half of the voters say that their disks are tight. The leader's word is not enough: it leaves out
-/// the voters that do not answer, so one tight disk would decide while another node restarts.
+/// Whether fewer than half of the voters say that their disks are tight. The leader's figure is not enough: it leaves
+/// out the voters that do not answer, so one tight disk would decide while another node restarts.
 async fn is_tight_minority(replica: &Replica) -> bool {
     if replica.0.disk_space.quorum_room().is_none() {
         return true;
@@ -244,7 +239,7 @@ async fn reclaim(replica: Replica) {
     let bodies = replica.bodies().clone();
     // A node that is low has enough space for this. A full one may not.
     let free = if replica.0.disk_space.is_full() {
-        replica.0.disk_free.load(Ordering::Relaxed)
+        replica.0.disk.free()
     } else {
         u64::MAX
     };
@@ -252,23 +247,23 @@ async fn reclaim(replica: Replica) {
         bodies.store().reclaim(free)?;
         bodies.store().sync_deletions()
     };
-    match holdfast_system::blocking(reclaimed).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::error!("cannot free the disk space of deleted bodies: {error}"),
-        Err(error) => tracing::error!("cannot free the disk space of deleted bodies: {error}"),
+    if let Err(error) = holdfast_system::blocking(reclaimed).await.flatten() {
+        tracing::error!("cannot free the disk space of deleted bodies: {error}");
     }
     tokio::time::sleep(RECLAIM_EVERY).await;
 }
 
 /// Regular maintenance: released bodies and abandoned bodies.
 pub(crate) async fn run_chores(replica: Replica) {
-    let (mut searched_at, mut search_took) = (Instant::now(), Duration::ZERO);
+    let mut searched_at = Instant::now();
+    let mut search_took = Duration::ZERO;
     let mut every = tokio::time::interval(CHORES_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-    let mut rounds = Ticker::of("chores");
+    let mut ticker = Ticker::of("chores");
     loop {
-        rounds.after(every.tick()).await;
-        let (bodies, is_tight) = (replica.bodies().clone(), replica.0.disk_space.is_tight());
+        ticker.after(every.tick()).await;
+        let bodies = replica.bodies().clone();
+        let is_tight = replica.0.disk_space.is_tight();
         let swept = holdfast_system::blocking(move || bodies.sweep_released(is_tight));
         if let Err(error) = swept.await.flatten() {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
@@ -282,7 +277,8 @@ pub(crate) async fn run_chores(replica: Replica) {
         if searched_at.elapsed() >= delay {
             let begun = Instant::now();
             sweep(&replica).await;
-            (searched_at, search_took) = (Instant::now(), begun.elapsed());
+            searched_at = Instant::now();
+            search_took = begun.elapsed();
         }
     }
 }

@@ -1,7 +1,6 @@
 //! Removes what has expired. The leader sweeps the state, and the ledger decides what goes
 //! (`ledger/src/apply/sweep.rs`). Each node frees the disk space of the bodies that it has deleted.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply, query};
@@ -10,13 +9,11 @@ use tokio::time::{Instant, MissedTickBehavior};
 
 use crate::Replica;
 
-/// How often the leader checks whether a sweep is due.
 const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The longest delay between two sweeps.
 const SWEEP_EVERY: Duration = Duration::from_secs(3600);
 
-/// How long one step may take.
 const STEP_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub(crate) async fn run(replica: Replica) {
@@ -27,9 +24,9 @@ async fn sweep_state(replica: &Replica) {
     let mut last = Instant::now();
     let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Ticker::of("sweep");
+    let mut ticker = Ticker::of("sweep");
     loop {
-        rounds.after(every.tick()).await;
+        ticker.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {
             if sweep(replica, has_unchecked_answers).await {
                 last = Instant::now();
@@ -53,7 +50,8 @@ fn is_urgent(replica: &Replica) -> bool {
     })
 }
 
-/// Cached answers are not in the order of their age, so a complete sweep reads all of them.
+/// The cached results of recipient verification are not in the order of their age, so a complete sweep reads all of
+/// them.
 fn has_unchecked_answers(replica: &Replica) -> bool {
     query::is_sweeping_answers(&replica.view()).unwrap_or_else(|error| {
         tracing::error!("cannot read the verify cache: {error}");
@@ -63,7 +61,7 @@ fn has_unchecked_answers(replica: &Replica) -> bool {
 
 /// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
 async fn sweep(replica: &Replica, goes_on: fn(&Replica) -> bool) -> bool {
-    while replica.leader() == Some(replica.me().id) {
+    while replica.is_leader() {
         let deadline = Instant::now() + STEP_TIME_MAX;
         match replica.propose(Command::Sweep, deadline).await {
             Ok(Reply::Swept { more }) if more || goes_on(replica) => {}
@@ -82,7 +80,7 @@ async fn sweep(replica: &Replica, goes_on: fn(&Replica) -> bool) -> bool {
 async fn free_space(replica: &Replica) {
     loop {
         tokio::time::sleep(SWEEP_EVERY).await;
-        let free = replica.0.disk_free.load(Ordering::Relaxed);
+        let free = replica.0.disk.free();
         let bodies = replica.bodies().clone();
         let freed = holdfast_system::blocking(move || bodies.store().reclaim(free));
         if let Err(error) = freed.await.flatten() {

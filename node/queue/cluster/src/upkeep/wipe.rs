@@ -1,10 +1,10 @@
-//! Takes all that the state no longer has off this node's disk: log entries, bodies, and old versions of rows.
+//! Removes everything from this node's disk that the state no longer has: log entries, bodies, and old versions of
+//! rows.
 //!
-//! The same steps work on a node that has applied every entry and on one that got a snapshot. They keep no progress, so a
-//! node that stops meanwhile begins again.
+//! The same steps work on a node that has applied every entry and on one that got a snapshot. They keep no progress, so
+//! a node that stops meanwhile begins again.
 
 use std::io;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::Command;
@@ -14,7 +14,8 @@ use tokio::time::{Instant, sleep};
 
 use crate::Replica;
 
-/// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no snapshot.
+/// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no
+/// snapshot.
 const FOLLOWERS_TIME: Duration = Duration::from_secs(10);
 
 /// How long a step may wait for consensus or for a reader.
@@ -22,15 +23,14 @@ const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
 const WAIT_POLL: Duration = Duration::from_millis(500);
 
 impl Replica {
-    /// When this returns, no file of the databases has anything that the state had dropped before the call. It reads and
-    /// writes all bodies once, while the node goes on working.
+    /// When this returns, no file of the databases has anything that the state had dropped before the call. It reads
+    /// and writes all bodies once, while the node goes on working.
     ///
     /// # Errors
     /// There is no quorum or too little disk space, or a reader keeps old rows. A later call does the rest.
     pub async fn wipe(&self) -> io::Result<()> {
         let upto = self.applied_index();
-        let bodies = self.bodies().clone();
-        let unneeded = blocking(move || bodies.unneeded()).await??;
+        let unneeded = self.bodies().blocking(|it| it.unneeded()).await?;
         sleep(FOLLOWERS_TIME).await;
         // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
         self.apply_an_entry().await?;
@@ -46,10 +46,6 @@ impl Replica {
         self.0.applied.borrow().map_or(0, |id| id.index)
     }
 
-    fn free_bytes(&self) -> u64 {
-        self.0.disk_free.load(Ordering::Relaxed)
-    }
-
     /// Waits until this node has applied an entry that is committed after the call.
     async fn apply_an_entry(&self) -> io::Result<()> {
         let last = self.0.raft.metrics().borrow_watched().last_log_index;
@@ -61,7 +57,8 @@ impl Replica {
 
     /// openraft purges only what is in a snapshot. A leader also waits for the end of each request with these entries.
     async fn purge_log(&self, upto: u64) -> io::Result<()> {
-        let (raft, store) = (&self.0.raft, &self.0.store);
+        let raft = &self.0.raft;
+        let store = &self.0.store;
         let deadline = Instant::now() + WAIT_TIME_MAX;
         while store.log_bounds()?.is_some_and(|(first, _)| first <= upto) {
             if Instant::now() > deadline {
@@ -82,23 +79,19 @@ impl Replica {
         self.apply_an_entry().await?;
         let is_free = || store.has_view_before(purged).map(|has| !has);
         wait("a copy or a long list still reads old rows", is_free).await?;
-        let free = self.free_bytes();
+        let free = self.0.disk.free();
         blocking(move || store.rewrite(free)).await?
     }
 
     async fn wipe_bodies(&self) -> io::Result<()> {
-        let mut before = None;
-        loop {
-            let bodies = self.bodies().clone();
-            before = blocking(move || bodies.drop_bad_copies(before)).await??;
-            if before.is_none() {
-                break;
-            }
-        }
-        let (bodies, free) = (self.bodies().clone(), self.free_bytes());
+        self.bodies().drop_bad_copies().await?;
+        let bodies = self.bodies().clone();
+        let free = self.0.disk.free();
         let mut old = blocking(move || bodies.store().rewrite_keys(free)).await??;
         while !old.are_gone()? {
-            let (bodies, free, old) = (self.bodies().clone(), self.free_bytes(), old.clone());
+            let bodies = self.bodies().clone();
+            let free = self.0.disk.free();
+            let old = old.clone();
             blocking(move || bodies.store().rewrite_oldest(&old, free)).await??;
         }
         Ok(())

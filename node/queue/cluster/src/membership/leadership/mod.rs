@@ -8,7 +8,7 @@ pub(crate) mod succession;
 
 use std::time::Duration;
 
-use holdfast_mail::NodeId;
+use holdfast_mail::{Advised, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
@@ -19,8 +19,8 @@ use crate::NodeReport;
 use crate::handle::Replica;
 use crate::links::{Table, broken_links};
 
-/// What to do where a node cannot lead.
-const OTHER_HEIR: &str =
+/// The advice if the chosen node cannot lead.
+const OTHER_SUCCESSOR: &str =
     "name another node, or none: `holdfast cluster transfer-leader` then chooses one that can";
 
 /// Transfers leadership to `to`, or to the voter with the newest log. Any node may call this.
@@ -39,19 +39,20 @@ pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Res
 /// The next leader: `to`, or the voter with the most good links and the newest log. Never a drained node, and never one
 /// that cannot win an election at once. An unreachable successor would interrupt the mail until the next election.
 pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-    let refuse = |why: String| Err(MembershipError::Refused(why));
+    let refuse = |why: Advised| Err(MembershipError::Refused(why));
     let leader = replica.leader();
     if let Some(node) = to {
         let name = name_of(replica, node);
         if !voters(replica).contains(&node.0) {
-            return refuse(format!(
-                "{name} is not a voter; nothing was changed\nfix: {OTHER_HEIR}"
+            return refuse(Advised::new(
+                format!("{name} is not a voter; nothing was changed"),
+                OTHER_SUCCESSOR,
             ));
         }
         if replica.drained_since(node).is_some() {
-            return refuse(format!(
-                "{name} is drained; nothing was changed\nfix: {OTHER_HEIR}; or undrain it first: \
-                 holdfast node undrain {name}"
+            return refuse(Advised::new(
+                format!("{name} is drained; nothing was changed"),
+                format!("{OTHER_SUCCESSOR}; or undrain it first: holdfast node undrain {name}"),
             ));
         }
         if leader == to {
@@ -61,9 +62,11 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
     let reports = replica.reports().await;
     let newest = newest(&reports);
     let on_duty = replica.on_duty();
-    let (table, sets) = (Table::of(&reports), voter_sets(replica));
+    let table = Table::of(&reports);
+    let sets = voter_sets(replica);
     let links = broken_links(&reports);
-    let (mut best, mut weak) = (None, Vec::new());
+    let mut best = None;
+    let mut weak = Vec::new();
     for NodeReport { member, status, .. } in &reports {
         let is_asked_for = to.is_none_or(|node| node == member.id);
         let may = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
@@ -86,19 +89,23 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
     }
     match (best, to) {
         (Some((_, node)), _) => Ok(node),
-        (None, Some(_)) => refuse(format!(
-            "{}, and no mail would be accepted until another node is elected; nothing was changed\nfix: {OTHER_HEIR}",
-            weak.join(", ")
+        (None, Some(_)) => refuse(Advised::new(
+            format!(
+                "{}, and no mail would be accepted until another node is elected; nothing was changed",
+                weak.join(", ")
+            ),
+            OTHER_SUCCESSOR,
         )),
-        (None, None) if weak.is_empty() => refuse(
-            "there is no other voter that is not drained; nothing was changed\nfix: let another \
-             node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)"
-                .into(),
-        ),
-        (None, None) => refuse(format!(
-            "no other voter can lead now: {}; nothing was changed\nfix: bring them back, and wait \
-             until they have caught up: holdfast cluster status",
-            weak.join(", ")
+        (None, None) if weak.is_empty() => refuse(Advised::new(
+            "there is no other voter that is not drained; nothing was changed",
+            "let another node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)",
+        )),
+        (None, None) => refuse(Advised::new(
+            format!(
+                "no other voter can lead now: {}; nothing was changed",
+                weak.join(", ")
+            ),
+            "bring them back, and wait until they have caught up: holdfast cluster status",
         )),
     }
 }
@@ -115,8 +122,8 @@ pub(crate) async fn transfer(
 ) -> Result<NodeId, MembershipError> {
     let me = replica.me().id;
     if replica.leader() != Some(me) {
-        return Err(MembershipError::Refused(
-            "this node does not lead; nothing was changed".into(),
+        return Err(MembershipError::refused(
+            "this node does not lead; nothing was changed",
         ));
     }
     match heir(replica, to).await? {
@@ -125,7 +132,7 @@ pub(crate) async fn transfer(
     }
 }
 
-/// From here on, no node accepts mail until one is elected.
+/// Begins the transfer. From here on, no node accepts mail until one is elected.
 async fn step_down(
     replica: &Replica,
     heir: NodeId,
@@ -135,7 +142,7 @@ async fn step_down(
     let vote = || raft.metrics().borrow_watched().vote;
     let before = vote().leader_id;
     let begun = raft.trigger().transfer_leader(heir.0).await;
-    begun.map_err(|stopped| MembershipError::Refused(stopped.to_string()))?;
+    begun.map_err(|stopped| MembershipError::refused(stopped.to_string()))?;
     let deadline = Instant::now() + wait_max;
     while Instant::now() < deadline {
         let now = vote();
@@ -144,21 +151,25 @@ async fn step_down(
             if leader != replica.me().id {
                 return Ok(leader);
             }
-            return Err(MembershipError::InDoubt(format!(
-                "{} was asked to lead and did not take over. {} leads again, and mail is accepted\nfix: see who \
-                 does not answer: holdfast cluster status",
-                name_of(replica, heir),
-                replica.me().name
+            return Err(MembershipError::InDoubt(Advised::new(
+                format!(
+                    "{} was asked to lead and did not take over. {} leads again, and mail is accepted",
+                    name_of(replica, heir),
+                    replica.me().name
+                ),
+                "see who does not answer: holdfast cluster status",
             )));
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    Err(MembershipError::InDoubt(format!(
-        "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which takes \
-         some seconds where a quorum of the voters can reach each other. What was accepted is safe\nfix: see who leads \
-         and who does not answer: holdfast cluster status",
-        name_of(replica, heir),
-        wait_max.as_secs()
+    Err(MembershipError::InDoubt(Advised::new(
+        format!(
+            "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which \
+             takes some seconds where a quorum of the voters can reach each other. What was accepted is safe",
+            name_of(replica, heir),
+            wait_max.as_secs()
+        ),
+        "see who leads and who does not answer: holdfast cluster status",
     )))
 }
 
@@ -178,12 +189,14 @@ mod tests {
         else {
             panic!("no node is elected at once");
         };
+        let early = early.text();
         assert!(early.contains("No mail is accepted until"), "{early}");
 
         let Err(MembershipError::InDoubt(later)) = step_down(replica, heir, STEP_TIME_MAX).await
         else {
             panic!("there is no other node that could lead");
         };
+        let later = later.text();
         assert!(later.starts_with("node 99 was asked to lead"), "{later}");
         assert!(later.contains("alone leads again"), "{later}");
         let proposed = replica.propose(Command::Sweep, Instant::now() + STEP_TIME_MAX);

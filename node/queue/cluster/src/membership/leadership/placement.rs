@@ -21,7 +21,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 /// How long another node must be the better leader.
 const STEADY: Duration = Duration::from_secs(60);
 
-/// The least gain: this time, and one in so many parts of the wait.
+/// A transfer must shorten the wait by at least `GAIN_MIN`, and by at least one part in `GAIN_PARTS`.
 const GAIN_MIN: Duration = Duration::from_millis(10);
 const GAIN_PARTS: u32 = 10;
 
@@ -30,10 +30,10 @@ const REST: Duration = Duration::from_secs(3600);
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// The shortest of so many round trips counts: those of five minutes. A busy leader must not seem far away.
+/// The shortest of this many round trips counts, which covers five minutes. A busy leader must not seem far away.
 const SAMPLES: usize = 300;
 
-/// What this node tells a leader about its place.
+/// What this node reports so that the leader can choose the best leader.
 #[derive(Default)]
 pub(crate) struct Placement {
     round_trips: Mutex<BTreeMap<u64, VecDeque<Duration>>>,
@@ -78,7 +78,7 @@ impl Placement {
     }
 }
 
-/// Another leader, and the mean wait with the present one and with it.
+/// A better leader, and the mean wait before and after a transfer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Better {
     node: NodeId,

@@ -1,9 +1,9 @@
 //! Moves leadership away from a node with bad links, or with a disk that hangs.
 //!
-//! Raft keeps a leader for as long as its heartbeats arrive, also if its entries do not, or if no follower can call it.
-//! Such a leader cannot hand over, because its successor would need its last entries. So it falls silent, and the others
-//! elect. Each body must also be durable on the leader, so its disk alone can stop all mail. Where no other node would do
-//! better, as when all disks are slow or a body is damaged, the leader stays.
+//! Raft keeps a leader for as long as its heartbeats arrive, even if its entries do not, or if no follower can call it.
+//! Such a leader cannot hand over, because its successor would need its last entries. So it falls silent, and the
+//! others elect a new leader. Each body must also be durable on the leader, so its disk alone can stop all mail. Where
+//! no other node would do better, as when all disks are slow or a body is damaged, the leader stays.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,19 +19,21 @@ use crate::raft::types::VoterSets;
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// How long the table must ask for a move while mail stands. Rows that were on their way have arrived by then.
+/// How long the link table must call for a new leader while no mail is accepted. Reports in transit have arrived by
+/// then.
 const URGENT_AFTER: Duration = Duration::from_secs(2);
 
-/// The same for a leader that only reaches fewer nodes.
-/// After a partition, the links come back one by one as TCP tries them again.
+/// The longer wait if mail is accepted, and another node only reaches more voters. After a partition, the links come
+/// back one by one as TCP tries them again.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(12);
 
-/// A leader whose flushes take so many seconds is relieved by nodes whose flushes take less than one.
+/// A leader whose flushes take this many seconds hands over to a node whose flushes take less than one.
 const SLOW_FLUSH_SECONDS: u64 = 5;
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Silence lasts at least so many election time-outs. The others need two before they begin.
+/// The leader stays silent for at least this many election time-outs. The others wait for two before they begin an
+/// election.
 const SILENCES: u32 = 4;
 
 /// Whether this leader sends no heartbeats and no entries.
@@ -52,7 +54,7 @@ enum Move {
     Relieve(NodeId),
 }
 
-/// What a leader should do. `heirs`: the voters that are not drained, and have disk space.
+/// What a leader should do. `heirs` are the possible successors: the voters that are not drained, and have disk space.
 fn next_move(table: &Table, leader: u64, voters: &VoterSets, heirs: &[NodeId]) -> Option<Move> {
     if table.must_leave_the_lead(leader, voters) {
         return Some(Move::FallSilent);
@@ -90,11 +92,12 @@ fn wanted(replica: &Replica) -> Option<Move> {
 }
 
 pub(crate) async fn run(replica: Replica) {
-    let (mut last, mut since) = (None, Instant::now());
+    let mut last = None;
+    let mut since = Instant::now();
     loop {
         sleep(LOOK_EVERY).await;
         let next = wanted(&replica);
-        // The best heir may change while the table fills.
+        // The best successor may change while the table fills.
         let kind = next.as_ref().map(std::mem::discriminant);
         if std::mem::replace(&mut last, kind) != kind {
             since = Instant::now();
@@ -119,7 +122,7 @@ async fn be_silent(replica: &Replica) {
     );
     let until = Instant::now() + replica.0.profile.leader_silence_max() * SILENCES;
     replica.0.silence.0.store(true, Ordering::Relaxed);
-    while replica.leader() == Some(replica.me().id)
+    while replica.is_leader()
         && (Instant::now() < until || wanted(replica) == Some(Move::FallSilent))
     {
         sleep(LOOK_EVERY).await;
@@ -149,9 +152,8 @@ mod tests {
 
     #[test]
     fn a_leader_goes_only_if_another_node_would_do_better() {
-        let (silent, to) = (Some(Move::FallSilent), |node| {
-            Some(Move::HandOver(NodeId(node)))
-        });
+        let silent = Some(Move::FallSilent);
+        let to = |node| Some(Move::HandOver(NodeId(node)));
         for (nodes, broken, expected) in [
             ("well well well", "", None),
             ("well well well", "2>3 3>2", None),

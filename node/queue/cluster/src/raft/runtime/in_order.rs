@@ -26,12 +26,6 @@ pub(crate) struct Receiver<T> {
     seen: u64,
 }
 
-impl<T> Shared<T> {
-    fn read(&self) -> RwLockReadGuard<'_, T> {
-        self.value.read()
-    }
-}
-
 impl Watch for InOrder {
     type Sender<T: Send + Sync> = Sender<T>;
     type Receiver<T: Send + Sync> = Receiver<T>;
@@ -75,7 +69,7 @@ impl<T: Send + Sync> WatchSender<InOrder, T> for Sender<T> {
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.0.read()
+        self.0.value.read()
     }
 
     fn subscribe(&self) -> Receiver<T> {
@@ -104,12 +98,12 @@ impl<T: Send + Sync> WatchReceiver<InOrder, T> for Receiver<T> {
     }
 
     fn borrow_watched(&self) -> RwLockReadGuard<'_, T> {
-        self.shared.read()
+        self.shared.value.read()
     }
 
     fn borrow_and_update(&mut self) -> RwLockReadGuard<'_, T> {
         self.seen = self.shared.version.load(Ordering::Relaxed);
-        self.shared.read()
+        self.shared.value.read()
     }
 }
 

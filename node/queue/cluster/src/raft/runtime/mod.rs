@@ -112,6 +112,7 @@ type Real = <TokioRuntime as AsyncRuntime>::Watch;
 /// A watch channel: tokio's, or on a simulated machine one that wakes in order.
 pub(crate) struct ByMachine;
 
+#[derive(Clone)]
 pub(crate) enum Either<R, S> {
     Real(R),
     Simulated(S),
@@ -124,15 +125,6 @@ impl<T, R: Deref<Target = T>, S: Deref<Target = T>> Deref for Either<R, S> {
         match self {
             Self::Real(value) => value,
             Self::Simulated(value) => value,
-        }
-    }
-}
-
-impl<R: Clone, S: Clone> Clone for Either<R, S> {
-    fn clone(&self) -> Self {
-        match self {
-            Self::Real(end) => Self::Real(end.clone()),
-            Self::Simulated(end) => Self::Simulated(end.clone()),
         }
     }
 }

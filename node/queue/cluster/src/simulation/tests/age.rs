@@ -157,7 +157,8 @@ impl Simulation {
     }
 
     fn kept(&self, host: usize) -> Kept {
-        let (replica, dir) = (self.replica(host).unwrap(), &self.hosts[host].dir);
+        let replica = self.replica(host).unwrap();
+        let dir = &self.hosts[host].dir;
         let log = replica.0.store.log_bounds().unwrap();
         Kept {
             rows: replica.view().rows().count(),

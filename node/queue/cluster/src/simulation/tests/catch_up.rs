@@ -54,7 +54,8 @@ async fn accepted(replica: Replica) -> Option<MessageId> {
 }
 
 pub(crate) async fn deliver(replica: &Replica, messages: &[MessageId]) {
-    let (domain, node) = (Domain::parse(DOMAIN).unwrap(), replica.me().id);
+    let domain = Domain::parse(DOMAIN).unwrap();
+    let node = replica.me().id;
     let acquire = Command::AcquireLease {
         domain: domain.clone(),
         node,

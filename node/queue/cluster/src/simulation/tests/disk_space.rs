@@ -26,10 +26,8 @@ impl Simulation {
     /// A message that has ended with this answer of the primary. Its sender gets no notification.
     fn finished_as(&mut self, verdict: Verdict, reply: &str) -> BodyRef {
         let body = self.offer(0, BYTES).unwrap();
-        let (domain, node) = (
-            Domain::parse(DOMAIN).unwrap(),
-            self.replica(0).unwrap().me().id,
-        );
+        let domain = Domain::parse(DOMAIN).unwrap();
+        let node = self.replica(0).unwrap().me().id;
         let acquire = Command::AcquireLease {
             domain: domain.clone(),
             node,

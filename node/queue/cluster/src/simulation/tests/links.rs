@@ -1,10 +1,10 @@
 //! Links that are refused in one direction, or pass only small packets, between nodes on different continents.
 //!
-//! A state has a letter for each link: `.` good, `r` refused, `s` only small packets. The links of the leader come first:
-//! with three nodes L>1, L>2, 1>L, 1>2, 2>L, 2>1.
+//! A state has a letter for each link: `.` good, `r` refused, `s` only small packets. The links of the leader come
+//! first: with three nodes L>1, L>2, 1>L, 1>2, 2>L, 2>1.
 //!
-//! **Rules**: a majority that can talk accepts mail within 30 seconds. A node that cannot says so. What a node says can
-//! be lost, can be lost. Nodes that talk with each other name the same links.
+//! **Rules**: a majority that can talk accepts mail within 30 seconds. A node that cannot says so. If a node says that
+//! others may fail, the cluster survives their failure. Nodes that talk with each other name the same links.
 
 use std::collections::BTreeSet;
 
