@@ -1,0 +1,37 @@
+//! The reason for a failure, together with what an operator can do about it.
+
+/// Separates reason and fix where both travel as one text. Older nodes and command lines split at it.
+pub(crate) const FIX_SEPARATOR: &str = "\nfix: ";
+
+/// It has no `Display`, so that no `to_string` can make the fix a part of a reason that customers read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Advised {
+    pub why: String,
+    /// Advice that may name commands and flags.
+    pub fix: Option<String>,
+}
+
+impl Advised {
+    pub fn new(why: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self {
+            why: why.into(),
+            fix: Some(fix.into()),
+        }
+    }
+
+    /// Both parts as one text, for a log, a peer or a gRPC status. [`crate::released::advised`] reads it back.
+    #[must_use]
+    pub fn text(&self) -> String {
+        match &self.fix {
+            Some(fix) => format!("{}{FIX_SEPARATOR}{fix}", self.why),
+            None => self.why.clone(),
+        }
+    }
+}
+
+impl<Why: Into<String>> From<Why> for Advised {
+    fn from(why: Why) -> Self {
+        let why = why.into();
+        Self { why, fix: None }
+    }
+}

@@ -1,0 +1,21 @@
+//! Fixes that released messages and rows have only as text.
+
+use crate::advised::FIX_SEPARATOR;
+use crate::{Advised, Domain};
+
+/// Splits the error text of a peer or of a gRPC status into reason and fix.
+#[must_use]
+pub fn advised(text: &str) -> Advised {
+    match text.split_once(FIX_SEPARATOR) {
+        Some((why, fix)) => Advised::new(why, fix),
+        None => text.into(),
+    }
+}
+
+/// Completes the commands in a fix, which the row of a zone stores without the program's name and the domain.
+#[must_use]
+pub fn for_operators(fix: &str, domain: &Domain) -> String {
+    let name = domain.to_unicode();
+    fix.replace("`domain dns`", &format!("`holdfast domain dns {name}`"))
+        .replace("`domain setup`", &format!("`holdfast domain setup {name}`"))
+}
