@@ -28,11 +28,10 @@ pub struct Prefill {
     pub references: Vec<String>,
 }
 
-/// Who gets an answer to a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ReplyTo {
     pub to: Vec<Mailbox>,
-    /// Those whom only a reply to all adds.
+    /// The further recipients of a reply to all.
     pub others: Vec<Mailbox>,
 }
 
@@ -64,9 +63,9 @@ pub fn reply_to(header: &Header, is_sent: bool, is_own: impl Fn(&str) -> bool) -
     };
     let mut seen = BTreeSet::new();
     let mut new = |all: &[Mailbox]| {
-        let is_new = |it: &&Mailbox| {
-            let address = mailbox::sendable(&it.address)
-                .unwrap_or_else(|| it.address.clone())
+        let is_new = |entry: &&Mailbox| {
+            let address = mailbox::sendable(&entry.address)
+                .unwrap_or_else(|| entry.address.clone())
                 .to_lowercase();
             address.contains('@') && !is_own(&address) && seen.insert(address)
         };
@@ -78,7 +77,7 @@ pub fn reply_to(header: &Header, is_sent: bool, is_own: impl Fn(&str) -> bool) -
     }
     let others = [new(&header.to), new(&header.cc)].concat();
     if to.is_empty() {
-        // A note to oneself.
+        // The reader is both the author and the only recipient.
         to.extend(authors.iter().find(|it| !it.address.is_empty()).cloned());
     }
     ReplyTo { to, others }

@@ -9,7 +9,8 @@ pub fn without_blind_copies(header: &[u8]) -> Vec<u8> {
 }
 
 fn without(content: &[u8], name: &str) -> Vec<u8> {
-    let (mut kept, mut from) = (Vec::with_capacity(content.len()), 0);
+    let mut kept = Vec::with_capacity(content.len());
+    let mut from = 0;
     for field in header_fields::named(content, name) {
         let start = field.as_ptr().addr() - content.as_ptr().addr();
         kept.extend(&content[from..start]);

@@ -1,5 +1,9 @@
-//! Writes a message: CRLF, short lines, and 7 bits unless an address is international or an attached message has 8.
-//! No text of the writer can begin a field or a part.
+//! Writes a message: CRLF, short lines, and 7 bits unless an address is international or an attached message has 8. No
+//! text of the author can inject a header field or a part.
+//!
+//! The crate `mail-builder` (1.0) cannot pass `what_is_written_reads_back_here_and_with_another_parser`. It leaves a
+//! short ASCII subject or name such as `=?utf-8?q?x?=` unencoded, so readers decode it to `x`. And it writes a short
+//! text attachment with a NUL or a bare CR as it is, labelled `7bit`.
 
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
@@ -17,7 +21,7 @@ const LINE_OCTETS_MAX: usize = 998;
 const WORD_OCTETS_MAX: usize = 60;
 /// A longer subject or name is cut.
 const TEXT_OCTETS_MAX: usize = 998;
-/// They give a full line of base64.
+/// This many octets fill one line of base64.
 const BASE64_LINE_OCTETS: usize = 57;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,7 +31,7 @@ pub struct Draft<'a> {
     pub cc: Vec<Mailbox>,
     pub subject: String,
     pub text: String,
-    /// Markup that is safe already, and follows the text. Then `html_as_text` follows it for other readers.
+    /// Markup that is safe already, and follows the text. In the plain alternative, `html_as_text` takes its place.
     pub html: Option<String>,
     pub html_as_text: String,
     /// With or without angle brackets, like the references.
@@ -35,7 +39,7 @@ pub struct Draft<'a> {
     pub date: Timestamp,
     /// The last one is In-Reply-To.
     pub references: Vec<String>,
-    /// Those with an id are the pictures of the HTML.
+    /// Attachments with an id are inline pictures of the HTML.
     pub attachments: Vec<Attachment<'a>>,
 }
 
@@ -75,7 +79,7 @@ impl Draft<'_> {
         out.extend(format!("\r\n--{boundary}--\r\n").bytes());
     }
 
-    /// The `first` part. It is in a multipart only if files follow it.
+    /// Writes the part `first`. If there are `files`, wraps them all in a multipart of this kind.
     fn write_with(
         &self,
         kind: &str,
@@ -128,7 +132,7 @@ impl Draft<'_> {
     }
 }
 
-/// Writes nothing if there are no words.
+/// Writes a folded header field, or nothing if there are no words.
 fn field(name: &str, words: impl IntoIterator<Item = String>, out: &mut Vec<u8>) {
     let mut column = 0;
     for word in words {
@@ -148,7 +152,7 @@ fn field(name: &str, words: impl IntoIterator<Item = String>, out: &mut Vec<u8>)
     }
 }
 
-/// Whether a reader takes the text as it stands.
+/// Whether the text needs no encoding: it is ASCII, and cannot be mistaken for an encoded word.
 fn is_plain(text: &str) -> bool {
     text.is_ascii() && !text.contains("=?")
 }
@@ -226,10 +230,8 @@ fn write_text(kind: &str, text: &str, out: &mut Vec<u8>) {
 }
 
 fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u8>) {
-    let (written, content) = (
-        attachment.media_type.to_ascii_lowercase(),
-        &*attachment.content,
-    );
+    let written = attachment.media_type.to_ascii_lowercase();
+    let content = &*attachment.content;
     // These types must not be encoded (RFC 2045 section 6.4).
     let is_composite = written.starts_with("message/") || written.starts_with("multipart/");
     let is_as_it_is = written == "message/rfc822" && needs_no_encoding(content, boundary);
@@ -244,11 +246,11 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
         "" if is_utf8() => "utf-8",
         named => named,
     };
-    let is_token = |it: &str| {
-        (1..=40).contains(&it.len())
-            && it
+    let is_token = |value: &str| {
+        (1..=40).contains(&value.len())
+            && value
                 .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"-_.".contains(&it))
+                .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
     };
     let method = attachment.method.to_ascii_uppercase();
     let parameters = [("charset", charset), ("method", &method)]
@@ -305,7 +307,8 @@ fn disposition_words(how: &str, name: &str) -> Vec<String> {
         add(format!("filename=\"{name}\""));
         return words;
     }
-    let (mut number, mut section) = (0, "utf-8''".to_owned());
+    let mut number = 0;
+    let mut section = "utf-8''".to_owned();
     for escaped in name.chars().map(file_name::escaped) {
         if section.len() + escaped.len() > WORD_OCTETS_MAX {
             add(format!(

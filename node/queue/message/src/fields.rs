@@ -38,7 +38,7 @@ const NAMES: [(&str, Name); 14] = [
 /// The rest of a longer list of addresses or references is not read, octets.
 pub(crate) const LIST_OCTETS_MAX: usize = 64 << 10;
 
-/// The same for any other field.
+/// The rest of any other field is not read beyond this length.
 const FIELD_OCTETS_MAX: usize = 4 << 10;
 
 impl Name {
@@ -100,7 +100,8 @@ impl Fields {
         self.current.is_some()
     }
 
-    /// Repeated lists add up, so that no author is hidden. Otherwise the last field counts, as for a signature.
+    /// Begins a field. Repeated lists of addresses add up, so that no author is hidden. Otherwise the last field
+    /// counts, as for a signature.
     fn begin(&mut self, written: &[u8]) {
         let is_written = |(name, _): &&(&str, Name)| name.as_bytes().eq_ignore_ascii_case(written);
         self.has_any = true;

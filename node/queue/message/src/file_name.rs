@@ -27,7 +27,7 @@ pub(crate) fn safe(name: &str) -> String {
     }
 }
 
-/// On Windows.
+/// Whether Windows reserves this name for a device.
 fn is_device(name: &str) -> bool {
     let stem = name.split('.').next().unwrap_or(name).trim_end();
     matches!(
@@ -41,7 +41,7 @@ fn is_device(name: &str) -> bool {
     )
 }
 
-/// For a part that has no name.
+/// The file name for a part that has none.
 pub(crate) fn of_type(media_type: &str) -> &'static str {
     match media_type {
         "text/calendar" => "invitation.ics",
@@ -76,7 +76,7 @@ fn ascii(name: &str) -> String {
     name.replace(|c: char| !c.is_ascii() || c == '%' || c == ';', "_")
 }
 
-/// As in RFC 2231 and RFC 8187.
+/// Percent-encodes a character (RFC 2231, RFC 8187).
 pub(crate) fn escaped(c: char) -> String {
     if c.is_ascii_alphanumeric() || "-._".contains(c) {
         return c.into();

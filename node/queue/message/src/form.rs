@@ -11,11 +11,11 @@ pub struct Form<Content> {
     pub files: Vec<(String, File<Content>)>,
 }
 
-/// Without name and content if no file was chosen.
+/// An uploaded file. Its name and content are empty if no file was chosen.
 #[derive(Debug, PartialEq, Eq)]
 pub struct File<Content> {
     pub name: String,
-    /// What the browser takes it for.
+    /// The media type that the browser has sent.
     pub media_type: String,
     pub content: Content,
 }
@@ -75,7 +75,6 @@ pub fn read<'a, Content>(
     None
 }
 
-/// The delimiter between the fields.
 fn boundary(content_type: &str) -> Option<&str> {
     let (kind, parameters) = content_type.split_once(';')?;
     if !kind.trim().eq_ignore_ascii_case("multipart/form-data") {
@@ -165,7 +164,8 @@ mod tests {
                 "{kind}"
             );
         }
-        let (fields, files) = (Vec::new(), Vec::new());
+        let fields = Vec::new();
+        let files = Vec::new();
         assert_eq!(
             form("------WebKitFormBoundaryx--\n"),
             Some(Form { fields, files })

@@ -28,8 +28,23 @@ pub struct Invitation {
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum When {
     Utc(Timestamp),
-    /// `2027-01-14`, or `2027-01-14 10:00 (W. Europe Standard Time)`.
-    Written(String),
+    /// A local time as the calendar has it: `2027-01-14`, or `2027-01-14 10:00` in the zone `W. Europe Standard Time`.
+    Written {
+        time: String,
+        zone: Option<String>,
+    },
+}
+
+impl std::fmt::Display for When {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Utc(at) => f.write_str(&at.minute()),
+            Self::Written { time, zone } => {
+                f.write_str(time)?;
+                zone.iter().try_for_each(|zone| write!(f, " ({zone})"))
+            }
+        }
+    }
 }
 
 impl Invitation {
@@ -100,7 +115,7 @@ fn person(of: &Property<'_>) -> String {
     short(format!("{} {address}", parameter(of, "CN").unwrap_or_default()).trim())
 }
 
-/// The end of whole days is written as the day after.
+/// Reads DTSTART or DTEND. The DTEND of an all-day event is the day after its last day, so a day is subtracted.
 fn when(of: &Property<'_>, is_end: bool) -> Option<When> {
     let value = of.val.as_str().trim();
     let part = |at: usize| value.get(at..at + 2)?.parse::<u8>().ok();
@@ -119,12 +134,14 @@ fn when(of: &Property<'_>, is_end: bool) -> Option<When> {
     let seconds = time.is_valid().then(|| time.to_timestamp())?
         - if is_end && !has_time { 86_400 } else { 0 };
     let at = Timestamp(u64::try_from(seconds).ok()? * 1000);
-    let minute = at.minute();
-    let wall = minute.trim_end_matches(" UTC");
-    Some(match parameter(of, "TZID") {
-        _ if !has_time => When::Written(wall.split(' ').next()?.to_owned()),
-        _ if value.ends_with('Z') => When::Utc(at),
-        Some(zone) => When::Written(format!("{wall} ({})", short(zone))),
-        None => When::Written(wall.to_owned()),
-    })
+    if has_time && value.ends_with('Z') {
+        return Some(When::Utc(at));
+    }
+    let civil = at.civil();
+    let mut time = format!("{:04}-{:02}-{:02}", civil.year, civil.month, civil.day);
+    if has_time {
+        time.push_str(&format!(" {:02}:{:02}", civil.hour, civil.minute));
+    }
+    let zone = parameter(of, "TZID").filter(|_| has_time).map(short);
+    Some(When::Written { time, zone })
 }

@@ -6,6 +6,9 @@
 //! `structure.rs` finds the parts, for [`Summarizer`] and [`Message`] alike. `mail-parser` reads dates, base64,
 //! entities and rare charsets, but not the structure: it needs the whole message, has no limits, converts attached
 //! texts, and needs quadratic time for some fields.
+//!
+//! `header.rs` and `message.rs` decode what a person reads, with the decoders in `encoding/`. `html/` sanitizes HTML.
+//! `draft.rs` writes a message, and `answer.rs` prepares a reply or a forward. `verdict.rs` judges the From field.
 
 mod answer;
 mod blind_copies;
@@ -29,6 +32,7 @@ mod verdict;
 pub use answer::{Answer, Prefill, ReplyTo, answer, reply_to};
 pub use blind_copies::without_blind_copies;
 pub use draft::Draft;
+pub use encoding::encoded_words::encode as encode_words;
 pub use file_name::content_disposition;
 pub use header::Header;
 pub use html::Html;

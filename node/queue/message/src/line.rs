@@ -1,4 +1,4 @@
-//! A stranger's text, made fit to show.
+//! Makes untrusted text safe to show.
 
 /// The text on one line, without control characters and changes of direction.
 #[must_use]

@@ -4,18 +4,17 @@ use std::ops::Range;
 
 use linkify::{LinkFinder, LinkKind};
 
-/// Further ones stay text.
+/// Further links stay plain text.
 const LINKS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Link {
-    /// Where it stands in the text, octets.
+    /// The link's range in the text, in octets.
     pub range: Range<usize>,
     /// Begins with `https:`, `http:` or `mailto:`.
     pub url: String,
 }
 
-/// In the order of the text.
 #[must_use]
 pub fn links(text: &str) -> Vec<Link> {
     let link = |found: linkify::Link<'_>| {

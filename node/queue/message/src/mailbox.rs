@@ -7,7 +7,7 @@ use holdfast_mail::Address;
 use crate::encoding::encoded_words;
 use crate::{line, shown};
 
-/// Of one message that a person writes. RFC 5321 section 4.5.3.1.8 promises no more.
+/// The most recipients of one message that a person writes. RFC 5321 section 4.5.3.1.8 promises no more.
 pub const RECIPIENTS_MAX: usize = 100;
 
 /// A longer name that was typed is cut, octets. One name can stand for many addresses.
@@ -16,7 +16,7 @@ const NAME_OCTETS_MAX: usize = 512;
 /// An error repeats so much of what was typed, octets.
 const NAMED_OCTETS_MAX: usize = 100;
 
-/// One of the two may be empty. An address from a message need not be valid.
+/// Either the name or the address may be empty. An address from a message need not be valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Mailbox {
     pub name: String,
@@ -126,8 +126,8 @@ pub(crate) fn in_field(value: &str) -> Vec<Mailbox> {
     all.filter(|it| *it != Mailbox::default()).collect()
 }
 
-/// The address in the value of a header field, if no mail program can read another one there: the field has one mailbox,
-/// outside any group, and nothing after it.
+/// The address in the value of a header field, if no mail program can read another one there: the field has one
+/// mailbox, outside any group, and nothing after it.
 #[must_use]
 pub fn only_address(value: &[u8]) -> Option<Address> {
     let value = str::from_utf8(value).ok()?.replace(['\r', '\n'], "");
@@ -199,7 +199,9 @@ fn entries(
 
 /// The entry, and the text after its separator.
 fn entry_at_start_of(text: &str) -> (Entry<'_>, &str) {
-    let (mut entry, mut start, mut at) = (Entry::default(), 0, 0);
+    let mut entry = Entry::default();
+    let mut start = 0;
+    let mut at = 0;
     let mut has_address = false;
     while let Some(token) = token_at_start_of(&text[at..]) {
         match token.as_bytes()[0] {
@@ -229,7 +231,8 @@ fn token_at_start_of(text: &str) -> Option<&str> {
         '<' => b'>',
         _ => return Some(&text[..first.len_utf8()]),
     };
-    let (mut depth, mut is_quoted) = (1, false);
+    let mut depth = 1;
+    let mut is_quoted = false;
     let mut bytes = text.bytes().enumerate().skip(1);
     while let Some((at, byte)) = bytes.next() {
         match byte {
@@ -251,7 +254,8 @@ fn inside(token: &str, last: char) -> &str {
 fn unquoted(name: &str) -> String {
     let name = name.trim();
     let in_apostrophes = name.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
-    let (mut text, mut chars) = (String::new(), in_apostrophes.unwrap_or(name).chars());
+    let mut text = String::new();
+    let mut chars = in_apostrophes.unwrap_or(name).chars();
     while let Some(c) = chars.next() {
         match c {
             '\\' => text.extend(chars.next()),

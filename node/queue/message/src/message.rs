@@ -25,11 +25,11 @@ pub struct Message<'a> {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Attachment<'a> {
-    /// From the reader it is safe as a file name, and never empty.
+    /// In a message that was read, the name is safe as a file name, and never empty.
     pub name: String,
-    /// The sender's word, such as `application/pdf`. Never a reason to show the content as a page.
+    /// The type that the sender claims, such as `application/pdf`. Never trust it to show the content as a page.
     pub media_type: String,
-    /// Of a text. Empty: the sender has named none.
+    /// The charset of a text. Empty: the sender has named none.
     pub charset: String,
     /// What a calendar is to do with an invitation, such as `request`.
     pub method: String,
@@ -51,9 +51,9 @@ pub struct Forward {
 pub enum Sealed {
     /// With S/MIME or OpenPGP.
     Encrypted,
-    /// S/MIME has put it into its signature.
+    /// The content is inside an opaque S/MIME signature.
     Signed,
-    /// Outlook has put it into `winmail.dat`.
+    /// The content is inside Outlook's `winmail.dat`.
     Outlook,
 }
 
@@ -91,7 +91,8 @@ impl<'a> Message<'a> {
     /// All bodies as plain text, with `\n` between the lines and without other control characters but tabs.
     #[must_use]
     pub fn text(&self) -> String {
-        let (mut text, mut room) = (String::new(), BODIES_OCTETS_MAX);
+        let mut text = String::new();
+        let mut room = BODIES_OCTETS_MAX;
         for part in self.bodies(Role::Text) {
             let body = self.decoded(part, room);
             let body = match part.role {
@@ -241,7 +242,7 @@ impl<'a> Message<'a> {
     }
 }
 
-/// `parts` are in the same branches up to `depth`.
+/// Chooses one form of each multipart/alternative. All `parts` are in the same branches up to `depth`.
 fn chosen<'p>(parts: &[&'p Part], depth: usize, wanted: Role) -> Vec<&'p Part> {
     let branch = |part: &Part| part.branches.get(depth).copied();
     let multipart = |part: &Part| branch(part).map(|it| it.multipart);
@@ -254,7 +255,7 @@ fn chosen<'p>(parts: &[&'p Part], depth: usize, wanted: Role) -> Vec<&'p Part> {
         let forms = group.chunk_by(|a, b| branch(a) == branch(b));
         let forms = forms.map(|form| chosen(form, depth + 1, wanted));
         let has_html = |form: &[&Part]| form.iter().any(|it| it.role == Role::Html);
-        // Of equals the last one, which the sender prefers.
+        // Of equally good forms, this takes the last one, which the sender prefers.
         let best = forms.max_by_key(|form| has_html(form) == (wanted == Role::Html));
         bodies.extend(best.unwrap_or_default());
     }

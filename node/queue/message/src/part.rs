@@ -1,4 +1,4 @@
-//! A part that has content, and what it is for.
+//! A leaf part of a message, and its role: body, inline picture or attachment.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -40,9 +40,9 @@ impl Multipart {
     }
 }
 
-/// What came before a part.
+/// The context of a part: its parent, and the bodies that came before it.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Place {
+pub(crate) struct Position {
     pub(crate) parent: Multipart,
     pub(crate) parent_has_body: bool,
     pub(crate) is_after_body: bool,
@@ -77,13 +77,18 @@ pub(crate) struct Part {
 }
 
 impl Part {
-    pub(crate) fn new(fields: &Fields, kind: &Parameters<'_>, place: Place, charset: &str) -> Self {
+    pub(crate) fn new(
+        fields: &Fields,
+        kind: &Parameters<'_>,
+        position: Position,
+        charset: &str,
+    ) -> Self {
         let disposition = Parameters::read(fields.get(Name::Disposition));
         let name = disposition.text("filename", charset);
         let text = |name| String::from_utf8_lossy(fields.get(name));
         let mut part = Self {
             role: Role::Attachment,
-            media_type: media_type(&kind.value, place.parent).to_owned(),
+            media_type: media_type(&kind.value, position.parent).to_owned(),
             charset: kind.word("charset"),
             purpose: kind.word("method") + &kind.word("smime-type"),
             name: name.or_else(|| kind.text("name", charset)),
@@ -94,18 +99,18 @@ impl Part {
             range: 0..0,
             branches: Vec::new(),
         };
-        part.role = part.role_at(place, disposition.value == "attachment");
+        part.role = part.role_at(position, disposition.value == "attachment");
         part
     }
 
-    fn role_at(&self, place: Place, is_attached: bool) -> Role {
-        let is_in = |parent| place.parent == parent;
+    fn role_at(&self, position: Position, is_attached: bool) -> Role {
+        let is_in = |parent| position.parent == parent;
         let is_file = is_attached
-            || (self.name.is_some() && place.is_after_body && !is_in(Multipart::Alternative))
-            || (is_in(Multipart::Related) && place.parent_has_body);
-        let is_another_form = is_in(Multipart::Alternative) && place.parent_has_body && !is_file;
+            || (self.name.is_some() && position.is_after_body && !is_in(Multipart::Alternative))
+            || (is_in(Multipart::Related) && position.parent_has_body);
+        let is_another_form = is_in(Multipart::Alternative) && position.parent_has_body && !is_file;
         let can_be_referred_to = !self.id.is_empty() || !self.location.is_empty();
-        let is_of_html = is_in(Multipart::Related) || (place.is_after_html && !is_attached);
+        let is_of_html = is_in(Multipart::Related) || (position.is_after_html && !is_attached);
         match self.media_type.as_str() {
             "text/plain" if !is_file => Role::Text,
             "text/html" if !is_file => Role::Html,
@@ -143,7 +148,7 @@ impl Part {
         self.transfer.decode(&message[self.range.clone()])
     }
 
-    /// What the first `octets` of the encoded content give.
+    /// Decodes the first `octets` of the encoded content.
     pub(crate) fn beginning<'a>(&self, message: &'a [u8], octets: usize) -> Cow<'a, [u8]> {
         let encoded = &message[self.range.clone()];
         self.transfer.decode(&encoded[..encoded.len().min(octets)])

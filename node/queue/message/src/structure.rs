@@ -7,7 +7,7 @@ use memchr::memmem::Finder;
 use crate::encoding::parameters::Parameters;
 use crate::encoding::transfer::without_line_end;
 use crate::fields::{Fields, LIST_OCTETS_MAX, Name};
-use crate::part::{Branch, Multipart, Part, Place, Role};
+use crate::part::{Branch, Multipart, Part, Position, Role};
 
 const PARTS_MAX: usize = 2000;
 const DEPTH_MAX: usize = 32;
@@ -39,13 +39,13 @@ pub(crate) struct Structure {
     /// The first charset that the message names.
     pub(crate) charset: String,
     pub(crate) has_attachments: bool,
-    /// Nothing is read after it.
+    /// Once this is set, the rest of the message is ignored.
     pub(crate) too_complex: Option<TooComplex>,
-    /// `None`: they are not kept.
+    /// `None`: the parts are not collected, so memory stays bounded.
     pub(crate) parts: Option<Vec<Part>>,
     /// Parts and multiparts whose header has ended.
     count: usize,
-    place: Place,
+    position: Position,
     has_pictures: bool,
     open: Vec<Open>,
     fields: Fields,
@@ -70,7 +70,7 @@ enum State {
 }
 
 impl Structure {
-    /// Of a whole message, with its parts.
+    /// Reads a whole message, and collects its parts.
     pub(crate) fn of(message: &[u8]) -> Self {
         let mut structure = Self {
             parts: Some(Vec::new()),
@@ -110,7 +110,7 @@ impl Structure {
         if self.state == State::Header && (self.count == 0 || self.fields.has_any()) {
             self.end_header(self.at);
         }
-        self.has_attachments |= self.has_pictures && !self.place.is_after_html;
+        self.has_attachments |= self.has_pictures && !self.position.is_after_html;
     }
 
     fn is_over(&self) -> bool {
@@ -163,7 +163,7 @@ impl Structure {
         if line.is_empty() {
             return self.end_header(self.at);
         }
-        // For the checks of the sender, only an empty line ends the message's own header.
+        // Only an empty line ends the message's own header, as in the checks of DKIM and DMARC.
         let goes_on = self.count == 0 && (self.fields.has_any() || line.starts_with(b"From "));
         if !self.fields.read(line) && !goes_on {
             self.end_header(self.line_start);
@@ -209,9 +209,9 @@ impl Structure {
             self.charset = kind.word("charset");
         }
         let parent = self.open.last();
-        self.place.parent = parent.map(|it| it.kind).unwrap_or_default();
-        self.place.parent_has_body = parent.is_some_and(|it| it.has_body);
-        let part = Part::new(&fields, &kind, self.place, &self.charset);
+        self.position.parent = parent.map(|it| it.kind).unwrap_or_default();
+        self.position.parent_has_body = parent.is_some_and(|it| it.has_body);
+        let part = Part::new(&fields, &kind, self.position, &self.charset);
         self.count += 1;
         let multipart = self.multipart(&kind);
         self.state = match multipart {
@@ -243,8 +243,8 @@ impl Structure {
     fn note(&mut self, part: &Part) -> State {
         self.has_attachments |= part.role == Role::Attachment;
         self.has_pictures |= part.role == Role::Picture;
-        self.place.is_after_html |= part.role == Role::Html;
-        self.place.is_after_body |= part.is_body();
+        self.position.is_after_html |= part.role == Role::Html;
+        self.position.is_after_body |= part.is_body();
         for open in &mut self.open {
             open.has_body |= part.is_body();
         }
@@ -255,9 +255,9 @@ impl Structure {
         let Some(parts) = &mut self.parts else { return };
         let around = self.open.iter();
         let alternatives = around.filter(|it| it.kind == Multipart::Alternative);
-        part.branches.extend(alternatives.map(|it| Branch {
-            multipart: it.number,
-            child: it.children,
+        part.branches.extend(alternatives.map(|open| Branch {
+            multipart: open.number,
+            child: open.children,
         }));
         part.range = content_start..usize::MAX;
         parts.push(part);

@@ -10,7 +10,7 @@ use crate::{header, line};
 
 /// Takes a message in pieces of any size, in bounded memory.
 ///
-/// It stands on the way of mail. If it panics, the summary is empty, and the message goes on.
+/// It runs while a node accepts mail. If it panics, the summary is empty, and the message is still accepted.
 pub struct Summarizer(Option<Structure>);
 
 impl Default for Summarizer {

@@ -87,7 +87,7 @@ fn author(header: &Header) -> Result<Domain, &'static str> {
         .ok_or("This message names several senders.")
 }
 
-/// As `member/src/sender_check.rs` writes them: `host; method=word property=domain; …`.
+/// The Authentication-Results that a node has stored in the envelope: `host; method=word property=domain; …`.
 struct Results<'a>(&'a str);
 
 impl Results<'_> {
@@ -103,7 +103,7 @@ impl Results<'_> {
         self.domains("dmarc=fail").next().is_some()
     }
 
-    /// By DMARC, or else as DMARC would with relaxed alignment.
+    /// Whether the author's domain is proven: by DMARC, or else by SPF or DKIM with relaxed alignment.
     fn prove(&self, author: &Domain) -> bool {
         let author = author.as_str();
         let aligns = |it: &str| registered(it) == registered(author);

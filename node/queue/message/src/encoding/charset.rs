@@ -1,11 +1,11 @@
-//! Octets to text.
+//! Decodes text in the charsets that mail uses, also if the label is wrong or missing.
 
 use std::borrow::Cow;
 
 use encoding_rs::{Encoding, ISO_2022_JP, UTF_8, WINDOWS_1252};
 use mail_parser::decoders::charsets::map::charset_decoder;
 
-/// Text whose charset the sender has named, or has not (`label` is empty).
+/// `label` is the charset that the sender has named, or is empty.
 pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
     // Programs write "us-ascii" on any text.
     if label.is_empty() || label.eq_ignore_ascii_case("us-ascii") {
@@ -14,7 +14,7 @@ pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
     match encoding(label) {
         Some(known) if known == UTF_8 => guess(octets),
         Some(known) if !label.eq_ignore_ascii_case("utf-16") => known.decode(octets).0,
-        // Without a mark, UTF-16 has the high octet first in mail (RFC 2781), but not from Windows.
+        // Without a byte order mark, UTF-16 has the high octet first in mail (RFC 2781), but not from Windows.
         Some(known) if octets.first() != Some(&0) => known.decode(octets).0,
         Some(_) => encoding_rs::UTF_16BE.decode(octets).0,
         None => {

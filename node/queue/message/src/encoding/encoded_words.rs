@@ -15,7 +15,8 @@ const LABEL_OCTETS_MAX: usize = 64;
 /// The text with its words decoded. Neighbours are decoded together, because senders cut characters in two.
 pub(crate) fn decode(mut text: &str) -> String {
     let mut decoded = String::with_capacity(text.len());
-    let (mut label, mut octets) = ("", Vec::new());
+    let mut label = "";
+    let mut octets = Vec::new();
     while let Some(at) = text.find("=?") {
         let word = Word::at_start_of(&text[at + 2..]);
         let is_neighbour = word.is_some() && !label.is_empty() && text[..at].trim().is_empty();
@@ -90,7 +91,8 @@ fn with_raw_letters(data: &str, label: &str) -> String {
     text
 }
 
-pub(crate) fn encode(mut text: &str) -> Vec<String> {
+/// Writes a text as encoded words, each short enough for one line.
+pub fn encode(mut text: &str) -> Vec<String> {
     let mut words = Vec::new();
     while !text.is_empty() {
         let piece = line::cut(text, WORD_OCTETS_MAX);

@@ -43,14 +43,15 @@ impl<'a> Parameters<'a> {
         let (octets, label) = self.with_charset(name)?;
         let text = match label {
             Some(label) => charset::decode(&octets, &label).into_owned(),
-            // Not allowed here, but what Outlook and Gmail write.
+            // RFC 2047 allows no encoded words in parameters, but Outlook and Gmail write them.
             None => encoded_words::decode(&charset::decode_field(&octets, charset_of_message)),
         };
         Some(text).filter(|text| !text.trim().is_empty())
     }
 
     fn with_charset(&self, name: &str) -> Option<(Vec<u8>, Option<String>)> {
-        let (mut plain, mut sections) = (None, Vec::new());
+        let mut plain = None;
+        let mut sections = Vec::new();
         for (written, value) in &self.list {
             let (base, suffix) = until(written, |byte| byte == b'*');
             if !base.eq_ignore_ascii_case(name.as_bytes()) {
@@ -72,10 +73,12 @@ impl<'a> Parameters<'a> {
     }
 }
 
-/// Each section has its number, whether it is escaped, and its value.
+/// Joins the sections of an RFC 2231 parameter, and returns its charset too. Each section has its number, whether it is
+/// escaped, and its value.
 fn joined(mut sections: Vec<(u32, bool, &[u8])>) -> (Vec<u8>, Option<String>) {
     sections.sort_by_key(|(number, ..)| *number);
-    let (mut octets, mut label) = (Vec::new(), None);
+    let mut octets = Vec::new();
+    let mut label = None;
     for (_, is_escaped, mut value) in sections {
         if !is_escaped {
             octets.extend(value);

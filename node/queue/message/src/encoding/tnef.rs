@@ -1,7 +1,7 @@
 //! The files in Outlook's `winmail.dat` ([MS-OXTNEF] section 2.1.3).
 //!
-//! The one crate for this format has had no release since 2019. It knows only the names of eight letters, and gives up
-//! at the first attribute that it does not know.
+//! The one crate for this format has had no release since 2019. It knows only the 8.3 file names, and stops at the
+//! first attribute that it does not know.
 
 use encoding_rs::UTF_16LE;
 
@@ -32,16 +32,14 @@ const SEVERAL: u16 = 0x1000;
 
 struct Reader<'a>(&'a [u8]);
 
-/// None if `content` has another format. Of a damaged one, the files before the damage.
+/// Returns no files if `content` has another format. If it is damaged, returns the files before the damage.
 pub(crate) fn files(content: &[u8]) -> Vec<Attachment<'static>> {
     let Some(attributes) = content.strip_prefix(&SIGNATURE).and_then(|it| it.get(2..)) else {
         return Vec::new();
     };
-    let (mut reader, mut label, mut files) = (
-        Reader(attributes),
-        String::new(),
-        Vec::<Attachment<'static>>::new(),
-    );
+    let mut reader = Reader(attributes);
+    let mut label = String::new();
+    let mut files = Vec::<Attachment<'static>>::new();
     while let Some((id, value)) = reader.attribute() {
         let is_full = files.len() == FILES_MAX;
         match (id, files.last_mut()) {
@@ -107,20 +105,23 @@ impl<'a> Reader<'a> {
             .ok()
     }
 
-    /// A length, and so many octets, filled up to four.
+    /// Reads a length, and that many octets, which are padded to a multiple of four.
     fn counted(&mut self) -> Option<&'a [u8]> {
         let octets = self.long()?;
         self.take(octets.next_multiple_of(4))?.get(..octets)
     }
 
     fn attribute(&mut self) -> Option<(u16, &'a [u8])> {
-        let (_level, id, _kind, octets) =
-            (self.take(1)?, self.short()?, self.short()?, self.long()?);
-        let (value, _checksum) = (self.take(octets)?, self.take(2));
+        let _level = self.take(1)?;
+        let id = self.short()?;
+        let _kind = self.short()?;
+        let octets = self.long()?;
+        let value = self.take(octets)?;
+        let _checksum = self.take(2);
         Some((id, value))
     }
 
-    /// Its id, its type and its last value.
+    /// Reads a property, and returns its id, its type and its last value.
     fn property(&mut self) -> Option<(u16, u16, &'a [u8])> {
         let (kind, id) = (self.short()?, self.short()?);
         // Such a property has a name: a GUID, and a number or a text.

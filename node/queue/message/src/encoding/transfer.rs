@@ -36,7 +36,7 @@ impl Transfer {
 pub(crate) fn base64(encoded: &[u8]) -> Vec<u8> {
     let without_foreign = || {
         let is_digit = |byte: &u8| byte.is_ascii_alphanumeric() || b"+/".contains(byte);
-        // After the padding comes the footer of a mailing list.
+        // Text after the padding is ignored. It is often the footer of a mailing list.
         let end = memchr::memchr(b'=', encoded).unwrap_or(encoded.len());
         let digits: Vec<u8> = encoded[..end].iter().copied().filter(is_digit).collect();
         base64_decode(&digits)
@@ -83,7 +83,8 @@ fn uuencode(encoded: &[u8]) -> Option<Vec<u8>> {
         // Blanks at the end may be lost on the way, but a line never gives more than it has.
         let length = usize::from(digit(0)).min(line.len());
         octets.extend((0..length).map(|nth| {
-            let (at, shift) = (1 + nth / 3 * 4 + nth % 3, nth % 3 * 2);
+            let at = 1 + nth / 3 * 4 + nth % 3;
+            let shift = nth % 3 * 2;
             digit(at) << (2 + shift) | digit(at + 1) >> (4 - shift)
         }));
     }

@@ -16,7 +16,7 @@ pub(super) const ELEMENTS: &[&str] = &[
     "table", "tbody", "td", "tfoot", "th", "thead", "time", "tr", "tt", "u", "ul", "var", "wbr",
 ];
 
-/// For any element. None of them has a URL.
+/// The attributes that any element may have. None of them takes a URL.
 #[rustfmt::skip]
 pub(super) const ATTRIBUTES: &[&str] = &[
     "align", "alt", "bgcolor", "border", "cellpadding", "cellspacing", "class", "clear", "color", "colspan", "dir",
@@ -36,7 +36,8 @@ pub(super) fn is_link(url: &str) -> bool {
         .any(|it| it.eq_ignore_ascii_case(scheme))
 }
 
-/// The source of a picture is `cid:` and its place in `pictures`.
+/// Removes all that is not listed above. In `markup`, a picture's `src` is `cid:` and an index into `pictures`, and is
+/// replaced by that URL.
 pub(super) fn clean(markup: &str, pictures: Vec<String>) -> String {
     let urls = [
         ("a", HashSet::from(["href"])),

@@ -1,7 +1,7 @@
 //! A trial run of the HTML parser that builds no tree, and stops when the markup is too expensive.
 //!
 //! For each tag the parser may search all open elements, and it opens unclosed formatting elements again in each
-//! paragraph. Its writer searches the rest of a text for each `&` in it. So a small document can take minutes and
+//! paragraph. Its serializer searches the rest of a text for each `&` in it. So a small document can take minutes and
 //! gigabytes.
 
 use std::borrow::Cow;
@@ -20,7 +20,7 @@ const ELEMENTS_MAX: usize = 100_000;
 const ATTRIBUTE_OCTETS_MAX: usize = 4 << 20;
 /// The open elements, added up over all tags.
 const STEPS_MAX: usize = 4_000_000;
-/// What the writer may have to search for each octet of the markup. A text of this length may be all `&`.
+/// What the serializer may have to search for each octet of the markup. A text of this length may be all `&`.
 const SEARCHES_PER_OCTET_MAX: usize = 8 << 10;
 /// The limits are checked after each piece.
 const PIECE_OCTETS: usize = 256;
@@ -30,12 +30,14 @@ pub(super) fn is_bearable(mut markup: &str) -> bool {
     let context = QualName::new(None, ns!(html), local_name!("div"));
     let counter = Counter(Rc::new(Element(context.clone(), totals.clone())));
     let mut parser = parse_fragment(counter, ParseOpts::default(), context, Vec::new(), false);
-    let (mut steps, searched_max) = (0, markup.len() * SEARCHES_PER_OCTET_MAX);
+    let mut steps = 0;
+    let searched_max = markup.len() * SEARCHES_PER_OCTET_MAX;
     while !markup.is_empty() {
         let piece = line::cut(markup, PIECE_OCTETS);
         markup = &markup[piece.len()..];
         parser.process(piece.into());
-        // Only the parser holds elements, and each of them holds the totals.
+        // Only the parser keeps elements alive, and each has a reference to the totals. So this counts the open
+        // elements.
         let open = Rc::strong_count(&totals);
         steps += open * piece.matches('<').count();
         if open > OPEN_MAX
@@ -75,13 +77,13 @@ impl Totals {
         }
     }
 
-    /// As if all text were in one place.
+    /// An upper bound, which assumes that all text is in one node.
     fn searched_octets(&self) -> usize {
         self.searched_in_attributes.get() + self.searches_in_text.get() * self.text_octets.get()
     }
 }
 
-/// The writer stops at `&` and at the first octet of a no-break space. An escape in a style can become either.
+/// The serializer stops at `&` and at the first octet of a no-break space. An escape in a style can become either.
 fn searches(text: &str) -> usize {
     memchr::memchr3_iter(b'&', 0xc2, b'\\', text.as_bytes()).count()
 }
@@ -90,7 +92,7 @@ struct Element(QualName, Rc<Totals>);
 
 type Handle = Rc<Element>;
 
-/// Has the document, which also stands for all that is no element.
+/// A tree sink that only counts. Its handle is the document, which also stands for each node that is no element.
 struct Counter(Handle);
 
 impl TreeSink for Counter {

@@ -1,6 +1,6 @@
 //! Writes styles anew from their tokens, with only listed properties and functions. So no URL is left.
 //!
-//! The colour of a ground stays where the picture beside it goes. Otherwise white letters would stand on white.
+//! A background keeps its colour when its picture is removed. Otherwise white text could stand on white.
 
 use cssparser::{ParseError, Parser, ToCss, Token};
 
@@ -18,15 +18,15 @@ const FUNCTIONS: &[&str] = &[
     "rgb", "rgba", "hsl", "hsla", "calc", "min", "max", "linear-gradient", "not", "nth-child", "nth-of-type",
 ];
 
-/// Of brackets, and of `@media`.
+/// The deepest nesting of brackets and of `@media`.
 const DEPTH_MAX: usize = 4;
 
-/// The value of a `style` attribute.
+/// Cleans the value of a `style` attribute.
 pub(super) fn declarations(css: &str) -> String {
     declarations_in(&mut Parser::new(css))
 }
 
-/// The content of a `style` element. It has no `<`, so it cannot end that element.
+/// Cleans the content of a `style` element. The result has no `<`, so it cannot end that element.
 pub(super) fn sheet(css: &str) -> String {
     rules_in(&mut Parser::new(css), 0)
 }
@@ -51,10 +51,10 @@ fn rules_in(parser: &mut Parser<'_>, depth: usize) -> String {
         };
         if let Some(block) = block.filter(|it| !it.is_empty()) {
             // The message's own body has become a `div`.
-            let head = String::from_iter(head.split_inclusive([' ', ',', '>']).map(|it| {
-                match it.strip_prefix("body") {
+            let head = String::from_iter(head.split_inclusive([' ', ',', '>']).map(|selector| {
+                match selector.strip_prefix("body") {
                     Some(rest) if rest.starts_with(['.', '#', '[']) => format!("div{rest}"),
-                    _ => it.to_owned(),
+                    _ => selector.to_owned(),
                 }
             }));
             rules.extend([&head, "{", &block, "}"]);

@@ -17,7 +17,7 @@ pub(crate) use page::Page;
 pub(crate) use pictures::{Pictures, format as picture_format};
 pub(crate) use text::as_text;
 
-/// A browser looks so far for the charset, too.
+/// How much of a document is searched for its charset. Browsers search as much.
 const CHARSET_WITHIN_OCTETS: usize = 1024;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ pub(crate) fn charset(document: &[u8]) -> String {
     let label: String = label
         .take_while(|c| c.is_alphanumeric() || "-_".contains(*c))
         .collect();
-    // The name was readable as ASCII, so it is wrong.
+    // The label was readable as ASCII, so the document cannot be UTF-16.
     if label.starts_with("utf-16") || label == "unicode" {
         String::new()
     } else {

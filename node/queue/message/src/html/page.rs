@@ -10,11 +10,11 @@ use crate::Forward;
 /// Markup and style sheets, without comments and pictures.
 const MARKUP_OCTETS_MAX: usize = 2 << 20;
 
-/// What is wider does not fit a phone, CSS pixels.
+/// A wider element does not fit a phone. The unit is CSS pixels.
 const PHONE_WIDTH: f32 = 320.0;
 
 pub(crate) struct Page<'m> {
-    /// Neither is safe yet.
+    /// The markup and the style sheets are not sanitized yet.
     markup: String,
     sheets: Vec<String>,
     sheet_octets: usize,
@@ -100,12 +100,12 @@ impl<'m> Page<'m> {
         };
         self.markup.extend(["<", name]);
         let style = tag.get("style").unwrap_or_default();
-        if let ("body", Some(ground)) = (tag.name.as_str(), tag.get("bgcolor")) {
+        if let ("body", Some(background)) = (tag.name.as_str(), tag.get("bgcolor")) {
             let text = tag.get("text").unwrap_or("inherit");
             // Of two attributes with one name, the first counts.
             self.attribute(
                 "style",
-                &format!("background:{ground};color:{text};{style}"),
+                &format!("background:{background};color:{text};{style}"),
             );
         }
         for name in ATTRIBUTES.iter().chain(&["href"]) {
@@ -117,8 +117,8 @@ impl<'m> Page<'m> {
         if is_wide(tag.get("width"), &style) {
             self.attribute(WIDE, "");
         }
-        let grounds = style.split("url(").skip(1).chain(tag.get("background"));
-        self.has_remote_pictures |= grounds.into_iter().any(is_remote);
+        let backgrounds = style.split("url(").skip(1).chain(tag.get("background"));
+        self.has_remote_pictures |= backgrounds.into_iter().any(is_remote);
         if let Some(source) = tag.get("src").filter(|_| name == "img") {
             match self.pictures.show(unescaped(source).trim()) {
                 Some(place) => self.attribute("src", &format!("cid:{place}")),

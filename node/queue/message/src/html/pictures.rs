@@ -56,7 +56,7 @@ impl<'m> Pictures<'m> {
         }
     }
 
-    /// The place of the picture in `urls`. `None`: it is not shown.
+    /// The index of the picture in `urls`. `None`: it is not shown.
     pub(super) fn show(&mut self, source: &str) -> Option<usize> {
         let (scheme, rest) = source.split_once(':').unwrap_or_default();
         if scheme.eq_ignore_ascii_case("data") {
@@ -70,7 +70,8 @@ impl<'m> Pictures<'m> {
         }
         let index = self.known.remove(&url)?;
         let part = &self.parts[index];
-        // Much may be encoded that gives a small picture, and it would be decoded for each use.
+        // A large part can decode to a small picture, and is decoded for each use. So its excess counts against the
+        // limit too.
         let content = part.content(self.message);
         let place = self.add(&content)?;
         self.room = self
@@ -106,27 +107,13 @@ impl<'m> Pictures<'m> {
     }
 }
 
-/// By the first octets, whatever the sender says. SVG is a document, and no picture.
+/// The format of a picture by its signature, whatever the sender says. SVG is a document, and does not count.
 pub(crate) fn format(picture: &[u8]) -> Option<&'static str> {
     match picture {
         [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("png"),
         [0xff, 0xd8, 0xff, ..] => Some("jpeg"),
         [b'G', b'I', b'F', b'8', b'7' | b'9', b'a', ..] => Some("gif"),
-        [
-            b'R',
-            b'I',
-            b'F',
-            b'F',
-            _,
-            _,
-            _,
-            _,
-            b'W',
-            b'E',
-            b'B',
-            b'P',
-            ..,
-        ] => Some("webp"),
+        _ if picture.starts_with(b"RIFF") && picture.get(8..12) == Some(b"WEBP") => Some("webp"),
         _ => None,
     }
 }

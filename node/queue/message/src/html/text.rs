@@ -1,4 +1,4 @@
-//! The words of HTML, with its paragraphs, lists, quotations and links.
+//! Converts HTML to plain text, with its paragraphs, lists, quotations and links.
 
 use super::allowed::is_link;
 use super::tokens::{Tag, Token, Tokens, unescaped};
@@ -26,7 +26,7 @@ pub(crate) fn as_text(html: &str, octets_max: usize) -> String {
 #[derive(Default)]
 struct Writer {
     text: String,
-    /// What must come before the next word.
+    /// The line ends to write before the next word.
     line_ends: usize,
     has_gap: bool,
     quote_depth: usize,

@@ -6,11 +6,11 @@ use mail_parser::decoders::html::add_html_token;
 const ATTRIBUTES_MAX: usize = 64;
 const ENTITY_OCTETS_MAX: usize = 34;
 
-/// Their content is not markup, and not for the reader.
+/// Elements whose content is neither markup nor text to show.
 const RAW: [&str; 6] = ["style", "script", "title", "iframe", "noembed", "xml"];
 
 pub(super) enum Token<'a> {
-    /// With its entities.
+    /// Text whose entities are not decoded yet.
     Text(&'a str),
     Start(Tag<'a>),
     End(String),
@@ -20,7 +20,7 @@ pub(super) enum Token<'a> {
 pub(super) struct Tag<'a> {
     /// In lower case.
     pub(super) name: String,
-    /// The values have their entities.
+    /// The entities in the values are not decoded yet.
     attributes: Vec<(&'a str, &'a str)>,
 }
 

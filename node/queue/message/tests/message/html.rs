@@ -91,8 +91,8 @@ fn judge_css(parser: &mut Parser<'_>) {
         | Css::CurlyBracketBlock
         | Css::SquareBracketBlock = token
         {
-            let judged = parser.parse_nested_block(|it| {
-                judge_css(it);
+            let judged = parser.parse_nested_block(|block| {
+                judge_css(block);
                 Ok::<(), ParseError<()>>(())
             });
             judged.unwrap();
@@ -101,10 +101,8 @@ fn judge_css(parser: &mut Parser<'_>) {
 }
 
 fn judge(document: &str) {
-    let (tokenizer, input) = (
-        Tokenizer::new(Judge::default(), Default::default()),
-        BufferQueue::default(),
-    );
+    let tokenizer = Tokenizer::new(Judge::default(), Default::default());
+    let input = BufferQueue::default();
     input.push_back(document.into());
     let _ = tokenizer.feed(&input);
     tokenizer.end();

@@ -138,7 +138,8 @@ fn read_the_worst_messages(time_max: Duration) {
             answer(&read, Answer::ReplyAll),
             mailboxes(message),
         ));
-        let (time, beginning) = (start.elapsed(), &message[..60]);
+        let time = start.elapsed();
+        let beginning = &message[..60];
         println!("{time:?} {octets} {beginning:?}");
         assert!(time < time_max && octets < 8 << 20, "{beginning}");
     }

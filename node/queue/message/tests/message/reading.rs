@@ -63,32 +63,31 @@ fn facts(message: &Message<'_>) -> String {
         ),
     ];
     facts.extend(message.sealed().map(|it| ("sealed", format!("{it:?}"))));
-    facts.extend(message.invitation().map(|it| {
+    facts.extend(message.invitation().map(|event| {
         let when = |at: Option<When>| match at {
-            Some(When::Utc(at)) => at.minute(),
-            Some(When::Written(at)) => at,
+            Some(at) => at.to_string(),
             None => String::new(),
         };
-        let repeated = if it.is_repeated { "repeated" } else { "" }.to_owned();
+        let repeated = if event.is_repeated { "repeated" } else { "" }.to_owned();
         let all = [
-            it.kind,
-            it.title,
-            when(it.begins),
-            when(it.ends),
+            event.kind,
+            event.title,
+            when(event.begins),
+            when(event.ends),
             repeated,
-            it.place,
-            it.organizer,
+            event.place,
+            event.organizer,
         ];
         ("event", all.join("|"))
     }));
-    facts.extend(message.attachments().iter().map(|it| {
+    facts.extend(message.attachments().iter().map(|file| {
         (
             "file",
             format!(
                 "{} {} {}",
-                it.name,
-                it.media_type,
-                beginning(&it.content).escape_ascii()
+                file.name,
+                file.media_type,
+                beginning(&file.content).escape_ascii()
             ),
         )
     }));
@@ -118,7 +117,7 @@ fn each_message_reads_as_its_case_says() {
 }
 
 #[test]
-fn changed_messages_read_the_same_in_any_pieces_and_through_every_door() {
+fn changed_messages_read_the_same_in_any_pieces_and_through_every_function() {
     let all: Vec<Vec<u8>> = cases().into_iter().map(|(_, octets, _)| octets).collect();
     let words = [
         "\r\n",
