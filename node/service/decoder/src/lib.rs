@@ -1,12 +1,12 @@
 //! Processes that decode what strangers and customers have written, within hard limits of memory and processor time.
 //!
-//! A worker is this program, started as `holdfast worker`. It does one [`Job`] after the other. If a job is beyond a
-//! limit, the kernel ends the worker, the job fails, and the next job starts another worker.
+//! A decoder is this program, started as `holdfast worker`. It does one [`Job`] after the other. If a job is beyond a
+//! limit, the kernel ends the decoder, the job fails, and the next job starts another decoder.
 //!
 //! | question | file |
 //! |---|---|
-//! | What can a worker do? | `messages.rs`, `lists.rs` |
-//! | Whose turn is it, and how many workers are there? | `pool.rs` |
+//! | What can a decoder do? | `messages.rs`, `lists.rs` |
+//! | Whose turn is it, and how many decoders are there? | `pool.rs` |
 //! | How does the node talk to one, and why did it end? | `process.rs` |
 //! | What are the limits? | `serve.rs` |
 
@@ -26,7 +26,7 @@ use process::{Head, Process};
 pub use serve::{ARGUMENT, serve};
 use work::Work;
 
-/// Something that only a worker does.
+/// A task that only a decoder process can run.
 pub trait Job: Work {}
 
 impl<W: Work> Job for W {}
@@ -34,21 +34,20 @@ impl<W: Work> Job for W {}
 /// Other crates cannot name this trait, so they cannot do the work themselves.
 mod work {
     use super::{DeserializeOwned, Done, Serialize};
-    use crate::pool::Team;
+    use crate::pool::Pool;
 
     pub trait Work: Serialize + DeserializeOwned + Send + Sync {
         type Answer: Serialize + DeserializeOwned + Send + 'static;
         const NAME: &'static str;
 
-        fn team() -> &'static Team;
+        fn pool() -> &'static Pool;
         fn work(self, input: &[u8]) -> Done<Self::Answer>;
     }
 }
 
-/// The result of a job.
 pub struct Done<A> {
     pub answer: A,
-    /// What is too large to be a part of the answer, such as the content of a file.
+    /// Raw data that is too large for the JSON of the answer, such as the content of a file.
     pub output: Vec<u8>,
 }
 
@@ -63,7 +62,7 @@ pub enum Failed {
     Broken(#[from] io::Error),
 }
 
-/// A job whose result is still with its worker, so that the caller can make room for it first.
+/// A finished job whose result is still in the decoder, so that the caller can reserve memory for it first.
 pub struct Ready<J> {
     turn: Turn,
     process: Process,
@@ -80,9 +79,9 @@ pub async fn run<J: Job>(
     begin(customer, job, input).await?.take().await
 }
 
-/// The first half of [`run`]. If the caller gives up, the worker is killed.
+/// The first half of [`run`]. If the caller drops the future, the decoder is killed.
 pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Ready<J>, Failed> {
-    let turn = J::team().turn(customer).await?;
+    let turn = J::pool().turn(customer).await?;
     let mut process = turn.process()?;
     let question = serde_json::to_vec(&job).map_err(io::Error::from)?;
     match process.ask(J::NAME, &question, input).await {

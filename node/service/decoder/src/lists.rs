@@ -8,17 +8,17 @@ use holdfast_recipient_files::{directory, people};
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
-use crate::pool::{LISTS, Team};
+use crate::pool::{LISTS, Pool};
 use crate::work::Work;
 
-/// Makes a job of a function that reads the input for a domain.
+/// Implements [`Work`] for a type that has a field `domain` and a method `read`.
 macro_rules! reads {
     ($job:ident, $name:literal, $found:ty) => {
         impl Work for $job {
             type Answer = Result<$found, String>;
             const NAME: &'static str = $name;
 
-            fn team() -> &'static Team {
+            fn pool() -> &'static Pool {
                 &LISTS
             }
 
@@ -37,7 +37,7 @@ macro_rules! reads {
 #[derive(Serialize, Deserialize)]
 pub struct Uploaded {
     pub domain: String,
-    /// More names are an error, so that the node does not get millions.
+    /// A file with more names is an error, so that the node never receives millions of them.
     pub names_max: usize,
 }
 
@@ -68,42 +68,26 @@ pub struct People {
     pub others: Vec<String>,
 }
 
-/// The fields of [`people::People`].
-pub type Proposal = (
-    Vec<(String, String)>,
-    Vec<(String, Vec<String>)>,
-    Vec<String>,
-);
-
-reads!(People, "people", Proposal);
+reads!(People, "people", people::People);
 
 impl People {
-    fn read(&self, file: &[u8], domain: &Domain) -> Result<Proposal, String> {
+    fn read(&self, file: &[u8], domain: &Domain) -> Result<people::People, String> {
         let others = Vec::from_iter(
             self.others
                 .iter()
                 .filter_map(|it| Domain::from_stored(it).ok()),
         );
-        let found = people::read(file, domain, &others).map_err(|why| why.to_string())?;
-        let shared = found
-            .aliases
-            .into_iter()
-            .map(|(alias, holders)| (alias, Vec::from_iter(holders)));
-        Ok((
-            Vec::from_iter(found.private),
-            shared.collect(),
-            Vec::from_iter(found.incomplete),
-        ))
+        people::read(file, domain, &others).map_err(|why| why.to_string())
     }
 }
 
-/// What a URL has answered.
+/// The body of an HTTP response that has one page of a list.
 #[derive(Serialize, Deserialize)]
 pub struct Fetched {
     pub domain: String,
     pub names_max: usize,
     pub headers: Vec<Field>,
-    /// That of the first page, if this is a later one.
+    /// The form of the first page. `None`: this is the first page.
     pub first: Option<Form>,
 }
 
@@ -132,30 +116,15 @@ fn within(names: BTreeSet<String>, most: usize) -> Result<BTreeSet<String>, Stri
 #[derive(Serialize, Deserialize)]
 pub struct Directory {
     pub domain: String,
-    /// The request that they answer, in words.
+    /// The name of the request that the messages answer, for the text of an error.
     pub what: String,
 }
 
-/// What some messages of a directory say.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Part {
-    pub names: BTreeSet<String>,
-    /// The URL of a reference to another server.
-    pub elsewhere: Option<String>,
-    /// The answer has ended, with this cookie for the next page. It is empty after the last one.
-    pub end: Option<Vec<u8>>,
-}
-
-reads!(Directory, "directory", Part);
+reads!(Directory, "directory", directory::Batch);
 
 impl Directory {
-    fn read(&self, messages: &[u8], domain: &Domain) -> Result<Part, String> {
-        let said = directory::read(messages, domain, &self.what)?;
-        Ok(Part {
-            names: said.names.into_iter().collect(),
-            elsewhere: said.elsewhere,
-            end: said.end,
-        })
+    fn read(&self, messages: &[u8], domain: &Domain) -> Result<directory::Batch, String> {
+        directory::read(messages, domain, &self.what)
     }
 }
 
@@ -164,7 +133,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_page_with_too_many_names_stays_in_the_worker() {
+    fn a_page_with_too_many_names_stays_in_the_decoder() {
         let names = |file: &str| {
             Fetched {
                 domain: "a.example".to_owned(),

@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
-use crate::pool::{MESSAGES, Team};
+use crate::pool::{MESSAGES, Pool};
 use crate::work::Work;
 
 /// Why a message is too complex to be shown.
@@ -26,7 +26,7 @@ pub struct File {
     pub method: String,
     pub id: String,
     pub octets: usize,
-    /// By its content. Then `media_type` is right.
+    /// Whether the content has the signature of a picture. If so, `media_type` comes from that signature.
     pub is_picture: bool,
     pub is_message: bool,
 }
@@ -47,7 +47,7 @@ impl File {
     }
 }
 
-/// What a job can take from a message.
+/// Extracts one thing from a decoded message.
 pub trait Take: Serialize + DeserializeOwned + Send + Sync {
     type Taken: Serialize + DeserializeOwned + Send + 'static;
     const NAME: &'static str;
@@ -61,7 +61,7 @@ pub struct Decoded<'m, 'a>(&'m Message<'a>);
 /// Takes something from a message, or from one that is attached to it.
 #[derive(Serialize, Deserialize)]
 pub struct Read<T> {
-    /// The index of an attachment for each step inwards.
+    /// The path to an attached message: one attachment's index for each level. Empty: the outer message.
     pub inside: Vec<usize>,
     pub what: T,
 }
@@ -70,7 +70,7 @@ impl<T: Take> Work for Read<T> {
     type Answer = Result<T::Taken, TooComplex>;
     const NAME: &'static str = T::NAME;
 
-    fn team() -> &'static Team {
+    fn pool() -> &'static Pool {
         &MESSAGES
     }
 
@@ -101,7 +101,7 @@ impl<T: Take> Read<T> {
     }
 }
 
-/// All that a page shows. `with_html`: the output is the document.
+/// Extracts all that the page of a message shows. With `with_html`, the output is the HTML document.
 #[derive(Serialize, Deserialize)]
 pub struct Show {
     pub with_html: bool,
@@ -113,7 +113,7 @@ pub struct Shown {
     pub text: String,
     pub has_html: bool,
     pub has_remote_pictures: bool,
-    /// In the text.
+    /// The links in `text`.
     pub links: Vec<Link>,
     pub attachments: Vec<File>,
     pub invitation: Option<Invitation>,
@@ -125,7 +125,8 @@ impl Take for Show {
     const NAME: &'static str = "show";
 
     fn take(self, Decoded(message): &Decoded<'_, '_>, output: &mut Vec<u8>) -> Shown {
-        let (html, text) = (message.html(), message.text());
+        let html = message.html();
+        let text = message.text();
         let shown = Shown {
             header: message.header().clone(),
             links: links(&text),
@@ -143,7 +144,7 @@ impl Take for Show {
     }
 }
 
-/// The output is the document. The answer says whether there is one.
+/// Extracts the HTML document into the output. The answer says whether the message has one.
 #[derive(Serialize, Deserialize)]
 pub struct Html;
 
@@ -190,8 +191,8 @@ impl Take for Searched {
     }
 }
 
-/// What a forward takes along: the HTML, and the attachments with these indices. The output has the contents of the files,
-/// one after the other.
+/// What a forward takes along: the HTML, and the attachments with these indices. The output has the contents of the
+/// files, one after the other.
 #[derive(Serialize, Deserialize)]
 pub struct Forward(pub Vec<usize>);
 
@@ -211,13 +212,11 @@ impl Take for Forward {
             .forward()
             .map(|it| (Some(it.html), it.pictures))
             .unwrap_or_default();
-        let attachments = message.attachments().into_iter().enumerate();
-        let ticked = Vec::from_iter(
-            attachments
-                .filter(|(index, _)| self.0.contains(index))
-                .map(|(_, it)| it),
-        );
-        let all = Vec::from_iter(files.iter().chain(&ticked));
+        let attachments = message.attachments();
+        let selected = (0..)
+            .zip(&attachments)
+            .filter(|(index, _)| self.0.contains(index));
+        let all = Vec::from_iter(files.iter().chain(selected.map(|(_, file)| file)));
         *output = Vec::from_iter(all.iter().map(|it| &*it.content)).concat();
         Forwarded {
             html_as_text: html.as_ref().map(|_| message.text()).unwrap_or_default(),
@@ -227,7 +226,7 @@ impl Take for Forward {
     }
 }
 
-/// What the form for a reply or a forward begins with.
+/// Extracts the initial values of the form for a reply or a forward.
 #[derive(Serialize, Deserialize)]
 pub struct Fill(pub Answer);
 
@@ -235,7 +234,7 @@ pub struct Fill(pub Answer);
 pub struct Filled {
     pub header: Header,
     pub form: Prefill,
-    /// What a forward can take along.
+    /// Whether a forward can include the original's HTML.
     pub has_html: bool,
     pub files: Vec<File>,
 }
@@ -273,7 +272,7 @@ pub struct Compose {
     pub date: Timestamp,
     /// Message ids, with blanks between them.
     pub references: String,
-    /// Its files are followed by the writer's own.
+    /// The parts of a forwarded message. The writer's own attachments are at the end of its `files`.
     pub along: Forwarded,
 }
 
@@ -281,7 +280,7 @@ impl Work for Compose {
     type Answer = Result<Vec<String>, String>;
     const NAME: &'static str = "compose";
 
-    fn team() -> &'static Team {
+    fn pool() -> &'static Pool {
         &MESSAGES
     }
 

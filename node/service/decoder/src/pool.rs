@@ -1,4 +1,4 @@
-//! The workers for one kind of job. Customers take turns, and each has one worker at a time.
+//! The decoders for one kind of job. Customers take turns, and each has one decoder at a time.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,34 +11,34 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, SemaphorePermit};
 use crate::Failed;
 use crate::process::Process;
 
-/// People wait for these. One customer's job leaves a worker for all others.
-pub(crate) static MESSAGES: Team = Team::new(2, Duration::from_secs(10));
+/// Decodes messages while people wait. It has two decoders, so that one customer's job cannot block all others.
+pub(crate) static MESSAGES: Pool = Pool::new(2, Duration::from_secs(10));
 
-/// The largest file needs seconds, and must not keep a message waiting.
-pub(crate) static LISTS: Team = Team::new(1, Duration::from_secs(20));
+/// Reads lists of recipients. The largest file takes seconds, and must not delay the decoding of a message.
+pub(crate) static LISTS: Pool = Pool::new(1, Duration::from_secs(20));
 
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
-pub struct Team {
+pub struct Pool {
     /// The processor time of one job.
     pub(crate) time_max: Duration,
-    workers: Semaphore,
+    decoders: Semaphore,
     idle: Mutex<Vec<Process>>,
-    /// The customers with a job. Only the first job of each waits for a worker.
+    /// The customers with a job. Only the first job of each waits for a decoder.
     customers: Mutex<BTreeMap<String, Arc<Semaphore>>>,
 }
 
 pub(crate) struct Turn {
-    team: &'static Team,
-    _worker: SemaphorePermit<'static>,
+    pool: &'static Pool,
+    _decoder: SemaphorePermit<'static>,
     _customer: OwnedSemaphorePermit,
 }
 
-impl Team {
-    const fn new(workers: usize, time_max: Duration) -> Self {
+impl Pool {
+    const fn new(decoders: usize, time_max: Duration) -> Self {
         Self {
             time_max,
-            workers: Semaphore::const_new(workers),
+            decoders: Semaphore::const_new(decoders),
             idle: Mutex::new(Vec::new()),
             customers: Mutex::new(BTreeMap::new()),
         }
@@ -53,10 +53,10 @@ impl Team {
         };
         let turn = async {
             let _customer = own.acquire_owned().await.ok()?;
-            let _worker = self.workers.acquire().await.ok()?;
+            let _decoder = self.decoders.acquire().await.ok()?;
             Some(Turn {
-                team: self,
-                _worker,
+                pool: self,
+                _decoder,
                 _customer,
             })
         };
@@ -70,7 +70,7 @@ impl Team {
 
 impl Turn {
     pub(crate) fn process(&self) -> io::Result<Process> {
-        let mut idle = self.team.idle.lock();
+        let mut idle = self.pool.idle.lock();
         idle.retain_mut(Process::is_alive);
         let known = idle.pop();
         drop(idle);
@@ -78,7 +78,7 @@ impl Turn {
     }
 
     pub(crate) fn keep(&self, process: Process) {
-        self.team.idle.lock().push(process);
+        self.pool.idle.lock().push(process);
     }
 }
 
@@ -88,13 +88,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_customer_with_many_jobs_is_before_another_with_one_job_at_most() {
-        static TEAM: Team = Team::new(1, Duration::ZERO);
+        static POOL: Pool = Pool::new(1, Duration::ZERO);
         let served = Arc::new(Mutex::new(String::new()));
         let mut jobs = tokio::task::JoinSet::new();
         for customer in ["a", "a", "a", "a", "b", "c", "b"] {
             let served = served.clone();
             jobs.spawn(async move {
-                let _turn = TEAM.turn(customer).await.unwrap();
+                let _turn = POOL.turn(customer).await.unwrap();
                 served.lock().push_str(customer);
                 tokio::time::sleep(Duration::from_secs(1)).await;
             });
@@ -105,9 +105,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_job_holds_up_only_its_own_customer() {
-        static TEAM: Team = Team::new(2, Duration::ZERO);
-        let _long = TEAM.turn("a").await.unwrap();
-        assert!(matches!(TEAM.turn("a").await, Err(Failed::Busy)));
-        assert!(TEAM.turn("b").await.is_ok());
+        static POOL: Pool = Pool::new(2, Duration::ZERO);
+        let _long = POOL.turn("a").await.unwrap();
+        assert!(matches!(POOL.turn("a").await, Err(Failed::Busy)));
+        assert!(POOL.turn("b").await.is_ok());
     }
 }

@@ -1,4 +1,4 @@
-//! One worker, as the node sees it.
+//! One decoder, as the node sees it.
 //!
 //! A job is its name on a line, and a frame. The result is a frame. A frame is a [`Head`], JSON, and raw octets.
 
@@ -14,21 +14,21 @@ use tokio::time::timeout;
 
 use crate::{ARGUMENT, Failed};
 
-/// A worker that is stopped or starved uses no processor time.
+/// The wall-clock limit of a job. A stopped or starved decoder would never reach its limit of processor time.
 const JOB_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How long a worker that has closed its pipes may take to end.
+/// How long a decoder that has closed its pipes may take to end.
 const END_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Of what a worker says as it ends, for the log.
+/// How much of a failed decoder's standard error is logged.
 const LAST_WORDS_OCTETS_MAX: u64 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
-    /// Octets of the JSON, and of what follows it.
+    /// The length of the JSON in octets. `data` is the length of the raw data after it.
     pub(crate) text: u64,
     pub(crate) data: u64,
-    /// The worker has grown, and ends after this result.
+    /// The decoder's memory has grown too much, so the node ends the process after this result.
     pub(crate) is_last: bool,
 }
 
@@ -49,7 +49,7 @@ impl Head {
     }
 }
 
-/// Dropping it kills the worker.
+/// Dropping it kills the decoder.
 pub(crate) struct Process {
     child: Child,
     to: ChildStdin,
@@ -58,7 +58,7 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start() -> io::Result<Self> {
-        // The running program, also after an upgrade has replaced its file.
+        // This path starts the running program, even if an upgrade has replaced its file.
         let mut command = Command::new("/proc/self/exe");
         command.arg0("holdfast").arg(ARGUMENT).kill_on_drop(true);
         let libraries = std::env::vars_os().filter(|(name, _)| name == "LD_LIBRARY_PATH");
@@ -77,7 +77,7 @@ impl Process {
         matches!(self.child.try_wait(), Ok(None))
     }
 
-    /// Returns when the worker has the result.
+    /// Sends a job, and waits for the head of its result.
     pub(crate) async fn ask(
         &mut self,
         name: &str,
@@ -115,7 +115,7 @@ impl Process {
         Ok((text, data))
     }
 
-    /// Why a job has failed with this error, and the last words of the worker.
+    /// Waits for the decoder's exit after an I/O error. Returns the cause, and the start of its standard error.
     pub(crate) async fn end(mut self, error: io::Error) -> (Failed, String) {
         let Ok(Ok(status)) = timeout(END_TIME_MAX, self.child.wait()).await else {
             return (Failed::Broken(error), String::new());

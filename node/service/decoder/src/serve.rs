@@ -1,4 +1,4 @@
-//! The program of a worker. It has one thread, and ends when its node has gone.
+//! The main function of a decoder process. It has one thread, and ends when its node has gone.
 
 use std::fs;
 use std::io::{self, BufRead, Read, Write};
@@ -13,13 +13,13 @@ use crate::process::{Head, HeadOctets};
 use crate::work::Work;
 use crate::{Done, lists, messages};
 
-/// The only argument of a worker's command line.
+/// The hidden subcommand that starts a decoder. Its name was released.
 pub const ARGUMENT: &str = "worker";
 
-/// The memory that a worker can write to. The largest message and the largest list fit.
+/// The memory that a decoder can write to. The largest message and the largest list fit.
 const MEMORY_OCTETS_MAX: u64 = 320 << 20;
 
-/// A worker that has grown by more makes room for a new one. So it gives the memory back, and each job finds enough.
+/// A decoder that has grown by more is replaced. That frees its memory, and each job starts with enough of it.
 const GROWTH_OCTETS_MAX: u64 = 48 << 20;
 
 /// The unit of processor time in `/proc` (proc_pid_stat(5)).
@@ -37,9 +37,9 @@ pub fn serve() -> ExitCode {
 }
 
 fn serve_jobs() -> io::Result<()> {
-    // If the machine runs out of memory, a worker goes first. The limits below do not rest on this.
+    // The OOM killer should choose a decoder first. The limits below do not depend on this.
     let _may_be_read_only = fs::write("/proc/self/oom_score_adj", "1000");
-    // A core would have a customer's mail.
+    // A core dump would contain a customer's mail.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
     limit(Resource::Data, MEMORY_OCTETS_MAX)?;
     let (mut from, mut to) = (io::stdin().lock(), io::stdout().lock());
@@ -96,7 +96,7 @@ fn by_name(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>
 fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
     limit(
         Resource::Cpu,
-        (processor_time()? + W::team().time_max).as_secs() + 1,
+        (processor_time()? + W::pool().time_max).as_secs() + 1,
     )?;
     let Done { answer, output } = serde_json::from_slice::<W>(question)?.work(input);
     Ok(Done {
@@ -105,14 +105,14 @@ fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
     })
 }
 
-/// A lower limit that the node has inherited stays.
+/// Sets the soft limit, but never above the hard limit that the process has inherited.
 fn limit(resource: Resource, most: u64) -> io::Result<()> {
     let maximum = getrlimit(resource).maximum;
     let current = Some(most.min(maximum.unwrap_or(u64::MAX)));
     Ok(setrlimit(resource, Rlimit { current, maximum })?)
 }
 
-/// What counts for the limit of memory, octets.
+/// The size of the data segment in octets, which is what `RLIMIT_DATA` limits.
 fn memory() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));

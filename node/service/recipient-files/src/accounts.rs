@@ -9,20 +9,20 @@ use crate::left_out::Why;
 use crate::names::{Bare, Named};
 use crate::records::Record;
 
-/// Fields of a line of passwd(5), and the one with the home folder.
+/// The number of fields in passwd(5), and the index of the home folder.
 const PASSWD_FIELDS: usize = 7;
 const HOME: usize = 5;
 
-/// Fields of a line of shadow(5).
 const SHADOW_FIELDS: usize = 9;
 
 struct Account<'a> {
     name: &'a str,
-    /// `None`: the line is of `shadow`.
+    /// `None`: the line is from `shadow`.
     home: Option<&'a str>,
 }
 
-/// Takes the lines of accounts out of `records`, so that other files may stand beside them. Only their names stay.
+/// Moves the lines of accounts out of `records`, so that the rest can be read as another format. Each moved line is cut
+/// after its name, so that no password hash is shown.
 pub(crate) fn take<'a>(records: &mut Vec<Record<'a>>, domain: &Domain) -> (Vec<Record<'a>>, Bare) {
     let is_account =
         |record: &mut Record<'_>| !record.is_comment && account(&record.text).is_some();
@@ -77,7 +77,7 @@ impl Account<'_> {
     }
 }
 
-/// `/home/shop/mail/shop.example/ann`
+/// The domain in a home folder such as `/home/shop/mail/shop.example/ann`.
 fn domain_of(home: &str) -> Option<Domain> {
     let folder = home.trim_end_matches('/').rsplit('/').nth(1)?;
     Domain::parse(folder).ok().filter(|_| folder.contains('.'))

@@ -6,24 +6,24 @@ use holdfast_mail::{Address, Domain};
 use crate::left_out::Why;
 use crate::{EVERYONE, names};
 
-/// What stands before an address that is not for mail: `SIP:ann@…`.
+/// The prefixes of addresses that are not for mail, as in `SIP:ann@…`.
 const NOT_FOR_MAIL: [&str; 11] = [
     "sip", "sips", "im", "xmpp", "spo", "eum", "ums", "x400", "x500", "skype", "ftp",
 ];
 
-/// An address, as far as it matters for a domain.
+/// An address that was found, classified for the domain whose recipients are read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Sighting {
-    /// The local part, in lower case; or everyone.
+    /// An address of the domain: its local part in lower case, or [`EVERYONE`].
     Ours(String),
     Others,
-    /// Of the domain, but nothing to be taken.
+    /// An address of the domain that cannot be used as a recipient.
     Odd(Why),
 }
 
 /// All addresses in the text, in its order.
 pub(crate) fn of(text: &str, domain: &Domain) -> Vec<Sighting> {
-    // As SQL, PHP and Perl write them.
+    // Undo the escapes of SQL, PHP and Perl.
     let text = text.replace("\\'", "'").replace("\\@", "@");
     let marks = text.match_indices('@');
     marks
@@ -92,7 +92,7 @@ fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
         let mut behind = local.match_indices(mark).map(|(at, _)| &local[at + 1..]);
         behind.any(|it| is_hex(it, 2) && codes.iter().any(|code| it.starts_with(code)))
     };
-    // In a URL, and in quoted-printable. Addresses of SRS have `=` and letters too.
+    // Look for percent-encoding and quoted-printable. Only some `=XX` count, because SRS addresses have `=` too.
     if has_code('%', &[""]) || has_code('=', &["27", "C3=", "C4=", "C5="]) {
         return None;
     }
@@ -106,15 +106,15 @@ fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
             Some(("u" | "U", rest)) if is_hex(rest, 4) => None,
             Some(("x", rest)) if is_hex(rest, 2) => None,
             Some((first, _)) if first.starts_with(|it: char| it.is_ascii_digit()) => None,
-            // A login of Windows.
+            // The backslash is no escape, as in the Windows login `DOMAIN\user`.
             _ => Some(local),
         };
     }
     // Of HTML's entities, only these stand between words.
-    let entity = outside.strip_suffix(';').and_then(|it| {
+    let entity = outside.strip_suffix(';').and_then(|before| {
         let name =
-            it.trim_end_matches(|letter: char| letter.is_ascii_alphanumeric() || letter == '#');
-        name.ends_with('&').then(|| &it[name.len()..])
+            before.trim_end_matches(|letter: char| letter.is_ascii_alphanumeric() || letter == '#');
+        name.ends_with('&').then(|| &before[name.len()..])
     });
     entity
         .is_none_or(|it| ["lt", "gt", "quot", "nbsp", "#34", "#60"].contains(&it))
@@ -219,7 +219,8 @@ pub(crate) fn is_refused(line: &str) -> bool {
         && (is_word || is_code && words.next().is_some())
 }
 
-/// Letters of local parts; `|`, `{`, `}` and backticks are allowed there, but stand around addresses.
+/// Whether a local part can have this character. `|`, `{`, `}` and backticks are valid there, but files use them as
+/// separators.
 fn is_of_local(letter: char) -> bool {
     if letter.is_ascii() {
         letter.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_~.".contains(letter)
@@ -236,7 +237,7 @@ fn is_of_host(letter: char) -> bool {
     }
 }
 
-/// All but punctuation. U+3002 is a dot in domain names.
+/// Whether a character beyond ASCII can be part of an address. U+3002 can, because it is a dot in domain names.
 fn is_of_word(letter: char) -> bool {
     let is_punctuation = matches!(
         letter,

@@ -9,7 +9,7 @@ use crate::left_out::Why;
 use crate::names::{Bare, Named, is_title};
 use crate::records::Record;
 
-/// Names that such files have, and other files of names and values have not.
+/// Names that identify an aliases file. Other files with lines of `name: value` do not have them.
 const KNOWN: [&str; 7] = [
     "postmaster",
     "mailer-daemon",
@@ -20,7 +20,7 @@ const KNOWN: [&str; 7] = [
     "nobody",
 ];
 
-/// What other files have before a colon.
+/// Keys that identify another format, such as a vCard or a mail header.
 const OTHER_KEYS: [&str; 14] = [
     "subject",
     "date",
@@ -45,7 +45,7 @@ struct Line<'a> {
     targets: Vec<&'a str>,
 }
 
-/// The names of aliases, by record; `None`: it is another file.
+/// The names of aliases, by record; `None`: the file is no aliases file.
 pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     let mut lines: Vec<Line<'_>> = Vec::new();
     for (at, record) in records.iter().enumerate() {

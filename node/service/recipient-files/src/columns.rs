@@ -10,7 +10,7 @@ use crate::left_out::Why;
 use crate::names::{self, Named};
 use crate::paging::signs::is_empty;
 
-/// No title that means something is longer.
+/// Column titles are cut to this length. No known title is longer.
 pub(crate) const TITLE_LETTERS_MAX: usize = 60;
 
 /// Titles, as letters and digits in lower case.
@@ -19,12 +19,12 @@ const DOMAINS: &str = "domain domainname domainpart maildomain emaildomain";
 const MAILBOXES: &str = "account address alias aliases email emailaddress login loginname mail mailaddress mailbox mailname
                          recipient user username";
 const KERIO: &str = "name mailaddress";
-/// In a table of forwardings.
+/// The titles of the source column in a table of forwardings.
 const SOURCES: &str = "source from name";
-/// Beside these, `Alias` is a nickname of Exchange.
+/// These titles identify an export of Exchange, in which `Alias` is a nickname and no address.
 const EXCHANGE: &str = "primarysmtpaddress emailaddresses proxyaddresses";
 
-/// Parts of titles.
+/// Substrings of the titles of columns whose addresses are not the mailbox's own.
 const TARGETS: &str = "forward goto target destination redirect";
 const NOT_OWN: &str =
     "recovery private personal alternat backup external contact manager owner notif";
@@ -35,7 +35,7 @@ pub(crate) struct Cell {
     pub(crate) text: String,
 }
 
-/// The titles of all rows.
+/// The first pass over a table. It collects the titles, and notes which columns contain addresses.
 #[derive(Default)]
 pub(crate) struct Survey {
     titles: BTreeSet<String>,
@@ -64,8 +64,11 @@ impl Survey {
             BTreeSet::from_iter(self.titles.iter().filter(|it| is_wanted(it)).cloned())
         };
         let among = |wanted: &str| those(&|title| is_among(title, wanted));
-        let (local, kerio, mailboxes) = (among(LOCAL_PARTS), among(KERIO), among(MAILBOXES));
-        let (domains, is_exchange) = (among(DOMAINS), !among(EXCHANGE).is_empty());
+        let local = among(LOCAL_PARTS);
+        let kerio = among(KERIO);
+        let mailboxes = among(MAILBOXES);
+        let domains = among(DOMAINS);
+        let is_exchange = !among(EXCHANGE).is_empty();
         let aliases = those(&|title| is_of_aliases(title) && !(is_exchange && title == "alias"));
         let own_addresses =
             those(&|title| self.with_addresses.contains(title) && is_of_own_address(title));
@@ -97,7 +100,7 @@ impl Survey {
     }
 }
 
-/// Titles, by what their cells have.
+/// The titles of a table's columns, grouped by what the columns contain.
 pub(crate) struct Columns {
     names: BTreeSet<String>,
     aliases: BTreeSet<String>,
@@ -127,19 +130,17 @@ impl Columns {
             .all(|it| it.is_empty())
     }
 
-    /// What a row says besides its addresses, each with the text that says it.
+    /// The names without a domain in a row, each with the text that it was read from.
     pub(crate) fn read<'r>(&self, row: &'r [Cell], domain: &Domain) -> Vec<(&'r str, Named)> {
         let sightings = |is_wanted: &dyn Fn(&Cell) -> bool| {
-            let cells = row.iter().filter(|it| {
-                it.text.contains('@') && !self.domains.contains(&it.title) && is_wanted(it)
+            let cells = row.iter().filter(|cell| {
+                cell.text.contains('@') && !self.domains.contains(&cell.title) && is_wanted(cell)
             });
             Vec::from_iter(cells.flat_map(|it| addresses::of(&it.text, domain)))
         };
         let has_ours = |seen: &[Sighting]| seen.iter().any(|it| matches!(it, Sighting::Ours(_)));
-        let (all, own) = (
-            sightings(&|_| true),
-            sightings(&|it| self.own_addresses.contains(&it.title)),
-        );
+        let all = sightings(&|_| true);
+        let own = sightings(&|it| self.own_addresses.contains(&it.title));
         let home = self.home(row, domain);
         let takes_aliases = has_ours(&own)
             || home == Home::Ours
@@ -203,19 +204,19 @@ impl Columns {
     }
 }
 
-/// What a row has in its columns of domains. Of several, the first one here counts.
+/// Which domain a row belongs to, by its domain columns. If they disagree, the earliest variant wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Home {
     Ours,
     Other,
-    /// Such as the number of a row in another table.
+    /// The cell is no domain name, but for example a foreign key.
     Unknown,
     Empty,
-    /// It has no such column.
+    /// The row has no domain column.
     Unnamed,
 }
 
-/// `None`: there is no name, or an address, which is found wherever it stands.
+/// Classifies a name in a cell. `None`: the cell is empty, or has a whole address, which `addresses.rs` finds.
 fn named(name: &str, domain: &Domain) -> Option<Named> {
     if name
         .strip_prefix('@')
@@ -288,7 +289,7 @@ pub(crate) fn is_among(word: &str, words: &str) -> bool {
     words.contains(word) && words.split_ascii_whitespace().any(|it| it == word)
 }
 
-/// Its letters and digits, in lower case.
+/// The letters and digits of a text, in lower case.
 pub(crate) fn word(text: &str) -> String {
     let letters = text.chars().filter(|letter| letter.is_alphanumeric());
     letters.flat_map(char::to_lowercase).collect()

@@ -26,23 +26,23 @@ const CONTROLS: u8 = 0xa0;
 /// The ends of a bind, a search and an extended operation.
 const RESULTS: [u8; 3] = [0x61, 0x65, 0x78];
 
-/// What some messages in a row say.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub struct Said {
+/// The result of reading a batch of LDAP messages.
+#[derive(Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Batch {
     pub names: Vec<String>,
-    /// The last message ends the request. Has the cookie for the next page, which is empty if there is none.
+    /// Set if the last message ends the request. It is the cookie for the next page, and is empty after the last page.
     pub end: Option<Vec<u8>>,
-    /// The first part of the directory that another server has, and that may have recipients.
+    /// The first referral to another server that may have recipients.
     pub elsewhere: Option<String>,
 }
 
-/// The octets that follow the first two of a message and belong to its head.
+/// How many more length octets follow the first two octets of a message. `None`: the message is no BER sequence.
 #[must_use]
 pub fn rest_of_head(first: [u8; 2]) -> Option<usize> {
     (first[0] == SEQUENCE).then_some(first[1].saturating_sub(0x80).into())
 }
 
-/// The octets that follow a message's head.
+/// The length of a message's content, from its tag and length octets.
 pub fn content_length(head: &[u8]) -> Result<usize, &'static str> {
     match head.get(1..).and_then(length) {
         Some((length @ ..=MESSAGE_OCTETS_MAX, _)) => Ok(length),
@@ -60,25 +60,26 @@ pub fn goes_on(content: &[u8]) -> bool {
 }
 
 /// Reads whole messages. `what` names the request that they answer, for an error.
-pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Said, String> {
-    let mut said = Said::default();
+pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Batch, String> {
+    let mut batch = Batch::default();
     for (_, message) in parts(messages)? {
         match Reply::parse(message)? {
-            Reply::Entry(values) => said
+            Reply::Entry(values) => batch
                 .names
                 .extend(values.iter().filter_map(|it| name(it, domain))),
             Reply::Reference(url) => {
-                said.elsewhere = said.elsewhere.or_else(|| part_with_people(url))
+                batch.elsewhere = batch.elsewhere.or_else(|| part_with_people(url))
             }
-            Reply::Done(result) => said.end = Some(result.success(what)?.to_vec()),
+            Reply::Done(result) => batch.end = Some(result.success(what)?.to_vec()),
         }
     }
-    said.names.sort_unstable();
-    said.names.dedup();
-    Ok(said)
+    batch.names.sort_unstable();
+    batch.names.dedup();
+    Ok(batch)
 }
 
-/// Every Active Directory refers to its DNS zones and to its configuration (RFC 4511 section 4.5.3).
+/// The URL of a referral (RFC 4511 section 4.5.3), unless it leads to the DNS zones or the configuration, to which
+/// every Active Directory refers.
 fn part_with_people(url: &[u8]) -> Option<String> {
     let url = String::from_iter(String::from_utf8_lossy(url).chars().take(TEXT_CHARS_MAX));
     let base = url

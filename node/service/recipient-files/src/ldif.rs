@@ -40,7 +40,7 @@ pub(crate) fn entries(text: &str) -> Option<Result<Vec<Record<'_>>, Unusable>> {
     (!entries.is_empty()).then_some(Ok(entries))
 }
 
-/// Lines with those that go on in the next, and the number of each.
+/// The lines with their continuation lines joined, each with its line number.
 pub(crate) fn unfolded(text: &str) -> impl Iterator<Item = (usize, Cow<'_, str>)> {
     let mut lines = (1..).zip(records::lines(text)).peekable();
     std::iter::from_fn(move || {
@@ -64,7 +64,7 @@ pub(crate) fn attribute(line: &str) -> Option<(String, String)> {
     Some((name.to_ascii_lowercase(), value))
 }
 
-/// What may be an address. A principal of Kerberos looks like one.
+/// The attribute's value, if it may be a mail address. A Kerberos principal only looks like one.
 fn value(line: &str) -> Option<String> {
     let (name, value) = attribute(line)?;
     (value.contains('@') && !name.starts_with("krb") && name != "serviceprincipalname")

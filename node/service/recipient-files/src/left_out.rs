@@ -30,7 +30,7 @@ pub enum Why {
     NotForMail,
     Pattern,
     CutOff,
-    /// A letter of it is written as a code, and the file does not say of which kind.
+    /// The address has an escape sequence, and the file does not say of which kind.
     Escaped,
     /// No mail server has such an address.
     Invalid,
@@ -58,7 +58,7 @@ impl Why {
         }
     }
 
-    /// What such lines are, behind their number.
+    /// Describes such lines. The text follows their count, as in "2 lines without an address".
     fn text(self) -> &'static str {
         match self {
             Self::NoAddress => "without an address",
@@ -84,16 +84,14 @@ impl Why {
     }
 }
 
-/// Lines that were left out for one reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lines {
-    /// As editors count them, in order.
+    /// The line numbers, counted from 1, in order.
     pub numbers: Vec<usize>,
-    /// The beginning of the first one.
+    /// The beginning of the first of these lines.
     pub first: String,
 }
 
-/// What was left out, by reason.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LeftOut(BTreeMap<Why, Lines>);
 
@@ -108,14 +106,14 @@ impl LeftOut {
         }
     }
 
-    /// Lines may come from several parts of a file.
+    /// Sorts the line numbers, which several passes over a file have added.
     pub(crate) fn sort(&mut self) {
         for lines in self.0.values_mut() {
             lines.numbers.sort_unstable();
         }
     }
 
-    /// Of another text, behind this one.
+    /// Appends the lines that were left out of a later text.
     pub fn extend(&mut self, other: Self) {
         for (why, lines) in other.0 {
             let own = self.0.entry(why).or_default();
@@ -150,7 +148,8 @@ impl LeftOut {
     pub fn sentences(&self) -> impl Iterator<Item = String> {
         self.iter().map(|(why, lines)| {
             let count = count(lines.numbers.len() as u64, "line");
-            let (what, which) = (why.text(), runs(&lines.numbers));
+            let what = why.text();
+            let which = runs(&lines.numbers);
             format!("{count} {what}: {which} (\"{}\")", lines.first)
         })
     }

@@ -8,9 +8,10 @@
 //! which lines had no recipient, and why (`left_out`). A file that is known to lack addresses is refused
 //! (`powershell`).
 //!
-//! `paging` reads what a URL answers, `directory` the replies of an LDAP server, and `people` whose the addresses in a file are.
+//! `paging` reads what a URL answers, `directory` the replies of an LDAP server, and `people` which person each address
+//! in a file belongs to.
 //!
-//! Values only: no clock, file or socket.
+//! The crate is pure: it uses no clock, file or socket.
 
 mod accounts;
 mod addresses;
@@ -44,13 +45,13 @@ pub use recipient::{NotARecipient, recipient};
 use records::Record;
 pub use text::{clean, is_invisible};
 
-/// On a list, it stands for every name.
+/// The catch-all: on a list of recipients, it matches every name.
 pub const EVERYONE: &str = "*";
 
 /// Octets of a file: 100,000 recipients with 300 octets about each, more than exports have.
 pub const FILE_OCTETS_MAX: usize = 32 * 1024 * 1024;
 
-/// What a file says of a domain.
+/// The recipients that a file has for a domain.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Found {
     /// Local parts in lower case, or [`EVERYONE`]; at least one.
@@ -125,7 +126,7 @@ fn left_out_text(left_out: &LeftOut) -> String {
     }
 }
 
-/// The text of a file, in whichever encoding it was saved. [`clean`] has it as it reads.
+/// The text of a file, in whichever encoding it was saved. [`clean`] normalizes it.
 ///
 /// # Errors
 /// The file is no text, too large, or empty.
@@ -187,7 +188,7 @@ pub fn read(file: &[u8], domain: &Domain) -> Result<Found, Unusable> {
     }
 }
 
-/// Any text but JSON.
+/// Reads a text in any format but JSON.
 fn read_lines(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unusable> {
     if let Some(entries) = ldif::entries(text) {
         recipients(&entries?, Bare::new(), domain, found);
@@ -205,12 +206,12 @@ fn read_lines(text: &str, domain: &Domain, found: &mut Found) -> Result<(), Unus
     Ok(())
 }
 
-/// `bare`: what the records say besides the addresses in them, in the same order.
+/// Adds the addresses in `records` to `found`, and the names without a domain that `bare` has for these records.
 fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut Found) {
     let Found { names, left_out } = found;
     let mut bare = bare.into_iter().peekable();
     for (at, record) in records.iter().enumerate() {
-        // What was said of a record that is left out as a whole.
+        // Skip the names of earlier records that were left out as a whole.
         while bare.next_if(|(of, _)| *of < at).is_some() {}
         let found = addresses::of(&record.text, domain);
         let has_ours = found.iter().any(|found| matches!(found, Sighting::Ours(_)));
@@ -226,7 +227,9 @@ fn recipients(records: &[Record<'_>], bare: Bare, domain: &Domain, found: &mut F
         if record.is_comment {
             continue;
         }
-        let (mut is_reported, mut is_taken, mut has_others) = (false, has_ours, false);
+        let mut is_reported = false;
+        let mut is_taken = has_ours;
+        let mut has_others = false;
         while let Some((_, named)) = bare.next_if(|(of, _)| *of == at) {
             match named {
                 Named::Name(name) => {

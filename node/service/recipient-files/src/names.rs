@@ -7,19 +7,19 @@ use crate::addresses::{self, Sighting};
 use crate::left_out::Why;
 use crate::records::Record;
 
-/// What a record says besides the addresses in it.
+/// A name without a domain that a record has, or the reason why it is not used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Named {
     Name(String),
     Not(Why),
-    /// There is nothing to be told of it.
+    /// The record has no name, and is not reported as left out.
     Nothing,
 }
 
-/// By the record's place, in order.
+/// The names without a domain in a file, each with the index of its record, in order.
 pub(crate) type Bare = Vec<(usize, Named)>;
 
-/// Addresses below a single word that show it to be their title, in whatever language.
+/// A single word above this many addresses is their title, in whatever language.
 const ADDRESSES_BELOW_TITLE: usize = 3;
 
 /// A longer text is no title. Each word of a title is compared with all the words below.
@@ -42,12 +42,12 @@ const TITLES: &str = "
     nazwa użytkownik użytkownicy odbiorca odbiorcy jméno uživatel příjemce почта имя адрес адреса пользователь
     электроннаяпочта получатель メール メールアドレス 電子メール 名前 ユーザー名 邮箱 电子邮件 电子邮箱 用户名 이메일 이름";
 
-/// Titles above addresses that are mailboxes, too: `mail`, `contact`.
+/// Words that are titles only above whole addresses, because they are also common names of mailboxes.
 const TITLES_OF_ADDRESSES: &str = "
     mail mails post user users contact contacts account accounts member members kontakt kontakte konto konten
     mitglied mitglieder person persons people employee employees staff id list liste lista to from cc bcc rcpt";
 
-/// Cells that stand for nothing.
+/// Words for an empty cell.
 const NOTHING: [&str; 9] = [
     "none",
     "null",
@@ -69,7 +69,7 @@ enum Shape<'a> {
     Other,
 }
 
-/// The names of a list: each line is one, or an address. Other lines may stand above its title.
+/// Finds the names in a list that has one name or address on each line. Other lines may precede the list's title.
 pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Bare {
     let lines = records
         .iter()
@@ -114,7 +114,7 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Bare {
         if *word != EVERYONE && (is_alone || is_title(word, addresses > 0)) {
             listed.remove(0);
             bare.push((*first, Named::Not(Why::Title)));
-            // PowerShell writes the lengths of texts where their properties were asked for.
+            // If PowerShell exports plain strings as CSV, it writes only their lengths, under the title `Length`.
             is_list = addresses == 0 && !has_addresses && !word.eq_ignore_ascii_case("length");
         }
     }

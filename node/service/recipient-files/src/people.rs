@@ -1,4 +1,5 @@
-//! Whose the addresses in an export are: the aliases and the private address of each person, and the members of groups.
+//! Finds the owners of the addresses in an export: the aliases and the private address of each person, and the members
+//! of groups.
 //!
 //! A wrong guess would give a person's mail to another one. So only the title of a column, or the name of an attribute,
 //! says what an address is for. The manager's address in a row is no alias. A person confirms the result.
@@ -17,9 +18,9 @@ pub(crate) const ENTRIES_MAX: usize = 60_000;
 const STEPS_MAX: usize = 20 * ENTRIES_MAX;
 
 /// Names are local parts. One in another domain of the customer is a whole address.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct People {
-    /// By mailbox.
+    /// Each person's private address, by mailbox.
     pub private: BTreeMap<String, String>,
     /// Each alias or group, with the mailboxes that get its mail.
     pub aliases: BTreeMap<String, BTreeSet<String>>,
@@ -29,14 +30,14 @@ pub struct People {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Field {
-    /// Of several, the one with the lowest number counts.
+    /// The entry's own address. If it has several, the one with the lowest rank wins.
     Mailbox(u8),
     Aliases,
     Private,
     Members,
     /// What other entries of a directory call this one.
     Key,
-    /// The keys of its groups.
+    /// The keys of the groups that the entry belongs to.
     Groups,
 }
 
@@ -223,12 +224,13 @@ impl Customer<'_> {
             );
         }
         let by_key = |key: &str| keys.get(&key.trim().to_lowercase()).map(|it| (*it).clone());
-        let (mut private, mut targets) =
-            (BTreeMap::new(), BTreeMap::<String, BTreeSet<String>>::new());
+        let mut private = BTreeMap::new();
+        let mut targets = BTreeMap::<String, BTreeSet<String>>::new();
         let mut add = |from: String, to: String| {
             _ = from != to && targets.entry(from).or_default().insert(to)
         };
-        let (mut incomplete, mut has_private) = (BTreeSet::new(), BTreeSet::new());
+        let mut incomplete = BTreeSet::new();
+        let mut has_private = BTreeSet::new();
         for (name, entry) in &named {
             for (field, text) in *entry {
                 match field {
@@ -240,9 +242,13 @@ impl Customer<'_> {
                     Field::Members => {
                         let members = self.names(text).chain(text.split(';').filter_map(by_key));
                         members.for_each(|member| add(name.clone(), member));
-                        let is_unknown = |it: &str| {
-                            !it.trim().is_empty()
-                                && self.names(it).next().or_else(|| by_key(it)).is_none()
+                        let is_unknown = |member: &str| {
+                            !member.trim().is_empty()
+                                && self
+                                    .names(member)
+                                    .next()
+                                    .or_else(|| by_key(member))
+                                    .is_none()
                         };
                         if text.split(';').any(is_unknown) {
                             incomplete.insert(name.clone());
@@ -281,21 +287,26 @@ impl Customer<'_> {
     }
 }
 
-/// Such an address leads to the same mailbox, which is down.
+/// Whether this is a tenant address at Microsoft or Google. It is no private address, because it leads to the same
+/// mailbox.
 fn is_of_tenant(address: &Address) -> bool {
     [".onmicrosoft.com", ".test-google-a.com"]
         .iter()
         .any(|it| address.as_str().ends_with(it))
 }
 
-/// Follows aliases of groups, and groups in groups. Only names in the domain itself have inboxes. `None`: too many steps.
+/// Follows aliases of groups, and groups in groups. Only names in the domain itself have inboxes. `None`: too many
+/// steps.
 fn mailboxes_behind(
     targets: &BTreeMap<String, BTreeSet<String>>,
 ) -> Option<BTreeMap<String, BTreeSet<String>>> {
-    let (mut all, mut steps, mut room) = (BTreeMap::new(), 0..STEPS_MAX, ENTRIES_MAX);
+    let mut all = BTreeMap::new();
+    let mut steps = 0..STEPS_MAX;
+    let mut room = ENTRIES_MAX;
     for name in targets.keys() {
-        let (mut seen, mut next, mut mailboxes) =
-            (BTreeSet::from([name]), vec![name], BTreeSet::new());
+        let mut seen = BTreeSet::from([name]);
+        let mut next = vec![name];
+        let mut mailboxes = BTreeSet::new();
         while let Some(name) = next.pop() {
             let Some(behind) = targets.get(name) else {
                 mailboxes.extend((!name.contains('@')).then(|| name.clone()));

@@ -4,7 +4,7 @@ use crate::Unusable;
 use crate::records::Record;
 use crate::table::Titles;
 
-/// It prints each address of each recipient in a line of its own.
+/// The command that errors recommend. It prints each address of each recipient on a line of its own.
 pub(crate) const EXPORT: &str = "Get-Recipient -ResultSize Unlimited | ForEach-Object { $_.EmailAddresses } | \
                                  ForEach-Object { \"$_\" } | Set-Content -Encoding UTF8 recipients.txt";
 
@@ -48,7 +48,7 @@ fn with_type(records: &[Record<'_>]) -> Option<usize> {
 /// The first line in which a list of addresses ends with dots: `{a, b, c, d...}`, or `{a, b...` in a narrow column.
 /// A list goes on in lines that begin with a space.
 fn cut_short(records: &[Record<'_>]) -> Option<usize> {
-    // Of the list that is open: whether it has an address.
+    // `Some` while a list in braces is open. The flag says whether that list has had an address.
     let mut open: Option<bool> = None;
     for record in records.iter().filter(|record| !record.is_comment) {
         if !record.text.starts_with(' ') {

@@ -13,9 +13,6 @@ pub struct NotARecipient {
 }
 
 /// A local part, an address of the domain, or `*`.
-///
-/// # Errors
-/// It is none of these.
 pub fn recipient(text: &str, domain: &Domain) -> Result<String, NotARecipient> {
     if text == EVERYONE {
         return Ok(text.to_owned());

@@ -14,11 +14,11 @@ const CELL_LINES_MAX: usize = 50;
 /// A line, a row of a table whose cells have line ends, or an entry of a directory.
 #[derive(Clone, Debug)]
 pub(crate) struct Record<'a> {
-    /// The number of its first line, as editors count.
+    /// The number of its first line, counted from 1.
     pub(crate) line: usize,
     pub(crate) text: Cow<'a, str>,
     pub(crate) is_comment: bool,
-    /// What people may see of it, if that is not all.
+    /// The text to show in reports instead of `text`, for example without a password.
     pub(crate) shown: Option<String>,
 }
 
@@ -41,7 +41,7 @@ pub(crate) fn lines(text: &str) -> impl Iterator<Item = &str> + Clone {
     })
 }
 
-/// All but empty lines, and those that only say how the file is to be read.
+/// Splits a text into records. Skips empty lines, Markdown fences and Excel's `sep=` line.
 pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
     let has_semicolons = lines(text).any(|line| !line.starts_with(';') && line.contains(';'));
     let mut records: Vec<Record<'_>> = Vec::new();
@@ -92,7 +92,7 @@ fn further_lines<'a>(line: &str, mut behind: impl Iterator<Item = &'a str>) -> u
 fn is_comment(line: &str, has_semicolons: bool) -> bool {
     let line = line.trim_start();
     match line.strip_prefix('#') {
-        // `#1,Ann,…` counts rows.
+        // In `#1,Ann,…`, the `#` marks a row number and no comment.
         Some(rest) => !rest.split_once([',', ';', '\t']).is_some_and(|(first, _)| {
             !first.is_empty() && first.bytes().all(|b| b.is_ascii_digit())
         }),
@@ -100,7 +100,7 @@ fn is_comment(line: &str, has_semicolons: bool) -> bool {
     }
 }
 
-/// Without what stands behind ` #`, except in a table, where it is part of a cell.
+/// Removes a trailing ` # comment`, except in a table, where it is part of a cell.
 fn without_remark(line: &str) -> &str {
     let remark = line.find(" #").or_else(|| line.find("\t#"));
     match remark.map(|at| &line[..at]) {

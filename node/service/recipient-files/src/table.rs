@@ -6,7 +6,7 @@ use crate::columns::{self, Cell, Survey, title};
 use crate::names::Bare;
 use crate::records::Record;
 
-/// `|` is that of the clients of databases.
+/// The command-line clients of databases separate cells with `|`.
 pub(crate) const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
 /// Rows that may stand above the titles.
@@ -18,9 +18,8 @@ const COLUMNS_MAX: usize = 1_000;
 /// How the titles of passwords begin.
 const SECRETS: [&str; 4] = ["password", "passwd", "passwort", "crypt"];
 
-/// The row of titles.
 pub(crate) struct Titles {
-    /// The place of its record.
+    /// The index of this row among the records.
     pub(crate) at: usize,
     separator: char,
     pub(crate) words: Vec<String>,
@@ -75,7 +74,7 @@ impl Titles {
     }
 }
 
-/// The names in a table, by record; `None`: it is another file.
+/// The names in a table, by record; `None`: the file is no such table.
 pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     let titles = Titles::find(records, columns::is_known)?;
     let of_domain = titles.columns(columns::is_of_domain).first().copied();
@@ -99,7 +98,7 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
     Some(bare)
 }
 
-/// Sentences about a row show it only as far as its password.
+/// Makes reports show each row only up to its password column.
 pub(crate) fn hide_passwords(records: &mut [Record<'_>]) {
     let is_secret = |word: &str| SECRETS.iter().any(|secret| word.starts_with(secret));
     let Some(titles) = Titles::find(records, is_secret) else {
@@ -116,7 +115,7 @@ pub(crate) fn hide_passwords(records: &mut [Record<'_>]) {
     }
 }
 
-/// Without their quotes, and the spaces around them.
+/// Splits a row into cells, without their quotes and the spaces around them.
 fn cells(row: &str, separator: char) -> Vec<String> {
     let mut is_quoted = false;
     let cells = row.split(|letter| {

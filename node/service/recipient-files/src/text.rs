@@ -30,7 +30,7 @@ pub(crate) fn other_format(file: &[u8]) -> Option<&'static str> {
         .or(is_database.then_some("a database (Postfix has the text beside it, without .db)"))
 }
 
-/// The text that a program has saved, letter by letter.
+/// Decodes UTF-8, UTF-16 or Windows-1252.
 pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
     let (encoding, file) = match Encoding::for_bom(file) {
         Some((encoding, mark)) => (encoding, &file[mark..]),
@@ -41,7 +41,7 @@ pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
     }
     match str::from_utf8(file) {
         Ok(text) => Cow::Borrowed(text),
-        // Line by line, for some files are made of several.
+        // Decode each line by itself, because some files are concatenated from files in different encodings.
         Err(_) => {
             let lines = file.split_inclusive(|octet| matches!(octet, b'\n' | b'\r'));
             let read = |line| match str::from_utf8(line) {
@@ -53,7 +53,8 @@ pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
     }
 }
 
-/// UTF-16 has a zero octet in each Latin letter: all of them on one side.
+/// Guesses the encoding of a file without a byte order mark. In UTF-16, each Latin letter has a zero octet on the same
+/// side.
 fn without_mark(file: &[u8]) -> &'static Encoding {
     let sample = &file[..file.len().min(4096)];
     let zeros = |side: usize| {
@@ -73,7 +74,7 @@ fn without_mark(file: &[u8]) -> &'static Encoding {
     }
 }
 
-/// The text as it reads: without what is invisible, and each letter in one form.
+/// Removes invisible characters, and normalizes the others (NFC, and ASCII for its look-alikes).
 #[must_use]
 pub fn clean(text: &str) -> String {
     let is_plain = |octet: u8| matches!(octet, b'\t' | b'\n' | b'\r' | b' '..=b'~');
@@ -90,7 +91,7 @@ pub fn clean(text: &str) -> String {
                 while letters.next_if(|next| matches!(next, ' '..='?')).is_some() {}
                 letters.next_if(char::is_ascii_alphabetic);
             }
-            // Between letters of some scripts they are part of the word.
+            // In some scripts, these joiners are part of a word.
             '\u{200c}' | '\u{200d}' => {
                 let is_joined = cleaned.ends_with(|before: char| !before.is_ascii())
                     && letters.peek().is_some_and(|next| !next.is_ascii());
@@ -107,7 +108,7 @@ pub fn clean(text: &str) -> String {
     normal.normalize(&cleaned).into_owned()
 }
 
-/// What word processors and Asian keyboards write for a letter of ASCII.
+/// The ASCII character for a look-alike from a word processor or an Asian keyboard.
 fn plain(letter: char) -> char {
     match letter {
         '\u{2018}' | '\u{2019}' | '\u{2bc}' => '\'',

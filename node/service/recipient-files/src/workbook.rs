@@ -50,7 +50,7 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
     if file.len() > FILE_OCTETS_MAX {
         return Err(Unusable::TooLarge);
     }
-    // Its first part is its media type, without compression.
+    // An OpenDocument archive begins with its media type, uncompressed.
     if file
         .get(30..)
         .is_some_and(|it| it.starts_with(b"mimetypeapplication/vnd.oasis.opendocument"))
@@ -149,11 +149,11 @@ fn is_sound(xml: &[u8]) -> Result<bool, Unusable> {
     }
 }
 
-/// Cell by cell: as a whole, a sheet takes memory for every empty cell between its corners.
+/// Writes a sheet as CSV. It is read cell by cell, because a whole range takes memory for every empty cell.
 fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<String, Unusable> {
     let mut cells = match workbook.worksheet_cells_reader(name) {
         Ok(cells) => cells,
-        // A chart.
+        // The sheet is a chart.
         Err(XlsxError::NotAWorksheet(_)) => return Ok(String::new()),
         Err(_) => return Err(NO_WORKBOOK),
     };
@@ -182,7 +182,7 @@ fn sheet(workbook: &mut Workbook, name: &str, octets_max: usize) -> Result<Strin
     Ok(text)
 }
 
-/// In one line, and in quotes if it needs them.
+/// A cell as a CSV field on one line, quoted if necessary.
 fn as_text(value: &DataRef<'_>) -> Result<String, Unusable> {
     let text = Data::from(value.clone()).to_string();
     if text.len() > CELL_OCTETS_MAX {

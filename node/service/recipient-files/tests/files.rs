@@ -1,4 +1,4 @@
-//! Files as people have them (`files.txt`), and files made by chance.
+//! Files as people have them (`files.txt`), and files made at random.
 
 use std::collections::BTreeSet;
 
@@ -191,7 +191,7 @@ fn the_local_parts_of_a_table_are_taken_in_whichever_column_they_stand() {
     }
 }
 
-/// A table or a list by chance, with the addresses that are in it.
+/// A random table or list, with the addresses that are in it.
 fn made_up(random: &mut Random) -> (String, BTreeSet<String>) {
     let pick =
         |random: &mut Random, from: &[&str]| random.pick(from).copied().unwrap_or("").to_owned();

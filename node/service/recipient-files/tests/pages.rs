@@ -1,4 +1,4 @@
-//! Answers of URLs (`answers.txt`), and lists that are cut into pages by chance.
+//! Answers of URLs (`answers.txt`), and lists that are cut into pages at random.
 
 use std::collections::BTreeSet;
 
@@ -223,7 +223,8 @@ fn a_list_cut_into_pages_of_any_shape_is_read_whole_or_counts_as_partial() {
     for seed in 0..3_000 {
         let mut random = Random::new(seed);
         let (parameter, first, shape) = SHAPES[random.below(SHAPES.len())];
-        let (total, size) = (3 + random.below(30), 3 + random.below(10));
+        let total = 3 + random.below(30);
+        let size = 3 + random.below(10);
         let host = |is_ours| {
             if is_ours {
                 "shop.example"
@@ -252,7 +253,8 @@ fn a_list_cut_into_pages_of_any_shape_is_read_whole_or_counts_as_partial() {
                 asked.filter(|it| it.name == parameter && fault != Fault::IgnoresParameters);
             let here = asked.map_or(first, |it| it.value.parse().unwrap());
             let begin = (here - first) * step;
-            let (has_more, next) = (begin + size < total, here + size / step);
+            let has_more = begin + size < total;
+            let next = here + size / step;
             let range = match fault {
                 _ if begin == 0 => 0..size,
                 Fault::ErrorPage if random.below(2) == 0 => {

@@ -17,7 +17,8 @@ fn link(id: usize, kind: &str, target: &str) -> String {
 /// The parts of a workbook whose sheets have these rows, and whose cells share these texts.
 fn parts(sheets: &[&str], shared: &[&str]) -> Vec<(String, String)> {
     let mut parts = Vec::new();
-    let (mut names, mut links) = (String::new(), String::new());
+    let mut names = String::new();
+    let mut links = String::new();
     for (at, rows) in sheets.iter().enumerate() {
         let name = format!("worksheets/sheet{at}.xml");
         names.push_str(&format!(r#"<sheet name="S{at}" r:id="r{at}"/>"#));

@@ -17,7 +17,7 @@ use crate::{Found, Unusable, recipients};
 pub(crate) use outline::Outline;
 use value::{Extent, Value};
 
-/// Each level reads the text below it again.
+/// The deepest nesting. Each level scans the text below it again, so this bounds the time.
 pub(crate) const DEPTH_MAX: usize = 32;
 
 /// One value, or several in a row.
@@ -26,7 +26,8 @@ pub(crate) struct Document<'a> {
 }
 
 impl<'a> Document<'a> {
-    /// `None`: it is no JSON. Cleaning removes a stray letter at the end, but turns a wide quote into a real one.
+    /// `None`: the text is no JSON. The raw text is tried first, because cleaning turns a full-width quote into a real
+    /// one. The cleaned text helps if a stray character follows the document.
     pub(crate) fn read(text: &'a str, cleaned: &'a str) -> Result<Option<Self>, Unusable> {
         match Self::parse(text)? {
             None => Self::parse(cleaned),
@@ -75,7 +76,7 @@ impl<'a> Document<'a> {
             || signs.pages.is_some_and(|it| it.number > self.values.len())
     }
 
-    /// Returns whether each name is from a string that is one whole address.
+    /// Adds the recipients to `found`. Returns whether each name is from a string that is one whole address.
     pub(crate) fn recipients(
         &self,
         outline: &Outline<'_>,
@@ -114,7 +115,7 @@ impl<'a> Document<'a> {
     }
 }
 
-/// Takes the names without a domain.
+/// Reads a list as a table, and adds the names that have no domain.
 fn read_table(key: &str, list: &[Value<'_>], domain: &Domain, found: &mut Found) {
     let mut survey = Survey::default();
     for record in list {
@@ -189,12 +190,13 @@ impl Strings {
     }
 }
 
-/// Whether a text that is no valid JSON has some, as behind a script's warning. In a cell of CSV, quotes are doubled.
+/// Whether a text that is no valid JSON contains some, for example after a script's warning. JSON in a CSV cell does
+/// not count, because its quotes are doubled.
 pub(crate) fn is_within(text: &str) -> bool {
     let begins_string = |rest: &str| {
         let inside = rest.trim_start().strip_prefix(['"', '\'']);
-        inside.is_some_and(|it| {
-            it.starts_with(|letter: char| letter.is_alphanumeric() || "@_$".contains(letter))
+        inside.is_some_and(|string| {
+            string.starts_with(|letter: char| letter.is_alphanumeric() || "@_$".contains(letter))
         })
     };
     text.split('{').skip(1).any(begins_string)

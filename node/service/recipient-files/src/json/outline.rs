@@ -1,4 +1,4 @@
-//! Tells the records of a document from what stands around them.
+//! Separates the records of a JSON document from the metadata around them.
 
 use std::collections::BTreeMap;
 
@@ -10,14 +10,14 @@ use crate::paging::meaning::{Meaning, is_of_lists_only, is_other_topic};
 use crate::paging::signs::{Signs, is_empty, is_url};
 use crate::paging::tally::Tally;
 
-/// The key of a list is read again for each element.
+/// Longer keys are cut, because the key of a list is read again for each element.
 const KEY_OCTETS_MAX: usize = 200;
 
 /// The keys of a link that is an object.
 const RELATIONS: &str = "rel relation";
 const TARGETS: &str = "href url uri link";
 
-/// Lists that stand beside the one which the paging is about.
+/// The keys of secondary lists, which the paging is not about.
 const SIDE_LISTS: &str = "included includes schemas links messages";
 
 #[derive(Default)]
@@ -88,7 +88,8 @@ impl<'a> Outline<'a> {
             let target = field(object, TARGETS).map_or("true".into(), Value::text);
             signs.note_link(&relation.text(), &target);
         }
-        let (list, is_map) = (title(name), is_map_of_records(object));
+        let list = title(name);
+        let is_map = is_map_of_records(object);
         let counts_others = is_other_topic(name);
         for (key, value) in object.fields() {
             let own = key.text();
@@ -148,7 +149,8 @@ impl<'a> Outline<'a> {
     }
 
     fn list(&mut self, name: &str, elements: impl Iterator<Item = Value<'a>>, signs: &mut Signs) {
-        let (key, elements) = (title(name), Vec::from_iter(elements));
+        let key = title(name);
+        let elements = Vec::from_iter(elements);
         let is_list = |value: &Value<'_>| value.elements().any(Value::is_object);
         let has_lists = elements.iter().any(is_list);
         let is_about_paging = is_among(&key, "meta metadata paging pagination");
@@ -159,7 +161,7 @@ impl<'a> Outline<'a> {
             if is_list(&element) {
                 self.list(name, element.elements(), signs);
             } else if has_lists || is_about_paging {
-                // `[[…], 250]`
+                // The element is metadata, like the total in `[[…], 250]`.
                 self.field("element", element, signs);
             } else if is_wrapper(element, is_alone) {
                 self.object(name, element, signs);

@@ -7,7 +7,7 @@ use crate::clean;
 #[derive(Clone, Copy)]
 pub(super) struct Value<'a> {
     pub(super) raw: &'a str,
-    /// Where it begins, as editors count.
+    /// The line on which the value begins, counted from 1.
     pub(super) line: usize,
 }
 
@@ -28,7 +28,7 @@ impl<'a> Value<'a> {
         !self.is_object() && !self.is_array()
     }
 
-    /// A string as it reads, and anything else as it is written.
+    /// The unescaped content of a string, or the raw text of any other value.
     pub(super) fn text(self) -> Cow<'a, str> {
         if !self.is_string() {
             return self.raw.into();
@@ -41,7 +41,7 @@ impl<'a> Value<'a> {
         serde_json::from_str::<String>(self.raw).map_or(inside.into(), |text| clean(&text).into())
     }
 
-    /// Of an array. Anything else has none.
+    /// The elements of an array. Any other value has none.
     pub(super) fn elements(self) -> impl Iterator<Item = Self> {
         sequence(self.raw.strip_prefix('[').unwrap_or_default(), self.line)
     }
@@ -77,7 +77,7 @@ pub(super) fn sequence(mut rest: &str, mut line: usize) -> impl Iterator<Item = 
     })
 }
 
-/// Of the value that a text begins with.
+/// The length and the nesting depth of the first value in a text.
 #[derive(Default)]
 pub(super) struct Extent {
     octets: usize,
@@ -87,13 +87,15 @@ pub(super) struct Extent {
 
 impl Extent {
     pub(super) fn of(text: &str) -> Self {
-        let (octets, mut extent) = (text.as_bytes(), Self::default());
+        let octets = text.as_bytes();
+        let mut extent = Self::default();
         if !text.starts_with(['"', '[', '{']) {
             let is_end = |letter: char| letter.is_whitespace() || ",\"[]{}".contains(letter);
             extent.octets = text.find(is_end).unwrap_or(text.len());
             return extent;
         }
-        let (mut depth, mut is_in_string) = (0, false);
+        let mut depth = 0;
+        let mut is_in_string = false;
         while let Some(octet) = octets.get(extent.octets) {
             match octet {
                 b'"' => is_in_string = !is_in_string,

@@ -29,9 +29,9 @@ pub struct Pages {
     first_signs: Signs,
     first_records: usize,
     pages: usize,
-    /// Without those that were guessed, and had nothing new.
+    /// The number of pages, without those whose URL was a guess and that were empty.
     real_pages: usize,
-    /// With repeats.
+    /// The number of records including repeated ones. `records` counts each one once.
     received: usize,
     records: usize,
     hashes: BTreeSet<u64>,
@@ -52,7 +52,7 @@ impl Pages {
         }
     }
 
-    /// For [`Page::read`].
+    /// The form of the first page, which [`Page::read`] needs for the later ones.
     #[must_use]
     pub fn form(&self) -> Option<&Form> {
         self.form.as_ref()
@@ -113,7 +113,7 @@ impl Pages {
         }
     }
 
-    /// `signs` and `records` are those of the latest page.
+    /// Decides whether to ask for another page. `signs` and `records` are those of the latest page.
     fn step(&mut self, signs: Signs, records: usize) -> Step {
         if let Some(next) = signs.next {
             self.guessed_for = None;
@@ -150,14 +150,12 @@ impl Pages {
             let later = places.into_iter().flatten().find(|it| it.number > 1);
             return later.map(|it| it.field.clone()).or(signs.previous.clone());
         }
-        let (first, this) = (
-            self.first_signs.page_number.as_ref()?,
-            signs.page_number.as_ref()?,
-        );
+        let first = self.first_signs.page_number.as_ref()?;
+        let this = signs.page_number.as_ref()?;
         (this.number > first.number + self.pages).then(|| this.field.clone())
     }
 
-    /// Fewer records or pages have come than were stated.
+    /// The gap, if fewer records or pages have come than the server has stated.
     fn shortfall(&self) -> Option<Gap> {
         if let Some(total) = self
             .highest_total

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct List {
     pub names: BTreeSet<String>,
-    /// `None`: the list is whole. Otherwise it says nothing about the names that it lacks.
+    /// `None`: the list is whole. Otherwise a name that the list lacks may still be a recipient.
     pub gap: Option<Gap>,
 }
 

@@ -19,7 +19,7 @@ pub(crate) enum Meaning {
     Done,
     /// Whether this page is the last, or which one is.
     Last,
-    /// A place to go on from. Some servers send one with the last page too.
+    /// A position to continue from. Some servers send one with the last page too.
     Cursor,
     /// The records of all pages.
     Total,
@@ -127,7 +127,7 @@ impl Meaning {
         }
     }
 
-    /// In the query of a URL.
+    /// The meaning of a parameter in the query of a URL.
     pub(crate) fn of_parameter(name: &str) -> Self {
         match word(name).as_str() {
             "count" | "size" | "rows" => Self::PageSize,
@@ -151,7 +151,7 @@ pub(crate) fn is_other_topic(name: &str) -> bool {
             .any(|topic| name.contains(topic))
 }
 
-/// `X-Pagination-Page` is `page`.
+/// The name without separators and common prefixes: `X-Pagination-Page` becomes `page`.
 pub(crate) fn bare(name: &str) -> String {
     let words = words(name).into_iter();
     words
@@ -159,9 +159,10 @@ pub(crate) fn bare(name: &str) -> String {
         .collect()
 }
 
-/// Of `totalCount`, `total_count` or `Total-Count`, in lower case.
+/// Splits `totalCount`, `total_count` or `Total-Count` into words in lower case.
 fn words(name: &str) -> Vec<String> {
-    let (mut spaced, mut is_after_lower) = (String::new(), false);
+    let mut spaced = String::new();
+    let mut is_after_lower = false;
     for letter in name.chars() {
         if !letter.is_alphanumeric() || letter.is_uppercase() && is_after_lower {
             spaced.push(' ');

@@ -4,7 +4,7 @@
 //! | question | file |
 //! |---|---|
 //! | What does the name of a field mean? | `meaning.rs` |
-//! | What does an answer say outside its records? | `signs.rs`; `../json/outline.rs`, `text.rs` and `xml.rs` find the fields |
+//! | What is outside the records? | `signs.rs`; `../json/outline.rs`, `text.rs` and `xml.rs` find the fields |
 //! | Is an answer a page of the list, or an error? | `page.rs` |
 //! | Which page is next, and is the list whole? | `joining.rs` |
 //! | Why is it not? | `list.rs` |

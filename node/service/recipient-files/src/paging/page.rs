@@ -1,4 +1,4 @@
-//! One answer of a URL.
+//! Reads one HTTP response as a page of a list of recipients.
 
 use std::collections::BTreeSet;
 
@@ -11,7 +11,7 @@ use super::{Gap, text, xml};
 use crate::json::{self, Outline};
 use crate::{Found, Unusable, clean, read_lines, records, texts};
 
-/// No error message has so many names.
+/// An answer with at least this many names is a list, not an error message.
 pub(super) const LONG_LIST: usize = 3;
 
 const TITLES_LETTERS_MAX: usize = 1_000;
@@ -44,29 +44,27 @@ pub enum NoList {
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Page {
-    /// May be empty.
     pub names: BTreeSet<String>,
     pub(super) form: Option<Form>,
     pub(super) tally: Tally,
     pub(super) signs: Signs,
     /// A name may be from a sentence: `Unauthorized`, or an error with the webmaster's address.
     pub(super) may_be_prose: bool,
-    /// About what this page has, and could not be read.
+    /// Set if a part of this page could not be read.
     pub(super) gap: Option<Gap>,
 }
 
 impl Page {
     /// `first`: the form of the first page, if this is a later one.
-    ///
-    /// # Errors
-    /// The answer is no page of the list.
     pub fn read(
         body: &[u8],
         headers: &[Field],
         domain: &Domain,
         first: Option<&Form>,
     ) -> Result<Self, NoList> {
-        let (mut page, mut found, domain) = (Self::default(), Found::default(), domain.own_name());
+        let mut page = Self::default();
+        let mut found = Found::default();
+        let domain = domain.own_name();
         for header in headers {
             page.signs.note_header(header);
         }

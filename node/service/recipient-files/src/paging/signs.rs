@@ -40,11 +40,11 @@ pub(crate) struct Stated {
     pub(crate) number: usize,
 }
 
-/// Each text is the name of the field that gives the sign.
+/// The signs of paging and of errors in one answer. Each `String` is the name of the field that gave the sign.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Signs {
     pub(crate) is_error: bool,
-    /// A sentence for people that does not say "OK".
+    /// The answer has a message for people, other than "OK".
     pub(crate) has_message: bool,
     pub(crate) is_last: bool,
     pub(crate) next: Option<Next>,
@@ -61,7 +61,7 @@ pub(crate) struct Signs {
     pub(crate) page_number: Option<Stated>,
     pub(crate) offset: Option<Stated>,
     pub(crate) page_size: Option<Stated>,
-    /// This and the following only until [`Self::settle_size`].
+    /// A field called `size`. [`Self::settle_size`] interprets and clears it, and `one` too.
     size: Option<Stated>,
     /// A field with an unknown name and the number 1.
     one: Option<String>,
@@ -77,7 +77,7 @@ impl Signs {
         signs
     }
 
-    /// A field that is certainly outside the records.
+    /// Notes a field that is certainly outside the records.
     pub(crate) fn note(&mut self, name: &str, value: &str) {
         self.note_as(Meaning::of(name), name, value);
     }
@@ -92,7 +92,7 @@ impl Signs {
         }
     }
 
-    /// A field that has further fields in it, which are not all empty.
+    /// Notes a field whose value is an object or a list that is not empty.
     pub(crate) fn note_filled(&mut self, name: &str) {
         if let meaning @ (Meaning::Next | Meaning::Cursor | Meaning::Error) = Meaning::of(name) {
             self.note_as(meaning, name, "true");
@@ -147,7 +147,7 @@ impl Signs {
         }
     }
 
-    /// `items 0-99/250`. In `0-99/*` the server has not counted.
+    /// Reads a Content-Range such as `items 0-99/250`. In `0-99/*` the server has not counted.
     fn note_range(&mut self, name: &str, range: &str) {
         match range.rsplit_once('/') {
             _ if range.starts_with("bytes") => {}
@@ -240,7 +240,7 @@ impl Signs {
 
     /// Beside other numbers of paging, `size` is that of a page. Otherwise it may be that of the list.
     pub(crate) fn settle_size(&mut self) {
-        // A page and the pages, in another language: `"seite": 1, "seiten": 3`.
+        // Recognize a page number and a page count in another language, such as `"seite": 1, "seiten": 3`.
         let one = self.one.take();
         let is_plural = |count: &Stated| {
             count.number > 1
@@ -259,7 +259,7 @@ impl Signs {
     }
 }
 
-/// Keeps the higher one.
+/// Replaces `highest` if `other` is higher.
 pub(super) fn raise(highest: &mut Option<Stated>, other: Option<Stated>) {
     *highest = other
         .into_iter()
@@ -281,7 +281,7 @@ pub(crate) fn is_url(value: &str) -> bool {
         && !value.contains('\n')
 }
 
-/// Also `1,250` and `250.0`.
+/// Parses a count, also in the forms `1,250` and `250.0`.
 pub(super) fn number(value: &str) -> Option<usize> {
     value
         .trim()
@@ -291,7 +291,7 @@ pub(super) fn number(value: &str) -> Option<usize> {
         .ok()
 }
 
-/// `1-37/90`, `37 of 90` or `Seite 1 von 3`, with less than the whole.
+/// Whether the text names a part of a larger whole, like `1-37/90`, `37 of 90` or `Seite 1 von 3`.
 fn is_fraction(text: &str) -> bool {
     let spaced = text.replace('/', " / ");
     let words = Vec::from_iter(spaced.split_whitespace());

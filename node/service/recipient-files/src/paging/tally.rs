@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
-    /// Of any domain, and also those without an address, as a server counts them.
+    /// All records, as the server counts them: also those of other domains, and those without an address.
     pub(crate) records: usize,
     /// One for each record that has an address or a name.
     pub(crate) hashes: Vec<u64>,

@@ -15,7 +15,8 @@ pub(super) fn outline(
     names: &BTreeSet<String>,
     signs: &mut Signs,
 ) -> Tally {
-    let (mut tally, columns) = (Tally::default(), separators(titles));
+    let mut tally = Tally::default();
+    let columns = separators(titles);
     for line in lines {
         let text = line.text.trim();
         let first_word = text.split([':', ' ', '\t']).next().unwrap_or_default();

@@ -22,7 +22,7 @@ pub(super) struct Document<'a> {
 struct Element<'a> {
     tag: BytesStart<'a>,
     depth: usize,
-    /// With its tags.
+    /// The element's range in the text, including its tags.
     span: Range<usize>,
 }
 
@@ -33,11 +33,14 @@ impl<'a> Document<'a> {
         if !text.starts_with('<') || !text.contains("</") && !text.contains("/>") {
             return None;
         }
-        let (mut reader, mut elements, mut open) = (Reader::from_str(text), Vec::new(), Vec::new());
+        let mut reader = Reader::from_str(text);
+        let mut elements = Vec::new();
+        let mut open = Vec::new();
         let is_cut_off = loop {
             let begin = reader.buffer_position() as usize;
             let event = reader.read_event();
-            let (span, depth) = (begin..reader.buffer_position() as usize, open.len());
+            let span = begin..reader.buffer_position() as usize;
+            let depth = open.len();
             if matches!(event, Ok(Event::Start(_))) {
                 open.push(elements.len());
             }
@@ -76,7 +79,8 @@ impl<'a> Document<'a> {
     }
 
     pub(super) fn outline(&self, record_name: &str, signs: &mut Signs) -> Tally {
-        let (mut tally, mut record_end) = (Tally::default(), 0);
+        let mut tally = Tally::default();
+        let mut record_end = 0;
         for element in &self.elements {
             if element.span.start < record_end {
                 continue;
@@ -137,7 +141,7 @@ impl Element<'_> {
     }
 }
 
-/// Links have no other entity.
+/// Decodes `&amp;`, the only entity that occurs in links.
 fn unescaped(text: &str) -> String {
     text.replace("&amp;", "&")
 }
