@@ -1,11 +1,11 @@
-//! Changes by an operator or a customer. Each is in the audit.
+//! Proposes commands in the name of an operator or a customer, so that the audit records who changed what.
 
 use std::time::Duration;
 
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{NOT_SIGNED_IN, SIGNED_IN};
 use holdfast_ledger::query::Audited;
-use holdfast_ledger::{Command, PlanChange, PolicyChange, Reply};
+use holdfast_ledger::{AccountAct, Act, Command, PlanChange, PolicyChange, Reply};
 use holdfast_proto::with_plan_settings;
 use tokio::time::Instant;
 
@@ -19,10 +19,11 @@ const SAYS_OCTETS_MAX: usize = 1_000;
 /// Stands for the rest of a text that was cut.
 const CUT: &str = " …";
 
-/// How long a person's command may wait for a quorum, at each door. The command line waits 30 seconds for an answer.
+/// How long a person's command may wait for a quorum, in each interface. The command line waits 30 seconds for an
+/// answer.
 pub const COMMAND_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// How long an entry in the audit may wait for a quorum. Its act has had its own time before.
+/// How long an entry in the audit may wait for a quorum. This time begins after the action that the entry records.
 const NOTE_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The end of [`COMMAND_TIME_MAX`] for a command that begins now.
@@ -53,7 +54,7 @@ pub struct Person {
 }
 
 impl Person {
-    /// A service of this node. No account has such a name.
+    /// A background service of this node, as the audit names it. No account can have such a name.
     pub fn service(name: &str, cluster: &Cluster) -> Self {
         Self {
             who: name.to_owned(),
@@ -66,7 +67,13 @@ impl Person {
         commit(cluster, self.gives(command), deadline()).await
     }
 
-    /// The same for commands that enter the log in one entry. The error is that of the first one that is refused.
+    /// Like [`Self::propose`], for a command whose reply is not needed.
+    pub async fn execute(&self, cluster: &Cluster, command: Command) -> Result<(), Error> {
+        self.propose(cluster, command).await?;
+        Ok(())
+    }
+
+    /// Proposes commands in one log entry. Returns the error of the first command that the ledger refuses.
     pub async fn propose_together(
         &self,
         cluster: &Cluster,
@@ -168,11 +175,14 @@ fn plan(change: &PlanChange) -> String {
 /// failed to.
 #[must_use]
 pub fn signed_in(entry: &Audited) -> Option<&'static str> {
-    let about = format!("account {}: ", entry.by);
-    let what = entry.what.strip_prefix(&about)?;
-    [SIGNED_IN, NOT_SIGNED_IN]
-        .into_iter()
-        .find(|known| *known == what)
+    match &entry.act {
+        Act::Account { name, change } if *name == entry.by => match change {
+            AccountAct::SignedIn => Some(SIGNED_IN),
+            AccountAct::SignInFailed => Some(NOT_SIGNED_IN),
+            _ => None,
+        },
+        _ => None,
+    }
 }
 
 #[cfg(test)]

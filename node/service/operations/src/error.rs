@@ -1,20 +1,22 @@
-//! Why an operation failed. Each door maps this once, and says the fix in its own terms.
+//! Why an operation failed. Each interface maps this error once, and words the fix in its own terms.
 
 use holdfast_cluster::ProposeError;
 use holdfast_cluster::membership::MembershipError;
 use holdfast_ledger::{KvError, Refusal};
-use holdfast_mail::Domain;
+use holdfast_mail::{Advised, Domain};
 use holdfast_system::compute::Busy;
 
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{why}")]
 pub struct Error {
     pub kind: Kind,
-    /// The rule that stands against it, for programs.
+    /// The ledger's rule that forbids the operation, for programs.
     pub reason: Option<Refusal>,
-    /// What has happened and what is safe, in words that hold at each door.
+    /// What has happened and what is safe, in words that are true in each interface.
     pub why: String,
     pub fix: Option<Fix>,
+    /// See [`Self::brief`]. `None`: the same as `why`.
+    pub brief: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,12 +27,14 @@ pub enum Kind {
     Exists,
     /// The state of the cluster does not allow it.
     Conflict,
+    /// A list of recipients was not fetched. The old list stays, and the record of its source has the reason.
+    NotFetched,
     TooOften,
-    /// It may be possible in a moment.
+    /// The operation may succeed in a moment.
     Unavailable,
-    /// It may have happened, or may still happen.
+    /// The change may have been made, or may still be made.
     InDoubt,
-    /// A part is done.
+    /// Only a part of the operation is done.
     Unfinished,
     /// This node cannot read its state.
     Unreadable,
@@ -41,33 +45,37 @@ pub enum Kind {
 /// What the person can do.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Fix {
-    /// Words that hold at each door.
+    /// Advice that is true in each interface.
     Anywhere(String),
-    /// Words for an operator at the command line. Other people do not read them.
+    /// Advice that names commands or flags. Only operators see it.
     Operator(String),
     /// Nothing was changed, and the same request may succeed.
     TryAgain,
-    /// Look whether it has happened before it is repeated.
+    /// Check whether the change was made before repeating it.
     LookFirst,
     /// The same request does the rest.
     GoOn,
-    /// Say that queued mail should expire.
+    /// Repeat the request, and confirm that queued mail should expire.
     ExpireNow,
-    /// Say that the names should go.
+    /// Repeat the request, and confirm that the recipients should be removed.
     ConfirmRemoval,
-    /// Have private addresses allowed.
+    /// Ask an operator to allow private addresses.
     AllowPrivate,
     /// Cancel the order that has this name.
     CancelOrder(Domain),
     /// Finalize the upgrade, so that finished mail is kept.
     KeepFinishedMail,
+    /// Wait until the node has opened its data.
+    AwaitStart,
+    /// Nothing is left to do, and `why` says so in a whole sentence.
+    NotNeeded,
 }
 
 macro_rules! constructors {
     ($($name:ident: $kind:ident),*) => {
         impl Error {
             $(pub fn $name(text: impl ToString) -> Self {
-                Self::new(Kind::$kind, &text.to_string())
+                Self::advised(Kind::$kind, text.to_string().into())
             })*
         }
     };
@@ -79,15 +87,41 @@ constructors! {
 }
 
 impl Error {
-    /// Texts for operators, also those of other nodes, end with a line `fix: …`. That line becomes [`Fix::Operator`].
-    fn new(kind: Kind, text: &str) -> Self {
-        let (why, fix) = text.split_once("\nfix: ").unzip();
+    /// The error for a failure that a lower crate or another node has reported.
+    #[must_use]
+    pub fn advised(kind: Kind, Advised { why, fix }: Advised) -> Self {
         Self {
             kind,
             reason: None,
-            why: why.unwrap_or(text).to_owned(),
-            fix: fix.map(|fix| Fix::Operator(fix.to_owned())),
+            why,
+            fix: fix.map(Fix::Operator),
+            brief: None,
         }
+    }
+
+    /// Adds to `why` that nothing was changed.
+    #[must_use]
+    pub fn unchanged(mut self) -> Self {
+        self.brief = Some(self.why.clone());
+        self.why.push_str("; nothing was changed");
+        self
+    }
+
+    /// `why` without "nothing was changed", for a page that says so itself.
+    #[must_use]
+    pub fn brief(&self) -> &str {
+        self.brief.as_deref().unwrap_or(&self.why)
+    }
+
+    #[must_use]
+    pub fn reworded(self, why: String) -> Self {
+        let brief = None;
+        Self { why, brief, ..self }
+    }
+
+    #[must_use]
+    pub fn operator_fix(self, fix: impl Into<String>) -> Self {
+        self.with(Fix::Operator(fix.into()))
     }
 
     #[must_use]
@@ -110,10 +144,10 @@ impl From<Refusal> for Error {
             R::DomainExists | R::AccountExists | R::PlanExists | R::TokenExists => Kind::Exists,
             _ => Kind::Conflict,
         };
-        let reason = Some(refusal);
         Self {
-            reason,
-            ..Self::new(kind, refusal.what())
+            reason: Some(refusal),
+            brief: Some(refusal.brief().into()),
+            ..Self::advised(kind, refusal.what().into())
         }
     }
 }
@@ -130,10 +164,10 @@ impl From<ProposeError> for Error {
 impl From<MembershipError> for Error {
     fn from(error: MembershipError) -> Self {
         match error {
-            MembershipError::Refused(_) => Self::conflict(error),
+            MembershipError::Refused(why) => Self::advised(Kind::Conflict, why),
             MembershipError::NotAToken | MembershipError::TornToken => Self::wrong(error),
             MembershipError::Unreachable { .. } => Self::unavailable(error),
-            MembershipError::InDoubt(_) => Self::in_doubt(error),
+            MembershipError::InDoubt(why) => Self::advised(Kind::InDoubt, why),
             MembershipError::Certificate(_) => Self::broken(error),
         }
     }
@@ -147,9 +181,7 @@ impl From<Busy> for Error {
 
 impl From<KvError> for Error {
     fn from(KvError(why): KvError) -> Self {
-        Self::new(
-            Kind::Unreadable,
-            &format!("this node cannot read its state: {why}"),
-        )
+        let why = format!("this node cannot read its state: {why}");
+        Self::advised(Kind::Unreadable, why.into())
     }
 }

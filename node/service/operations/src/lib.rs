@@ -1,25 +1,25 @@
-//! What people do with the cluster, through whichever door, and the work that follows it in the background.
+//! The operations behind all interfaces (command line, console, portal, API), and their work in the background.
 //!
 //! An operation is a plain function. It takes the cluster, the [`Person`] who acts, and plain arguments. Each command
-//! waits [`audit::COMMAND_TIME_MAX`] for a quorum. An operation fails with an [`Error`], which names no flag and no route:
-//! each door says the [`Fix`] in its own terms.
+//! waits [`audit::COMMAND_TIME_MAX`] for a quorum. An operation fails with an [`Error`], whose reason names no flag and
+//! no route. Each interface words the [`Fix`] in its own terms.
 //!
 //! | folder | |
 //! |---|---|
-//! | `domains/` | a domain from its order to its removal: settings, recipients, its one state, the steps for its server |
-//! | `provider/plans.rs`, `provider/usage.rs`, `provider/brand.rs`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
+//! | `domains/` | a domain from its order to its removal: settings, recipients and their sources, state, DNS checks |
+//! | `provider/`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
 //! | `accounts/`, `audit.rs` | passwords, codes, sessions and tokens; who changed what |
 //! | `self_service/` | what customers do alone: pause delivery, change their server, invite colleagues |
 //! | `mail_search/`, `mail_action/` | lists of mail, and actions on it |
-//! | `pickup/` | customers ask for their mail or fetch it: ETRN, finger, ATRN, the portal |
+//! | `pickup/` | customers ask for their mail or fetch it: finger, ATRN, the portal |
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
-//! | `domains/check/`, `domains/recipient_source/`, `signing/` | checks DNS and primary; fetches lists of recipients; DKIM |
+//! | `signing/` | DKIM keys, and the check of SPF and DMARC |
 //! | `acme/`, `drill/` | one certificate for all nodes; simulated failures |
 //!
 //! | question | file |
 //! |---|---|
 //! | Which nodes should a zone name, and with which number? | `domains/check/zone.rs`, `mail/src/checkup/zone.rs` |
-//! | Which mail is signed, and when does a new key sign? | `signing/message.rs`, `publication.rs` there, `ledger/src/customers/signing/mod.rs` |
+//! | When does a new DKIM key begin to sign? | `signing/publication.rs` |
 //! | Is a domain green, and if not, why? | `domains/state/mod.rs`, in words `problem.rs` there |
 //! | What are customers told about their zones after a restore? | `domains/setup/restored.rs` |
 //! | What makes an event? | `watch/changes.rs`, `news.rs` there |
@@ -27,6 +27,7 @@
 //! | How often is a record looked for that a customer was asked to publish? | `domains/awaited.rs` |
 //! | When does a fetched list count? | `domains/recipient_source/mod.rs`, `ledger/src/customers/source/mod.rs` |
 //! | How is a domain's setting typed, and what do programs read? | `domains/settings/mod.rs` |
+//! | Where is a changed setting committed? | `domains/settings/commit.rs`, called by `domains/change.rs` |
 //! | Which recipients does an action on mail change? | `mail_action/plan.rs`, `ledger/src/mail/queue/dispose.rs` |
 
 pub mod accounts;
@@ -39,6 +40,7 @@ mod error;
 pub mod mail_action;
 pub mod mail_search;
 pub mod notices;
+mod operator_advice;
 pub mod pickup;
 pub mod provider;
 mod rehearsal;

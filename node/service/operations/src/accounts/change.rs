@@ -14,7 +14,7 @@ const PASSWORD_LETTERS: usize = 20;
 /// Letters that look alike are left out.
 const LETTERS: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
 
-/// What is not named stays.
+/// A change of one account. A field that is `None` or `false` changes nothing.
 #[derive(Default)]
 pub struct Change {
     pub name: String,
@@ -22,7 +22,7 @@ pub struct Change {
     pub add: bool,
     pub remove: bool,
     pub domains: Option<Vec<String>>,
-    /// Empty: a new one is drawn.
+    /// An empty password asks for a generated one.
     pub password: Option<String>,
     pub may_read: Option<bool>,
     pub send_recipients: Option<u64>,
@@ -32,7 +32,7 @@ pub struct Change {
     pub sign_out: bool,
 }
 
-/// Returns the password that was drawn, or an empty text.
+/// Returns the generated password, or an empty text if none was generated.
 pub async fn set(
     cluster: &Cluster,
     person: &Person,
@@ -81,9 +81,8 @@ pub async fn set(
     }
     for change in changes {
         let name = name.clone();
-        person
-            .propose(cluster, Command::OfAccount { name, change })
-            .await?;
+        let command = Command::OfAccount { name, change };
+        person.execute(cluster, command).await?;
     }
     Ok(generated.unwrap_or_default())
 }
@@ -96,7 +95,7 @@ pub fn parse(text: &str) -> Result<String, Error> {
     })
 }
 
-/// The hash of a password. For an empty one, that of a new password, and this password.
+/// Returns the hash of `given`. If `given` is empty, generates a password, and returns it after its hash.
 pub async fn hashed(
     authenticator: &Authenticator,
     given: String,

@@ -9,7 +9,7 @@ use crate::Error;
 /// Octets of a secret: 160 bits, as RFC 4226 section 4 recommends.
 const SECRET_OCTETS: usize = 20;
 
-/// A new secret for an authenticator. It counts only after a first code.
+/// A new secret for an authenticator. It takes effect only when the person has entered a first code.
 pub struct Enrolment {
     pub secret: Vec<u8>,
     /// The secret in base32, for typing.
@@ -19,15 +19,13 @@ pub struct Enrolment {
 }
 
 impl Enrolment {
-    /// # Errors
-    /// The system has no random bytes.
     pub fn new(account: &str, issuer: &str) -> Result<Self, Error> {
         let mut secret = vec![0; SECRET_OCTETS];
         getrandom::fill(&mut secret).map_err(Error::broken)?;
         Ok(Self::of(secret, account, issuer))
     }
 
-    /// With a secret that was offered before.
+    /// Shows a secret again that [`Self::new`] has generated before.
     #[must_use]
     pub fn of(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
         let text = Secret::new(secret.clone().into()).to_base32();
@@ -77,7 +75,7 @@ mod tests {
             (20_000_000_000, "353130"),
         ] {
             assert_eq!(fits_at(secret, code, seconds), Some(seconds / 30));
-            // RFC 6238 section 5.2: one step back for the delay of the network and the hand.
+            // RFC 6238 section 5.2: one step back for the delay of the network and of typing.
             assert_eq!(fits_at(secret, code, seconds + 30), Some(seconds / 30));
             assert_eq!(fits_at(secret, code, seconds + 90), None);
         }

@@ -1,7 +1,7 @@
 //! CRAM-MD5 (RFC 2195), only for tokens that fetch mail (RFC 2645), because fetching programs know no other method.
 //!
-//! With the key that a node needs to check an answer, an attacker could give the answer. So passwords have no such key,
-//! and a token's key only allows to fetch mail.
+//! The key that verifies a response can also forge one. So the ledger stores no such key for passwords, and a token's
+//! key only allows fetching mail.
 
 use hmac::{Hmac, KeyInit, Mac};
 use md5::{Digest, Md5};
@@ -21,7 +21,7 @@ pub(super) fn is_right(key: &[u8; 16], challenge: &str, digest: &str) -> bool {
     let Ok(mac) = Hmac::<Md5>::new_from_slice(key) else {
         return false;
     };
-    // In constant time.
+    // `verify_slice` compares in constant time.
     let mac = mac.chain_update(challenge);
     digest.is_some_and(|digest| mac.verify_slice(&digest).is_ok())
 }

@@ -1,5 +1,5 @@
-//! The credentials of a program's session. A session can last for hours, and the password or token can become invalid in
-//! the meantime. So a node checks them again.
+//! The credentials of a program's session. A session can last for hours, and the password or token can become invalid
+//! in the meantime. So a node checks them again.
 
 use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::{KvError, KvRead, query};
@@ -13,9 +13,9 @@ pub struct Credentials {
 
 #[derive(Clone)]
 enum Shown {
-    /// The password, at this epoch of the account.
+    /// The client logged in with the password. A new password changes the account's epoch.
     Password { epoch: u64 },
-    /// A token with these scopes.
+    /// The client logged in with a token, which must keep the `wanted` scopes.
     Token { id: [u8; 16], wanted: Scopes },
 }
 
@@ -37,9 +37,6 @@ impl Credentials {
     }
 
     /// The account. `None`: the credentials are no longer valid.
-    ///
-    /// # Errors
-    /// The account cannot be read.
     pub fn account(&self, view: &dyn KvRead, now: Timestamp) -> Result<Option<Account>, KvError> {
         let account = query::account(view, &self.name)?;
         Ok(account.filter(|account| match &self.shown {

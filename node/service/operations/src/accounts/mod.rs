@@ -38,18 +38,17 @@ pub use password::{PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN};
 pub use session::{LINK_TIME, SESSION_TIME, Session, SessionKey};
 pub use token::{NewToken, TokenError, bearer};
 
-/// Hashes passwords. Each needs a core for about 50 ms, and 19 MiB. Mail is more important. A longer queue would take
-/// more than [`SIGN_IN_TIME_MAX`].
+/// Hashes passwords. A hash takes about 50 ms of a core and 19 MiB, so only two run beside the mail. A longer queue
+/// would take more than [`SIGN_IN_TIME_MAX`].
 static HASHES: Pool = Pool::new(2, 400);
 
 /// The time for a sign-in, with the wait for other sign-ins and for a quorum.
 const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// A failed sign-in is answered this long after its beginning. Otherwise the time would show whether the account exists,
-/// because only the failure of an existing account goes through the log.
+/// A failed sign-in is answered this long after its beginning. Otherwise the time would show whether the account
+/// exists, because only the failure of an existing account goes through the log.
 const WRONG_AFTER: Duration = Duration::from_secs(2);
 
-/// How often to check for a quorum.
 const QUORUM_POLL: Duration = Duration::from_millis(100);
 
 /// Sign-ins of one client within [`CLIENT_PERIOD`], for all accounts together. This also slows down a client that tries
@@ -63,20 +62,19 @@ pub struct Authenticator {
     clients: Mutex<RateLimit<Network>>,
 }
 
-/// The fields of a sign-in.
 pub struct Attempt<'a> {
     pub name: &'a str,
     pub password: &'a str,
     /// The code of the second factor. Empty: the client sent none.
     pub code: &'a str,
     pub from: IpAddr,
-    pub door: Door,
+    pub interface: Interface,
 }
 
-/// Each account has one door. At the other it does not exist: the answer and its time say nothing about the password,
-/// and attempts do not lock the account.
+/// Where an account signs in. The other interface treats the account as unknown: the answer and its timing say nothing
+/// about the password, and attempts do not lock the account.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Interface {
     /// The portal, and the ports for programs.
     Customers,
     Console,
@@ -115,7 +113,6 @@ impl NotSignedIn {
 }
 
 impl Authenticator {
-    /// The account, if name, password and code are right.
     pub async fn sign_in(
         &self,
         cluster: &Cluster,
@@ -144,8 +141,9 @@ impl Authenticator {
         self.may_try(cluster, attempt.from)?;
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
-        let is_at_its_door = |it: &Account| it.role.is_some() == (attempt.door == Door::Console);
-        let account = self.known(cluster, &name)?.filter(is_at_its_door);
+        let belongs_here =
+            |it: &Account| it.role.is_some() == (attempt.interface == Interface::Console);
+        let account = self.known(cluster, &name)?.filter(belongs_here);
         let good = self.is_right(until, account.as_ref(), attempt).await?;
         let Some(account) = account else {
             // The failure of an existing account waits for a quorum, too.
@@ -159,7 +157,7 @@ impl Authenticator {
             return Err(NotSignedIn::Wrong);
         };
         let from = attempt.from.to_string();
-        // The log would give the same answer, and wrong guesses must not fill it.
+        // The ledger would refuse this attempt too, and wrong guesses must not fill the log.
         if account.is_locked_for(&from, cluster.time()) {
             return Err(NotSignedIn::Wrong);
         }
@@ -189,8 +187,8 @@ impl Authenticator {
         }
     }
 
-    /// Signs in a program with a name and a secret. The secret is a token with the `wanted` scopes, or the password of an
-    /// account without a second factor. The credentials are checked again during a long session.
+    /// Signs in a program with a name and a secret. The secret is a token with the `wanted` scopes, or the password of
+    /// an account without a second factor. The credentials are checked again during a long session.
     pub async fn program(
         &self,
         cluster: &Cluster,
@@ -215,7 +213,7 @@ impl Authenticator {
             password: &login.secret,
             code: "",
             from,
-            door: Door::Customers,
+            interface: Interface::Customers,
         };
         let account = self.sign_in(cluster, &attempt).await?;
         let shown = Credentials::password(&account);
@@ -238,7 +236,6 @@ impl Authenticator {
         Ok((account, shown))
     }
 
-    /// The hash of a new password.
     pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let password = password.to_owned();
@@ -247,7 +244,7 @@ impl Authenticator {
             .map_err(NotSignedIn::Unable)
     }
 
-    /// Comes before every look at an account.
+    /// Checks that this node is current, and the client within its rate limit. Call it before reading an account.
     fn may_try(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
         cluster.may_answer_people()?;
         let may = RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX);
@@ -261,7 +258,7 @@ impl Authenticator {
         query::account(&cluster.view(), name).map_err(unreadable)
     }
 
-    /// Needs the same time whether the account exists or not.
+    /// Verifies the password. This takes the same time whether the account exists or not.
     async fn is_right(
         &self,
         until: Instant,

@@ -8,7 +8,7 @@ use holdfast_mail::{Network, Timestamp};
 use super::{TokenError, token};
 use crate::Error;
 
-/// The names of the scopes. The constants are their places here.
+/// The names of the scopes. The constants below are indices into this array.
 pub const SCOPES: [&str; 11] = [
     "read",
     "domains",
@@ -28,7 +28,7 @@ pub const PLANS: usize = 2;
 pub const ACCOUNTS: usize = 3;
 pub const SIGN_IN: usize = 4;
 pub const ERASE: usize = 5;
-/// Name private addresses for primaries and sources. What customers type into an order must not do that.
+/// Allows private addresses for primaries and sources. A token that passes on customers' input must not have it.
 pub const PRIVATE: usize = 6;
 pub const NOTICES: usize = 7;
 pub const RECIPIENTS: usize = 8;
@@ -50,7 +50,8 @@ pub fn has_scope(token: &OperatorToken, scope: usize) -> bool {
 pub fn bearer(
     view: &dyn KvRead,
     text: &str,
-    (scope, from): (usize, IpAddr),
+    scope: usize,
+    from: IpAddr,
     now: Timestamp,
 ) -> Result<OperatorToken, TokenError> {
     let (id, secret) = token::parse(text).ok_or(TokenError::Unknown)?;
@@ -58,7 +59,7 @@ pub fn bearer(
         tracing::error!("the tokens cannot be read: {error}");
         TokenError::Unreadable
     })?;
-    // The comparison of the hashes needs constant time.
+    // The comparison of the hashes takes constant time.
     let is_it = |it: &OperatorToken| it.id[..] == id && blake3::hash(&secret) == it.secret_hash[..];
     let is_valid = |it: &OperatorToken| it.expires_at_ms == 0 || now.0 < it.expires_at_ms;
     let token = all

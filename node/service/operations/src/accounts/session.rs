@@ -19,24 +19,22 @@ pub const SESSION_TIME: Duration = Duration::from_secs(12 * 3600);
 /// The life of a sign-in link. A panel sends the browser there at once.
 pub const LINK_TIME: Duration = Duration::from_secs(5 * 60);
 
-/// The purposes of a text. One is never valid as the other.
+/// The purpose of a sealed text is part of its hash, so a text is never valid for another purpose.
 const SESSION: &str = "session";
 const LINK: &str = "link";
 const INBOX: &str = "inbox";
 
 const HASH_OCTETS: usize = 32;
 
-/// The cluster's key for the hashes of sessions.
 #[derive(Clone)]
 pub struct SessionKey([u8; 32]);
 
-/// A valid session.
 #[derive(Clone)]
 pub struct Session {
     pub account: Account,
     /// The text that the browser keeps.
     pub text: String,
-    /// Every form must have this key, so that another site's page cannot send one.
+    /// The CSRF token. Every form must have it, so that a page of another site cannot submit the form.
     pub form_key: String,
 }
 
@@ -53,7 +51,7 @@ impl SessionKey {
         Self(blake3::derive_key("holdfast 2026 console sessions", ca_key))
     }
 
-    /// The text for the browser.
+    /// Returns the value of the cookie for a new session.
     #[must_use]
     pub fn begin(&self, account: &Account, now: Timestamp) -> String {
         self.seal(SESSION, account, now)
@@ -66,9 +64,6 @@ impl SessionKey {
     }
 
     /// The account of a link that has not ended, and when the link was made. Only the ledger knows whether it was used.
-    ///
-    /// # Errors
-    /// The account cannot be read.
     pub fn read_link(
         &self,
         cluster: &Cluster,
@@ -100,7 +95,7 @@ impl SessionKey {
         self.seal_text(INBOX, text)
     }
 
-    /// The text of such a session, and its key for forms.
+    /// Returns the text that [`Self::begin_inbox`] has sealed, and the session's CSRF token.
     #[must_use]
     pub fn read_inbox(&self, session: &str) -> Option<(String, String)> {
         Some((self.open_text(INBOX, session)?, self.form_key(session)))
@@ -117,9 +112,6 @@ impl SessionKey {
     }
 
     /// `None`: the text is no session of this cluster, or the session has ended.
-    ///
-    /// # Errors
-    /// The account cannot be read.
     pub fn read(
         &self,
         cluster: &Cluster,
@@ -153,14 +145,13 @@ impl SessionKey {
     fn open_text(&self, purpose: &str, text: &str) -> Option<String> {
         let bytes = URL_SAFE_NO_PAD.decode(text).ok()?;
         let (hash, text) = bytes.split_at_checked(HASH_OCTETS)?;
-        // This comparison needs constant time.
+        // `blake3::Hash` compares in constant time.
         if self.hash(purpose, text) != <[u8; HASH_OCTETS]>::try_from(hash).ok()? {
             return None;
         }
         String::from_utf8(text.to_vec()).ok()
     }
 
-    /// Whether `given` is the session's key for forms.
     #[must_use]
     pub fn is_form_key(session: &Session, given: &str) -> bool {
         blake3::hash(session.form_key.as_bytes()) == blake3::hash(given.as_bytes())

@@ -26,10 +26,6 @@ pub struct NewToken {
 }
 
 impl NewToken {
-    /// `feature_level` is the cluster's level.
-    ///
-    /// # Errors
-    /// The system has no random bytes.
     pub fn draw(
         label: &str,
         scopes: Scopes,
@@ -78,9 +74,6 @@ pub enum TokenError {
 }
 
 /// The account of a token with the `wanted` scopes.
-///
-/// # Errors
-/// The token is not valid for this.
 pub fn bearer(
     cluster: &Cluster,
     text: &str,
@@ -93,7 +86,7 @@ pub fn bearer(
         TokenError::Unreadable
     })?;
     let (account, token) = found.ok_or(TokenError::Unknown)?;
-    // This comparison needs constant time.
+    // `blake3::Hash` compares in constant time.
     let is_right = blake3::hash(&secret) == token.secret_hash;
     judge(&token, is_right, wanted, now)?;
     Ok((account, token))
@@ -108,13 +101,8 @@ pub(super) fn proved<'a>(
 ) -> Option<&'a AccessToken> {
     account.tokens.iter().find(|token| {
         let right = |key| cram::is_right(key, &proof.challenge, &proof.digest);
-        judge(
-            token,
-            token.cram_key.as_ref().is_some_and(right),
-            wanted,
-            now,
-        )
-        .is_ok()
+        let is_right = token.cram_key.as_ref().is_some_and(right);
+        judge(token, is_right, wanted, now).is_ok()
     })
 }
 
@@ -134,7 +122,6 @@ fn judge(
     }
 }
 
-/// Whether a secret has the form of a token.
 pub(super) fn is_token(text: &str) -> bool {
     text.starts_with(PREFIX)
 }
@@ -142,9 +129,8 @@ pub(super) fn is_token(text: &str) -> bool {
 pub(super) fn parse(text: &str) -> Option<([u8; ID_OCTETS], Vec<u8>)> {
     let bytes = URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
     let (id, secret) = bytes.split_at_checked(ID_OCTETS)?;
-    (secret.len() == SECRET_OCTETS)
-        .then(|| (id.try_into().ok(), secret.to_vec()))
-        .and_then(|(id, secret)| Some((id?, secret)))
+    let id = id.try_into().ok()?;
+    (secret.len() == SECRET_OCTETS).then(|| (id, secret.to_vec()))
 }
 
 #[cfg(test)]

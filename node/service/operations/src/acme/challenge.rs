@@ -1,5 +1,5 @@
-//! Answers the challenges of an authority, over HTTP on port 80 (RFC 8555 section 8.3). Any node can answer, because
-//! the answers are in the ledger. Nothing else is served here.
+//! Answers the challenges of a certificate authority, over HTTP on port 80 (RFC 8555 section 8.3). Any node can answer,
+//! because the answers are in the ledger. Nothing else is served here.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -49,11 +49,10 @@ pub async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) 
         connections: ConnectionCounter::default(),
     };
     let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // Each ends in a moment.
+    // The open connections end by themselves within `CONNECTION_TIME_MAX`.
     open.detach_all();
 }
 
-/// The listener, and what its answers need.
 struct Port {
     cluster: Cluster,
     connections: ConnectionCounter,
@@ -76,7 +75,6 @@ impl ConnectionHandler for Port {
     }
 }
 
-/// Answers one request.
 async fn serve<F>(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     peer: SocketAddr,

@@ -1,4 +1,4 @@
-//! HTTPS requests to an authority.
+//! HTTPS requests to a certificate authority.
 
 use std::pin::Pin;
 use std::sync::Arc;

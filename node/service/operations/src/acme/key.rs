@@ -15,15 +15,13 @@ use holdfast_net::authority::{self, AuthorityError};
 /// for each certificate, and senders would refuse a host whose records name another key.
 #[derive(Debug, Default)]
 pub struct TlsaRecords {
-    /// For the key of the certificate. Empty: no certificate was ordered yet.
+    /// The records for the current key. Empty: no certificate was ordered yet.
     pub now: Vec<String>,
-    /// For the key that replaces it at this time.
+    /// When the next key replaces the current one, and the records for the next key.
     pub next: Option<(Timestamp, Vec<String>)>,
 }
 
 impl TlsaRecords {
-    /// # Errors
-    /// The state, or a key in it, cannot be read.
     pub fn of(kv: &dyn KvRead, hosts: &[String]) -> Result<Self, KvError> {
         if query::level(kv)? < level::NEXT_KEYS {
             return Ok(Self::default());

@@ -3,7 +3,7 @@
 //! ```text
 //!   leader ── Try ─► ledger               only one of two leaders orders, and a crash counts as a failure
 //!     │ order.rs ── Account, Answer ─► ledger ─► any node ◄─ the authority asks (challenge.rs)
-//!     ▼ certificate, key ── Issued ─► ledger ─► every node shows it (server/certificate.rs)
+//!     ▼ certificate, key ── Issued ─► ledger ─► every node shows it
 //! ```
 //!
 //! The leader first enters the attempt in the log (`AcmeChange::Try`, with the number of attempts before). So only one
@@ -43,14 +43,13 @@ use tokio_util::sync::CancellationToken;
 pub use challenge::run as answer;
 pub use key::{TlsaRecords, tlsa_record};
 
-/// How often the leader checks whether an order is due.
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
 /// The time for one order. It is shorter than the shortest [`wait`], so that the order of a new leader does not
 /// overlap with the order of a leader that was lost. Authorities need seconds.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(240);
 
-/// The time for one entry in the log.
+/// How long a command may wait for a quorum.
 const ENTER_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The first wait after a failure, and the longest. The wait doubles with each failure. The largest authority allows
@@ -65,11 +64,11 @@ const APART: Duration = Duration::from_secs(600);
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Ticker::of("certificate");
+    let mut ticker = Ticker::of("certificate");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = rounds.after(ticks.tick()) => {}
+            () = ticker.after(ticks.tick()) => {}
         }
         let leads = cluster.leader() == Some(cluster.me().id) && cluster.has_quorum();
         if !leads || !cluster.is_current() {
@@ -93,7 +92,6 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
     }
 }
 
-/// The next order.
 pub struct Plan {
     pub acme: Acme,
     /// The names of all members, sorted.
@@ -208,7 +206,7 @@ async fn try_to_order(cluster: &Cluster, resolver: &Arc<Resolver>, plan: Plan) {
     }
 }
 
-/// Makes one line that fits into the ledger.
+/// Shortens a reason to one line that fits into the ledger.
 fn cut(why: String) -> String {
     let mut why: String = why
         .chars()
@@ -265,7 +263,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_renewed_when_a_third_of_its_life_is_left_or_other_names_are_wanted() {
-        let (now, names) = (now(), ["mx1.example".to_owned()]);
+        let now = now();
+        let names = ["mx1.example".to_owned()];
         let of =
             |issued: AcmeIssued, names: &[String]| due_at(&acme(0, 0), Some(&(issued, now)), names);
         let renewed = of(issued(DAY * 90), &names).since(now);
@@ -289,7 +288,8 @@ mod tests {
 
     #[test]
     fn a_certificate_is_ordered_when_the_time_of_an_announced_key_has_come() {
-        let (now, names) = (now(), ["mx1.example".to_owned()]);
+        let now = now();
+        let names = ["mx1.example".to_owned()];
         let with_key_at = |use_at| {
             let acme = Acme {
                 next_key: Some(AcmeNextKey {

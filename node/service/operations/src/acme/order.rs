@@ -27,10 +27,6 @@ const POLL: RetryPolicy = RetryPolicy::new()
 /// The problem type for an account that the authority does not know (RFC 8555 section 6.7).
 const NO_ACCOUNT: &str = "urn:ietf:params:acme:error:accountDoesNotExist";
 
-/// Orders a certificate for the plan's names.
-///
-/// # Errors
-/// Why there is no certificate, for people.
 pub(super) async fn order(
     cluster: &Cluster,
     resolver: &Arc<Resolver>,
@@ -151,7 +147,7 @@ async fn prove(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
 /// The names that the authority could not reach, with its reasons.
 async fn refused(order: &mut Order) -> String {
     let mut reasons = Vec::new();
-    // The reasons are in the authorizations only now.
+    // The authorizations have the reasons only after a refresh.
     let mut authorizations = order.authorizations();
     while let Some(Ok(mut authorization)) = authorizations.next().await {
         if authorization.refresh().await.is_err() {

@@ -1,4 +1,4 @@
-//! Records that a customer was asked to publish. The leader looks for them, at first often and later seldom.
+//! DNS records that a customer was asked to publish. The leader polls for them, at first often and later seldom.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use holdfast_system::ticker::Ticker;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
-/// Who has found a record, in the audit.
+/// The name under which the audit records a change that follows from a found record.
 pub(crate) const CHECKER: &str = "DNS check";
 
 /// A record is looked for again after a quarter of its age, within these limits.
@@ -22,14 +22,14 @@ const RECHECK_MAX: Duration = Duration::from_secs(3600);
 const CHECK_EVERY: Duration = Duration::from_millis(50);
 const CHECKS_MAX: usize = 64;
 
-/// Checks between two searches, and the delay after them.
-const ROUND_MAX: usize = 1_000;
-const ROUND_DELAY: Duration = Duration::from_secs(5);
+/// The most checks in one pass. `PASS_DELAY` follows each pass.
+const PASS_MAX: usize = 1_000;
+const PASS_DELAY: Duration = Duration::from_secs(5);
 
-/// When each was checked last, by its id.
+/// The time of the last check, by [`Awaited::id`].
 type Checked = HashMap<String, Timestamp>;
 
-/// Something that waits for a record.
+/// An order or a signing key that waits for its DNS record.
 pub(crate) trait Awaited: Sized + Send + 'static {
     fn all(view: &dyn KvRead) -> Result<Vec<Self>, KvError>;
 
@@ -41,17 +41,17 @@ pub(crate) trait Awaited: Sized + Send + 'static {
     fn check(self, cluster: &Cluster) -> impl Future<Output = ()> + Send;
 }
 
-/// Returns when `stop` is cancelled.
 pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
     let checking = async {
         let mut checked = Checked::new();
-        let mut rounds = Ticker::of("awaited records");
+        let mut ticker = Ticker::of("awaited records");
         loop {
-            rounds.after(sleep(ROUND_DELAY)).await;
+            ticker.after(sleep(PASS_DELAY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
-            let (mut known, now) = (std::mem::take(&mut checked), cluster.time());
+            let mut known = std::mem::take(&mut checked);
+            let now = cluster.time();
             match cluster
                 .read_long(move |view| Ok((due::<A>(view, &mut known, now)?, known)))
                 .await
@@ -73,7 +73,7 @@ pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
     stop.run_until_cancelled(checking).await;
 }
 
-/// Those that have waited longest for a check. They count as checked.
+/// Returns the items that have waited longest for a check, and notes them in `checked`.
 fn due<A: Awaited>(
     view: &dyn KvRead,
     checked: &mut Checked,
@@ -82,12 +82,12 @@ fn due<A: Awaited>(
     let mut all = A::all(view)?;
     let mut before = std::mem::take(checked);
     checked.extend(all.iter().filter_map(|it| before.remove_entry(&it.id())));
-    all.retain(|it| {
-        let delay = (now.since(it.since()) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
-        (checked.get(&it.id())).is_none_or(|at| now.since(*at) >= delay)
+    all.retain(|awaited| {
+        let delay = (now.since(awaited.since()) / 4).clamp(RECHECK_MIN, RECHECK_MAX);
+        (checked.get(&awaited.id())).is_none_or(|at| now.since(*at) >= delay)
     });
     all.sort_by_cached_key(|it| checked.get(&it.id()).copied());
-    all.truncate(ROUND_MAX);
+    all.truncate(PASS_MAX);
     checked.extend(all.iter().map(|it| (it.id(), now)));
     Ok(all)
 }

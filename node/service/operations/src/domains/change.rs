@@ -6,21 +6,22 @@ use holdfast_mail::Domain;
 
 use super::contract::orders;
 use super::explain::{BY_MX, primary_text};
-use super::lifetime::{self, Scope, Shortened};
+use super::lifetime::{Scope, Shortened};
 use super::names::{checked_primary, parse};
 use super::route::{Plan, RouteChange};
+use super::settings::commit::SettingsChange;
 use crate::provider::plans;
 use crate::{Error, Person};
 
-/// What is not named stays.
+/// A change of one domain. A field with its default value changes nothing.
 #[derive(Default)]
 pub struct Change {
     pub name: String,
-    /// As people type it. Empty: it stays.
+    /// The primary as people type it. Empty: no change.
     pub primary: String,
     pub route: RouteChange,
     pub policy: PolicyChange,
-    /// Empty: no plan.
+    /// An empty name takes the domain off its plan.
     pub plan: Option<String>,
     pub extra_steps: Option<u32>,
     /// Removes the domain's own settings that a plan has too.
@@ -68,7 +69,7 @@ pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<C
         (None, Some(record)) => primary_text(&record.primary),
         (None, None) => return Err(Refusal::UnknownDomain.into()),
     };
-    // In a real run, the ledger decides.
+    // The ledger checks this, but a dry run does not reach the ledger.
     if known.is_none() && change.dry_run && change.must_exist {
         return Err(Refusal::UnknownDomain.into());
     }
@@ -87,16 +88,16 @@ pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<C
     };
     let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
     if change.must_be_new && !change.dry_run {
-        super::contract::retired::make_way(cluster, person, &domain).await?;
+        super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
     }
     let entries = [planned.commands].into_iter().chain(others);
-    let change = lifetime::Change {
+    let change = SettingsChange {
         scope: Scope::Domain(domain),
         entries: entries.filter(|commands| !commands.is_empty()).collect(),
         expire_now: change.expire_now,
         dry_run: change.dry_run,
     };
-    let shortened = change.make(cluster, person).await?;
+    let shortened = change.commit(cluster, person).await?;
     Ok(Changed::Domain {
         name,
         primary,
@@ -104,7 +105,7 @@ pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<C
     })
 }
 
-/// Defers new mail and stops expiry, or ends that.
+/// Suspends or resumes a domain. While it is suspended, new mail is deferred and queued mail does not expire.
 pub async fn suspend(
     cluster: &Cluster,
     person: &Person,
@@ -112,13 +113,10 @@ pub async fn suspend(
     suspended: bool,
 ) -> Result<(), Error> {
     let domain = parse(cluster, name)?;
-    person
-        .propose(cluster, Command::Suspend { domain, suspended })
-        .await
-        .map(drop)
+    let command = Command::Suspend { domain, suspended };
+    person.execute(cluster, command).await
 }
 
-/// The command that changes the domain's settings, if any are named.
 fn set_policy(
     cluster: &Cluster,
     domain: &Domain,

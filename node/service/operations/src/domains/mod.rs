@@ -1,5 +1,4 @@
-//! What the cluster knows about a domain: its settings, its recipients, what becomes of its mail, in sentences, and what
-//! its owner has to set up.
+//! Operations on customers' domains: settings, recipients, state, DNS checks, and the set-up of their servers.
 
 pub(crate) mod awaited;
 pub mod change;
@@ -20,10 +19,9 @@ pub mod test_message;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};
 
-/// Domains read from the view at a time.
 const PAGE: usize = 256;
 
-/// All configured domains by name. It ends with the first error.
+/// All configured domains by name. The iterator ends with the first error.
 pub fn all(view: &dyn KvRead) -> impl Iterator<Item = Result<DomainRecord, KvError>> {
     let mut next = Some(None);
     let pages = std::iter::from_fn(move || {

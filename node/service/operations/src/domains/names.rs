@@ -14,7 +14,7 @@ use super::check::leads_to_us;
 use super::explain::{BY_MX, primary_text};
 use crate::Error;
 
-/// The domain that is named, under the name that the state has it.
+/// Parses a domain, and returns it in the spelling under which the ledger stores it.
 pub fn parse(cluster: &Cluster, text: &str) -> Result<Domain, Error> {
     let domain = Domain::parse(text)
         .ok()
@@ -25,9 +25,9 @@ pub fn parse(cluster: &Cluster, text: &str) -> Result<Domain, Error> {
     Ok(names::stored(&cluster.view(), &domain)?)
 }
 
-/// The record of a domain that is named.
 pub fn record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Error> {
-    let (domain, view) = (parse(cluster, name)?, cluster.view());
+    let domain = parse(cluster, name)?;
+    let view = cluster.view();
     if query::order(&view, &domain)?.is_some() {
         return Err(Refusal::NotProven.into());
     }
@@ -40,7 +40,7 @@ pub async fn current_record(cluster: &Cluster, name: &str) -> Result<DomainRecor
         return Ok(record);
     }
     if !cluster.read_barrier().await {
-        // It may know no leader yet.
+        // This node may know no leader yet.
         cluster.catch_up().await;
     }
     record(cluster, name)
@@ -104,7 +104,7 @@ pub(super) async fn checked_primary(
     } else {
         parse_primary(text)?
     };
-    // A primary that is a node of this cluster would make mail go round in a loop.
+    // A primary that is a node of this cluster would cause a mail loop.
     let named = (!by_mx).then_some(&primary);
     if leads_to_us(cluster, domain, named).await {
         return Err(Error::wrong(if by_mx {

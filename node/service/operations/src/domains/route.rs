@@ -1,7 +1,7 @@
 //! Changes how mail goes to a domain's primary. Every person's change of a primary or a route is planned here.
 //!
-//! A route has the login and the rule for TLS of one server. So if primary and route change, they do in one entry of the
-//! log, and no node ever has one without the other.
+//! A route has the login and the rule for TLS of one server. So if primary and route change, they do in one entry of
+//! the log, and no node ever has one without the other.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::{Error, Fix, Person};
 const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(10);
 const CATCH_UP_POLL: Duration = Duration::from_millis(100);
 
-/// What is not named stays. The fields are those of [`Route`].
+/// A change of a [`Route`]. A field that is `None` keeps its value.
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct RouteChange {
     pub by_mx: Option<bool>,
@@ -78,7 +78,8 @@ pub async fn set(
     Ok((old, new))
 }
 
-/// The whole route is written. From an old state, that would bring back the login of a former server.
+/// Waits for the newest state. A command replaces the whole route, so one that is made from a stale state would bring
+/// back the login of a former server.
 async fn catch_up(cluster: &Cluster) -> Result<(), Error> {
     let until = Instant::now() + CATCH_UP_TIME_MAX;
     while !cluster.read_barrier().await {
@@ -94,7 +95,7 @@ async fn catch_up(cluster: &Cluster) -> Result<(), Error> {
 /// A change of the primary, of the route, or of both.
 pub(super) struct Plan<'a> {
     pub(super) domain: &'a Domain,
-    /// And whether MX records name it. That goes before `route`.
+    /// The new primary, and whether it is found by MX records. That flag overrides `route.by_mx`.
     pub(super) primary: Option<(Primary, bool)>,
     pub(super) route: RouteChange,
     pub(super) must_be_new: bool,
@@ -104,7 +105,7 @@ pub(super) struct Plan<'a> {
 pub(super) struct Planned {
     old: Route,
     pub(super) new: Route,
-    /// For one entry of the log.
+    /// The caller must propose these commands in one log entry.
     pub(super) commands: Vec<Command>,
 }
 
@@ -123,8 +124,9 @@ impl Plan<'_> {
     }
 
     fn against(mut self, view: &dyn KvRead) -> Result<Planned, Error> {
-        let (domain, must_be_new, must_exist) = (self.domain, self.must_be_new, self.must_exist);
-        let (record, old) = (query::domain(view, domain)?, query::route(view, domain)?);
+        let domain = self.domain;
+        let record = query::domain(view, domain)?;
+        let old = query::route(view, domain)?;
         let port = match (&self.primary, &record) {
             (Some((primary, by_mx)), _) => {
                 self.route.by_mx = Some(*by_mx);
@@ -137,7 +139,7 @@ impl Plan<'_> {
         if self.primary.is_some() && query::is_erasing(view, domain)? {
             return Err(Refusal::Erasing.into());
         }
-        if must_be_new && record.is_some() {
+        if self.must_be_new && record.is_some() {
             return Err(Refusal::DomainExists.into());
         }
         let is_named = !self.route.is_empty();
@@ -160,16 +162,16 @@ impl Plan<'_> {
                     domain: domain.clone(),
                     primary,
                     route: route.clone(),
-                    must_be_new,
-                    must_exist,
+                    must_be_new: self.must_be_new,
+                    must_exist: self.must_exist,
                 }]
             }
             Some((primary, _)) => {
                 let set_domain = Command::SetDomain {
                     domain: domain.clone(),
                     primary,
-                    must_be_new,
-                    must_exist,
+                    must_be_new: self.must_be_new,
+                    must_exist: self.must_exist,
                 };
                 [set_domain].into_iter().chain(set_route).collect()
             }

@@ -18,16 +18,16 @@ use crate::Error;
 
 pub struct Summary {
     pub name: Domain,
-    /// Empty: an operator has added it.
+    /// The billing system's reference. Empty: an operator has added the domain.
     pub reference: String,
-    /// As people type it.
+    /// `host:port`, or `mx`.
     pub primary: String,
-    /// Empty: none.
+    /// Empty: the domain has no plan.
     pub plan: String,
     pub extra_steps: u32,
     /// All settings that are in force.
     pub policy: PolicyChange,
-    /// Those that were set for the domain itself.
+    /// The settings that were set for the domain itself, not by its plan.
     pub own: PolicyChange,
     pub source: Option<Shown>,
     pub suspended: Option<Timestamp>,
@@ -39,7 +39,7 @@ pub struct Summary {
 }
 
 pub enum Stage {
-    /// It is a domain when its DNS has this record.
+    /// The order becomes a domain when its DNS has this record.
     Ordered(TxtRecord),
     Proven(DomainRecord),
 }
@@ -49,11 +49,9 @@ impl Summary {
         if let Some(order) = query::order(&cluster.view(), &names::parse(cluster, name)?)? {
             return Ok(Self::of_order(&cluster.view(), &order)?);
         }
-        let (record, service) = (
-            names::current_record(cluster, name).await?,
-            cluster.service(),
-        );
-        // A running grace has the domain's whole queue read.
+        let record = names::current_record(cluster, name).await?;
+        let service = cluster.service();
+        // This is a long read: after a shortened lifetime, the state is computed from the domain's queued mail.
         let summary = cluster.read_long(move |view| {
             let state = States::new(view, &service, now()).of(&record.name)?;
             Self::of_domain(view, &record, state)
@@ -68,10 +66,10 @@ impl Summary {
     ) -> Result<Self, KvError> {
         let policy = query::policy(view, &record.name)?;
         let (plan, extra_steps) = query::subscription(view, &record.name)?.unwrap_or_default();
-        let fetched = |it: SourceRecord| Shown {
-            fetched_at: it.fetched_at,
-            error: it.fault(now()).map(|(_, why)| why),
-            ..Shown::of(&it.source)
+        let fetched = |record: SourceRecord| Shown {
+            fetched_at: record.fetched_at,
+            error: record.fault(now()).map(|(_, why)| why),
+            ..Shown::of(&record.source)
         };
         Ok(Self {
             name: record.name.clone(),
@@ -91,7 +89,7 @@ impl Summary {
         })
     }
 
-    /// It has no mail: what is queued for its name is that of other customers.
+    /// An order has no mail. Mail that is queued for its name was sent there by other customers.
     pub fn of_order(view: &dyn KvRead, order: &Order) -> Result<Self, KvError> {
         let terms = &order.terms;
         Ok(Self {
@@ -117,16 +115,16 @@ impl Summary {
     }
 }
 
-/// The domains of a list, by name.
+/// The filters and the cursor of a list of domains, which is sorted by name.
 #[derive(Default)]
 pub struct Listing {
     /// A colour, or the word of a problem. Empty: all.
     pub state: String,
-    /// Empty: those without a plan.
+    /// An empty name selects the domains without a plan.
     pub plan: Option<String>,
-    /// Empty: those that an operator has added.
+    /// An empty reference selects the domains that an operator has added.
     pub reference: Option<String>,
-    /// An export has no orders, because its import would add them without a proof.
+    /// Whether orders are listed too. An export has no orders, because its import would add them without a proof.
     pub has_orders: bool,
     pub after: Option<Domain>,
 }
@@ -137,7 +135,8 @@ impl Listing {
         let words = Kind::WORDS.map(|(word, _)| word);
         let words = [&Colour::ALL.map(Colour::word)[..], &[PROTECTED], &words].concat();
         if !self.state.is_empty() && !words.contains(&self.state.as_str()) {
-            let (state, words) = (&self.state, words.join(", "));
+            let state = &self.state;
+            let words = words.join(", ");
             return Err(Error::wrong(format!(
                 "{state:?} is not a state; there are {words}"
             )));
@@ -150,7 +149,8 @@ impl Listing {
 
     /// Reads the next page. It is empty at the end. This can take long.
     pub fn next(&mut self, view: &dyn KvRead, service: &Service) -> Result<Vec<Summary>, KvError> {
-        let (mut states, mut found) = (States::new(view, service, now()), BTreeMap::new());
+        let mut states = States::new(view, service, now());
+        let mut found = BTreeMap::new();
         let has_plan = |plan: &str| self.plan.as_ref().is_none_or(|wanted| wanted == plan);
         let has_state = |state: &DomainState| self.state.is_empty() || state.matches(&self.state);
         let has_reference = |it: &String| self.reference.as_ref().is_none_or(|wanted| wanted == it);
@@ -158,7 +158,7 @@ impl Listing {
             let after = self.after.as_ref();
             let records = query::domains(view, after, PAGE)?;
             let orders = query::orders(view, after, if self.has_orders { PAGE } else { 0 })?;
-            // Up to this name, both tables were read.
+            // Merge both pages, and keep only the first `PAGE` names. Up to the last of these, neither table has a gap.
             let names = (records.iter().map(|it| &it.name)).chain(orders.iter().map(|it| &it.name));
             let names: BTreeMap<&str, &Domain> = names.map(|name| (name.as_str(), name)).collect();
             let Some((&last, &name)) = names.iter().take(PAGE).next_back() else {
@@ -169,21 +169,16 @@ impl Listing {
                 .iter()
                 .filter(|it| it.name.as_str() <= last && has_reference(&it.reference))
             {
-                if self.plan.is_some()
-                    && !has_plan(
-                        &query::subscription(view, &record.name)?
-                            .unwrap_or_default()
-                            .0,
-                    )
-                {
-                    continue;
+                if self.plan.is_some() {
+                    let (plan, _) = query::subscription(view, &record.name)?.unwrap_or_default();
+                    if !has_plan(&plan) {
+                        continue;
+                    }
                 }
                 let state = states.of(&record.name)?;
                 if has_state(&state) {
-                    found.insert(
-                        record.name.to_string(),
-                        Summary::of_domain(view, record, state)?,
-                    );
+                    let summary = Summary::of_domain(view, record, state)?;
+                    found.insert(record.name.to_string(), summary);
                 }
             }
             for order in orders

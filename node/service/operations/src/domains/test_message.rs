@@ -25,10 +25,8 @@ use crate::mail_search::{self, Listed, State};
 use crate::provider::brand::Branding;
 use crate::{Error, Person};
 
-/// How long the cluster may take to accept the message.
 const ACCEPT_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// How long the primary may take to answer.
 const ANSWER_TIME_MAX: Duration = Duration::from_secs(40);
 
 /// A primary that is known to be down gets less time.
@@ -39,12 +37,11 @@ const HISTORY_TIME_MAX: Duration = Duration::from_secs(5);
 
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// The clocks of nodes may differ by this much, and still the answer is found.
+/// The search for the answer allows for this difference between the nodes' clocks.
 const CLOCKS_APART_MAX_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
-    /// The primary has the message.
     Accepted,
     /// The primary refuses the message (5xx).
     Refused,
@@ -67,7 +64,6 @@ impl Outcome {
     }
 }
 
-/// What became of a test message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Tested {
     pub message: MessageId,
@@ -81,9 +77,6 @@ pub struct Tested {
 }
 
 /// Sends a message to a mailbox of the domain, and waits for the answer.
-///
-/// # Errors
-/// Why no message was sent.
 pub async fn send(
     cluster: &Cluster,
     person: &Person,
@@ -118,7 +111,7 @@ pub async fn send(
     Ok(tested)
 }
 
-/// Whose mail a test message is like.
+/// The kind of sender that a test message imitates: an external one, or a person in the domain itself.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Writer {
     Stranger,
@@ -131,15 +124,17 @@ async fn send_one(
     to: &Address,
     writer: Writer,
 ) -> Result<Tested, Error> {
-    let (host, to) = (cluster.me().smtp_name.clone(), to.clone());
-    let head = Branding::read(&cluster.view())?;
-    let mut draft = cluster.acceptor().begin([&record.name]);
-    let (id, at) = (draft.id(), cluster.time());
-    let written = draft.write(Bytes::from(text(&head, &host, (&to, writer), id, at)));
+    let host = cluster.me().smtp_name.clone();
+    let to = to.clone();
+    let branding = Branding::read(&cluster.view())?;
+    let mut draft = cluster.acceptor().begin();
+    let id = draft.id();
+    let at = cluster.time();
+    let written = draft.write(Bytes::from(text(&branding, &host, &to, writer, id, at)));
     written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
     // The acceptor goes on if the person does not wait.
     let commit = draft.commit(Sender::default(), move |body| {
-        envelope(&host, (to, writer), body, at)
+        envelope(&host, to, writer, body, at)
     });
     let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
     let outcome = outcome.ok().and_then(Result::ok);
@@ -147,7 +142,8 @@ async fn send_one(
     Ok(wait(cluster, record, id, writer).await?)
 }
 
-/// A customer who never uses the inboxes must not have a domain that is red for days.
+/// Deletes a test message that the primary did not accept. A customer who never uses the inboxes must not have a domain
+/// that is red for days.
 async fn remove(
     cluster: &Cluster,
     person: &Person,
@@ -155,17 +151,12 @@ async fn remove(
     id: MessageId,
 ) -> Result<(), Error> {
     for how in [Disposal::Discard, Disposal::Purge] {
-        let (domain, by, queued) = (
-            record.name.clone(),
-            person.who.clone(),
-            how == Disposal::Discard,
-        );
         let dispose = Command::Dispose {
-            domain,
+            domain: record.name.clone(),
             how,
             messages: vec![id],
-            queued,
-            by,
+            queued: how == Disposal::Discard,
+            by: person.who.clone(),
             states: Vec::new(),
         };
         commit(cluster, dispose, deadline()).await?;
@@ -212,9 +203,10 @@ fn recipient(view: &dyn KvRead, record: &DomainRecord, text: &str) -> Result<Add
 }
 
 fn text(
-    head: &Branding,
+    branding: &Branding,
     host: &str,
-    (to, writer): (&Address, Writer),
+    to: &Address,
+    writer: Writer,
     id: MessageId,
     at: Timestamp,
 ) -> Vec<u8> {
@@ -232,7 +224,7 @@ fn text(
         "Date: {}\r\nFrom: {} <{from}>\r\nTo: <{to}>\r\nMessage-ID: <{id}@{host}>\r\n\
          Subject: {subject}\r\nAuto-Submitted: auto-generated\r\n",
         at.rfc5322(),
-        head.sender("Backup mail server")
+        branding.sender("Backup mail server")
     );
     let paragraphs = [
         "This message came to you by way of your backup mail servers.",
@@ -240,12 +232,12 @@ fn text(
     ];
     [
         header.into_bytes(),
-        head.body(subject, &paragraphs.map(|text| text.to_owned().into())),
+        branding.body(subject, &paragraphs.map(|text| text.to_owned().into())),
     ]
     .concat()
 }
 
-fn envelope(host: &str, (to, writer): (Address, Writer), body: BodyRef, at: Timestamp) -> Envelope {
+fn envelope(host: &str, to: Address, writer: Writer, body: BodyRef, at: Timestamp) -> Envelope {
     let is_own = writer == Writer::Colleague;
     let recipient = Recipient {
         notify: is_own.then(Notify::default),
@@ -283,7 +275,7 @@ async fn wait(
         let is_over = query::marked_at(&view, id)?.is_some();
         let place = mail_search::places(&view, id)?.into_iter().next();
         let is_over = is_over || place.is_none() && !query::finished_message(&view, id)?.is_empty();
-        // A colleague's mail stays queued after a refusal.
+        // Mail that was written in the domain's own name stays queued after a 5xx reply.
         let is_kept =
             |mail: &Listed| writer == Writer::Colleague && mail.row.last_reply.starts_with('5');
         let is_refused = place
@@ -362,7 +354,8 @@ mod tests {
         let text = text(
             &Branding::default(),
             "mx1.ours.example",
-            (&to, Writer::Stranger),
+            &to,
+            Writer::Stranger,
             id,
             Timestamp(1_709_210_096_789),
         );
@@ -381,12 +374,7 @@ mod tests {
             len: text.len() as u64,
             digest: [0; 32],
         };
-        let envelope = envelope(
-            "mx1.ours.example",
-            (to, Writer::Stranger),
-            body,
-            Timestamp(1),
-        );
+        let envelope = envelope("mx1.ours.example", to, Writer::Stranger, body, Timestamp(1));
         assert_eq!(envelope.reverse_path, ReversePath::Null);
         assert_eq!(envelope.id, id);
         assert!(!envelope.smtputf8);

@@ -1,4 +1,5 @@
-//! Sends canaries as any sender sends mail: to one node after the other, until one accepts the message.
+//! Sends a drill's test messages, the *canaries*, as any sender would: to one node after the other, until one accepts
+//! the message.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -32,7 +33,6 @@ const AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// How long the open canaries are tried after the last one was sent.
 const LATE_TIME_MAX: Duration = Duration::from_secs(45);
 
-/// Sends the canaries of one drill.
 #[derive(Clone)]
 pub(super) struct CanarySender {
     pub(super) cluster: Cluster,
@@ -61,7 +61,7 @@ impl CanarySender {
             }
         }
         let ending = async { while sending.join_next().await.is_some() {} };
-        // The remaining ones count as not accepted.
+        // Canaries that are still being sent after this time count as not accepted.
         let _late = timeout(LATE_TIME_MAX, ending).await;
     }
 
@@ -130,7 +130,6 @@ impl CanarySender {
         Ok(())
     }
 
-    /// The address at which a member accepts mail.
     async fn address(&self, member: &Member) -> Result<SocketAddr, String> {
         let split = |text: &str| -> Option<(String, u16)> {
             let (host, port) = text.rsplit_once(':')?;
@@ -166,7 +165,6 @@ fn envelope(to: Address, len: u64) -> Envelope {
     Envelope::new(body, vec![Recipient::new(to)])
 }
 
-/// Content in one piece.
 struct Once(Option<Bytes>);
 
 impl Content for Once {

@@ -41,7 +41,7 @@ const DRAIN_TIME_MAX: Duration = Duration::from_secs(90);
 /// How long an entry about the drill may wait for a quorum.
 const TELL_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How often members are asked to go on: several times within [`DRILL_LEASE`].
+/// How often members are asked to prolong the failure: several times within [`DRILL_LEASE`].
 const RENEW_EVERY: Duration = Duration::from_secs(3);
 
 /// How many times a member is asked to begin or end the failure.
@@ -49,7 +49,7 @@ const ASKS: u32 = 5;
 const ASK_AGAIN: Duration = Duration::from_millis(300);
 
 /// Canaries that are not delivered are dropped after this time.
-const HOLD_MS: u64 = 3_600_000;
+const LIFETIME_MS: u64 = 3_600_000;
 
 pub(super) struct Coordinator {
     cluster: Cluster,
@@ -129,13 +129,14 @@ impl Coordinator {
             Command::SetPolicy {
                 domain: domain.clone(),
                 change: PolicyChange {
-                    hold_ms: Some(HOLD_MS),
+                    hold_ms: Some(LIFETIME_MS),
                     listed_only: Some(true),
                     ..PolicyChange::default()
                 },
             },
         ];
-        // After an earlier drill this node comes last for the domain, and an operator may name any node.
+        // The node to block gets the lease explicitly. It may not rank first for the domain, because an operator can
+        // name any node, and an earlier drill moves it to the last rank.
         let grant = self.blocked_node().map(|node| Command::AcquireLease {
             domain: domain.clone(),
             node,
@@ -344,7 +345,6 @@ impl Coordinator {
         self.note_event(format!("{} delivers canaries", self.name(node)));
     }
 
-    /// For each of the nodes, whether it does not answer.
     async fn silent(&self, nodes: &[(NodeId, String)]) -> Vec<bool> {
         let reports = timeout(ASK_EVERY * 3, self.cluster.reports()).await;
         let reports = reports.unwrap_or_default();
@@ -369,8 +369,8 @@ impl Coordinator {
         }
     }
 
-    /// Waits until no canary is queued, and their delivery has ended. It would go on with the canaries of the next drill,
-    /// under a lease that is gone.
+    /// Waits until no canary is queued, and their delivery has ended. A delivery task that is still running would go on
+    /// with the canaries of the next drill, under a lease that is gone.
     async fn drain(&mut self, wait_max: Duration) {
         let deadline = Instant::now() + wait_max;
         // This node may not have applied the last accepted canaries yet. They would count as lost.
@@ -462,7 +462,8 @@ impl Coordinator {
             at_ms: self.elapsed(),
             what,
         };
-        let (cluster, id) = (self.cluster.clone(), self.drill.id);
+        let cluster = self.cluster.clone();
+        let id = self.drill.id;
         self.noting.spawn(async move {
             let until = Instant::now() + TELL_TIME_MAX;
             let stored = cluster

@@ -11,14 +11,14 @@
 //! ```
 //!
 //! `BeginDrill` in the log makes a drill the only one, and names its coordinator. The failure itself is not in the log:
-//! each member simulates it, in memory and by its own clock (`holdfast_context::fault_injector`). So it ends within 15 seconds if the
-//! coordinator fails. The leader then ends the drill.
+//! each member simulates it, in memory and by its own clock (`holdfast_context::fault_injector`). So it ends within 15
+//! seconds if the coordinator fails. The leader then ends the drill.
 //!
 //! A member that simulates its loss does not answer the other nodes, and drops the connections of senders. It still
 //! hears the request that ends the drill. A member whose log does not have the drill simulates nothing.
 //!
-//! Canaries go to `drill.invalid`, a domain that exists while the drill lasts, with one recipient that only the coordinator
-//! knows. The domain's primary is on the loopback address of the node that delivers (`sink.rs`).
+//! Canaries go to `drill.invalid`, a domain that exists while the drill lasts, with one recipient that only the
+//! coordinator knows. The domain's primary is on the loopback address of the node that delivers (`sink.rs`).
 //!
 //! A node that is to be refused gets the domain's lease before the first canary, whatever its rank is. From then on the
 //! delivery is left alone: it must move to another node by itself.
@@ -26,6 +26,7 @@
 //! The leader begins the drills of schedules (`schedule.rs`).
 
 mod canary;
+pub mod control;
 mod coordinator;
 pub mod plan;
 pub mod schedule;
@@ -61,7 +62,6 @@ const TICK: Duration = Duration::from_secs(1);
 /// A coordinator that begins later has restarted, and would measure nonsense.
 const BEGIN_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How long a command may wait for a quorum.
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(10);
 
 struct DrillScheduler {
@@ -72,7 +72,6 @@ struct DrillScheduler {
     running: Option<AbortOnDropHandle<()>>,
 }
 
-/// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let sink = match sink::listen(&cluster) {
         Ok(listener) => tokio::spawn(sink::run(cluster.clone(), listener)),
@@ -92,11 +91,11 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
     };
     let mut ticks = interval(TICK);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Ticker::of("drills");
+    let mut ticker = Ticker::of("drills");
     loop {
         tokio::select! {
             () = stop.cancelled() => return,
-            () = rounds.after(ticks.tick()) => {}
+            () = ticker.after(ticks.tick()) => {}
             effect = effects.recv() => match effect {
                 Ok(Effect::DrillChanged) => {}
                 Ok(_) | Err(RecvError::Lagged(_)) => continue,
@@ -132,7 +131,7 @@ impl DrillScheduler {
         if all.iter().any(|drill| drill.is_under_way(now())) {
             return Ok(());
         }
-        // No later canary would show that the refusal is over.
+        // Clear the block that a drill has left at this node. No later canary would clear it by being delivered.
         let blocked = self.cluster.activity().blocked();
         blocked.clear(self.cluster.me().id, DRILL_DOMAIN);
         if self.is_leader() {
@@ -166,7 +165,6 @@ impl DrillScheduler {
         self.running = coordinator.map(|it| AbortOnDropHandle::new(tokio::spawn(it.run())));
     }
 
-    /// Ends a drill without a coordinator.
     fn end_abandoned(&self, drill: &Drill) {
         let report = DrillReport {
             verdict: DrillVerdict::Unknown.into(),
@@ -174,7 +172,8 @@ impl DrillScheduler {
                 .to_owned(),
             ..DrillReport::default()
         };
-        let (cluster, drill) = (self.cluster.clone(), drill.clone());
+        let cluster = self.cluster.clone();
+        let drill = drill.clone();
         tokio::spawn(async move { coordinator::end(&cluster, &drill, report).await });
     }
 
@@ -196,7 +195,7 @@ impl DrillScheduler {
             Ok(plan) => plan,
             Err(why) => return self.put_off(name, schedule, why.to_string()).await,
         };
-        // First, so that the next leader does not begin the drill again.
+        // The next time is stored first, so that the next leader does not begin the drill again.
         if !self.move_on(name, schedule.clone(), None).await {
             return;
         }
@@ -243,7 +242,7 @@ impl DrillScheduler {
         false
     }
 
-    /// The drill cannot run now. Operators read the reason in the list of schedules and in the audit.
+    /// Postpones a drill that cannot run now. Operators read the reason in the list of schedules and in the audit.
     async fn put_off(&self, name: &str, schedule: DrillSchedule, why: String) {
         let person = Person {
             who: format!("schedule {name}"),

@@ -23,13 +23,11 @@ pub struct DrillRequest {
     pub region: String,
     /// The node that fails, by name or id; empty: any.
     pub node: String,
-    /// How long the failure lasts.
     pub lasts: Duration,
     /// Canaries a second.
     pub rate: u32,
 }
 
-/// A member as it is now.
 #[derive(Clone, Debug)]
 struct Candidate {
     id: NodeId,
@@ -42,30 +40,22 @@ struct Candidate {
 }
 
 /// Makes the plan of a drill. This node coordinates the drill, unless it fails in it.
-///
-/// # Errors
-/// There is to be no drill now.
 pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
     let reports = cluster.reports().await;
     if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
-        return Err(Error::conflict(format!(
-            "{link}: with a bad link, a drill would risk the quorum\nfix: {}",
-            link.fix()
-        )));
+        let why = format!("{link}: with a bad link, a drill would risk the quorum");
+        return Err(Error::conflict(why).operator_fix(link.fix()));
     }
     let leader = cluster.leader();
     if leader.is_none() || !cluster.has_quorum() {
-        return Err(Error::conflict(
-            "the cluster has no quorum now, and this is a real failure\nfix: see which nodes do not answer: holdfast cluster status"
-                .to_owned(),
-        ));
+        let why = "the cluster has no quorum now, and this is a real failure";
+        let fix = "see which nodes do not answer: holdfast cluster status";
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
-        return Err(Error::conflict(
-            "the mail of a refused node moves to another one only after the upgrade is finalized\nfix: holdfast cluster \
-             finalize-upgrade"
-                .to_owned(),
-        ));
+        let why =
+            "the mail of a refused node moves to another one only after the upgrade is finalized";
+        return Err(Error::conflict(why).operator_fix("holdfast cluster finalize-upgrade"));
     }
     let nodes: Vec<Candidate> = Fitness::of_all(&reports)
         .map(|(report, fitness)| {
@@ -101,61 +91,51 @@ pub fn cuts_off(kind: DrillKind) -> bool {
 }
 
 /// Checks a request, whatever the state of the nodes is. So a schedule with a mistake is refused when it is set.
-///
-/// # Errors
-/// What is wrong.
 pub fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), Error> {
-    let invalid = |why: String| Err(Error::wrong(why));
-    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
     if request.kind == DrillKind::Unspecified {
-        return invalid(format!(
-            "there is no such kind of drill\nfix: one of {}",
-            KINDS.map(|(_, name)| name).join(", ")
-        ));
+        let fix = format!("one of {}", KINDS.map(|(_, name)| name).join(", "));
+        return Err(Error::wrong("there is no such kind of drill").operator_fix(fix));
     }
     if request.lasts.is_zero() || request.lasts > DRILL_TIME_MAX {
         let minutes = DRILL_TIME_MAX.as_secs() / 60;
-        return invalid(format!(
-            "a drill lasts from a second to {minutes} minutes\nfix: --duration 5m, or another time up to {minutes}m"
-        ));
+        let why = format!("a drill lasts from a second to {minutes} minutes");
+        let fix = format!("--duration 5m, or another time up to {minutes}m");
+        return Err(Error::wrong(why).operator_fix(fix));
     }
     if !(1..=DRILL_RATE_MAX).contains(&request.rate) {
-        return invalid(format!(
-            "a drill sends 1 to {DRILL_RATE_MAX} canaries a second\nfix: --rate 5, or another number up to {DRILL_RATE_MAX}"
-        ));
+        let why = format!("a drill sends 1 to {DRILL_RATE_MAX} canaries a second");
+        let fix = format!("--rate 5, or another number up to {DRILL_RATE_MAX}");
+        return Err(Error::wrong(why).operator_fix(fix));
     }
+    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
     if !request.region.is_empty() && !takes_region {
-        return invalid(
-            "only region-loss and partition have a region\nfix: leave out --region, or choose one of them".to_owned(),
-        );
+        let why = "only region-loss and partition have a region";
+        return Err(Error::wrong(why).operator_fix("leave out --region, or choose one of them"));
     }
     if !request.node.is_empty() && !takes_node(request.kind) {
-        return invalid(
-            "only node-loss, disk-full and node-blocked have a node\nfix: leave out --target, or choose one of them".to_owned(),
-        );
+        let why = "only node-loss, disk-full and node-blocked have a node";
+        return Err(Error::wrong(why).operator_fix("leave out --target, or choose one of them"));
     }
     if !request.region.is_empty() && !regions.contains(request.region.as_str()) {
-        let known: Vec<&str> = regions.iter().copied().collect();
-        return invalid(format!(
-            "there is no node in a region {}\nfix: the regions are {}",
-            request.region,
-            known.join(", ")
-        ));
+        let known = Vec::from_iter(regions.iter().copied()).join(", ");
+        let why = format!("there is no node in a region {}", request.region);
+        return Err(Error::wrong(why).operator_fix(format!("the regions are {known}")));
     }
     Ok(())
 }
 
 fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<DrillPlan, Error> {
-    let unsafe_now = |why: String| Err(Error::conflict(why));
     let regions = nodes.iter().map(|node| node.region.as_str()).collect();
     check(request, &regions)?;
-    if let Some(fault) = nodes.iter().find(|node| node.fault.is_some()) {
-        return unsafe_now(format!(
-            "{name} {}: with one failure there already, a drill would risk the quorum\nfix: try again when {name} \
-             is back in service (holdfast cluster status)",
-            fault.fault.as_deref().unwrap_or_default(),
-            name = fault.name
-        ));
+    let mut faults = nodes
+        .iter()
+        .filter_map(|node| Some((&node.name, node.fault.as_ref()?)));
+    if let Some((name, fault)) = faults.next() {
+        let why = format!(
+            "{name} {fault}: with one failure there already, a drill would risk the quorum"
+        );
+        let fix = format!("try again when {name} is back in service (holdfast cluster status)");
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     let failing = failing(nodes, me, request)?;
     let voters = nodes.iter().filter(|node| node.voter).count();
@@ -165,22 +145,22 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
         .filter(|node| node.voter && !failing.contains(&node.id));
     let left = left.count();
     if left < quorum && cuts_off(request.kind) {
-        return unsafe_now(format!(
+        let why = format!(
             "of {voters} voters {left} would be left and {quorum} are needed: no mail would be taken while the \
-             drill lasts\nfix: let nodes in other regions join first (holdfast cluster invite), or simulate the loss \
-             of less: holdfast drill run --kind node-loss"
-        ));
+             drill lasts"
+        );
+        let fix = "let nodes in other regions join first (holdfast cluster invite), or simulate the loss \
+                   of less: holdfast drill run --kind node-loss";
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     let coordinator = nodes
         .iter()
         .filter(|node| !failing.contains(&node.id))
         .min_by_key(|node| (node.id != me, !node.voter, node.id));
     let Some(coordinator) = coordinator else {
-        return unsafe_now(
-            "no node would be left to take mail, or to end the drill\nfix: let another node join first: holdfast \
-             cluster invite"
-                .to_owned(),
-        );
+        let why = "no node would be left to take mail, or to end the drill";
+        let fix = "let another node join first: holdfast cluster invite";
+        return Err(Error::conflict(why).operator_fix(fix));
     };
     Ok(DrillPlan {
         kind: request.kind.into(),
@@ -195,13 +175,11 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
     })
 }
 
-/// The region of the first node that fails.
 fn region_of(nodes: &[Candidate], failing: &BTreeSet<NodeId>) -> String {
     let first = nodes.iter().find(|node| failing.contains(&node.id));
     first.map_or_else(String::new, |node| node.region.clone())
 }
 
-/// The nodes that fail.
 fn failing(
     nodes: &[Candidate],
     me: NodeId,
@@ -212,8 +190,8 @@ fn failing(
         DrillKind::Unspecified | DrillKind::PrimaryOutage => BTreeSet::new(),
         DrillKind::LeaderLoss => one(nodes.iter().find(|node| node.leads)),
         DrillKind::NodeLoss | DrillKind::DiskFull if request.node.is_empty() => {
-            // Not the leader, because that is another kind of drill. Rather not this node, because the operator watches
-            // the drill from here.
+            // Avoid the leader, because its loss is another kind of drill. Then avoid this node, because the operator
+            // watches the drill from here.
             let others = nodes.iter().filter(|node| node.voter);
             one(others.min_by_key(|node| (node.leads, node.id == me, node.id)))
         }
@@ -224,11 +202,9 @@ fn failing(
                 .find(|node| node.name == request.node || node.id.to_string() == request.node);
             if named.is_none() {
                 let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
-                return Err(Error::wrong(format!(
-                    "there is no node {}\nfix: the nodes are {}",
-                    request.node,
-                    names.join(", ")
-                )));
+                let why = format!("there is no node {}", request.node);
+                let fix = format!("the nodes are {}", names.join(", "));
+                return Err(Error::wrong(why).operator_fix(fix));
             }
             one(named)
         }
@@ -352,7 +328,8 @@ mod tests {
     fn the_node_that_would_deliver_is_refused_and_that_costs_no_quorum() {
         let two = nodes(&[("n1", "eu"), ("n2", "us")]);
         let plan = choose(&two, NodeId(1), &request(DrillKind::NodeBlocked)).unwrap();
-        let (domain, ids) = (Domain::parse(DRILL_DOMAIN).unwrap(), [1, 2].map(NodeId));
+        let domain = Domain::parse(DRILL_DOMAIN).unwrap();
+        let ids = [1, 2].map(NodeId);
         let rank_of = |node: u64| rank(&domain, NodeId(node), &ids);
         assert_eq!(plan.nodes.len(), 1);
         assert_eq!(rank_of(plan.nodes[0]), Some(0));

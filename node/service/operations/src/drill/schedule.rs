@@ -7,6 +7,8 @@ use holdfast_mail::Timestamp;
 use jiff::civil::Time;
 use jiff::tz::TimeZone;
 
+use crate::Error;
+
 /// A drill that could not run is tried again after this, unless it has a time of day.
 const TRY_AGAIN: Duration = Duration::from_secs(3600);
 
@@ -19,19 +21,15 @@ const LATE_MAX: Duration = Duration::from_secs(2 * 3600);
 const WEEKDAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 /// Reads `03:00` or `03:00 Europe/Berlin`, and days such as `sat`.
-///
-/// # Errors
-/// What is wrong, for the person who typed it.
-pub fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
+pub fn parse(at: &str, days: &[String]) -> Result<DrillTime, Error> {
     let (clock, zone) = at.trim().split_once(' ').unwrap_or((at.trim(), ""));
     let zone = match zone.trim() {
         "UTC" => "",
         zone => zone,
     };
     let wrong = || {
-        format!(
-            "{at:?} is not a time of day\nfix: --at 03:00, or with a time zone: --at \"03:00 Europe/Berlin\""
-        )
+        Error::wrong(format!("{at:?} is not a time of day"))
+            .operator_fix("--at 03:00, or with a time zone: --at \"03:00 Europe/Berlin\"")
     };
     let time = clock.parse::<Time>().map_err(|_| wrong())?;
     let minutes = i32::from(time.hour()) * 60 + i32::from(time.minute());
@@ -42,10 +40,8 @@ pub fn parse(at: &str, days: &[String]) -> Result<DrillTime, String> {
         // `saturday` begins like `sat`.
         let known = WEEKDAYS.iter().position(|known| word.starts_with(known));
         let known = known.ok_or_else(|| {
-            format!(
-                "{day:?} is not a day of the week\nfix: --on {}",
-                WEEKDAYS.join(",")
-            )
+            Error::wrong(format!("{day:?} is not a day of the week"))
+                .operator_fix(format!("--on {}", WEEKDAYS.join(",")))
         })?;
         weekdays |= 1 << known;
     }
@@ -65,48 +61,45 @@ pub fn clock(time: &DrillTime) -> String {
     format!("{:02}:{:02} {zone}", time.minute / 60, time.minute % 60)
 }
 
-/// The days of the week. None: every day.
+/// The chosen days of the week. Empty: every day.
 pub fn days(time: &DrillTime) -> Vec<String> {
     let days = (0..).zip(WEEKDAYS);
     let chosen = days.filter(|(bit, _)| time.weekdays & (1 << bit) != 0);
     chosen.map(|(_, day)| day.to_owned()).collect()
 }
 
-fn time_zone(name: &str) -> Result<TimeZone, String> {
+fn time_zone(name: &str) -> Result<TimeZone, Error> {
     match name {
         "" => Ok(TimeZone::UTC),
         name => TimeZone::get(name).map_err(|_| {
-            format!(
-                "this machine knows no time zone {name:?}\nfix: name one such as Europe/Berlin; if it is right, install \
-                 the package tzdata on every node"
-            )
+            let fix = "name one such as Europe/Berlin; if it is right, install the package tzdata on every node";
+            Error::wrong(format!("this machine knows no time zone {name:?}")).operator_fix(fix)
         }),
     }
 }
 
-/// The first such time after `from`.
+/// The first moment after `from` that has this time of day, on one of the chosen days.
 ///
 /// # Errors
 /// The time zone is not known.
-pub fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, String> {
+pub fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, Error> {
     let zone = time_zone(&time.zone)?;
-    let out_of_range = |error: jiff::Error| error.to_string();
-    let from_ms = i64::try_from(from.0).map_err(|error| error.to_string())?;
-    let begin = jiff::Timestamp::from_millisecond(from_ms).map_err(out_of_range)?;
-    let (hour, minute) = (time.minute / 60 % 24, time.minute % 60);
-    let (hour, minute) = (hour as i8, minute as i8);
+    let from_ms = i64::try_from(from.0).map_err(Error::wrong)?;
+    let begin = jiff::Timestamp::from_millisecond(from_ms).map_err(Error::wrong)?;
+    let hour = (time.minute / 60 % 24) as i8;
+    let minute = (time.minute % 60) as i8;
     let mut date = begin.to_zoned(zone.clone()).date();
     loop {
         let weekday = date.weekday().to_monday_zero_offset();
         let is_chosen = time.weekdays == 0 || time.weekdays & (1 << weekday) != 0;
-        // An hour that a change of clocks leaves out begins later on that day.
+        // A time that daylight saving skips is moved to a later time on the same day.
         let at = date.at(hour, minute, 0, 0).to_zoned(zone.clone());
-        let at = at.map_err(out_of_range)?.timestamp();
+        let at = at.map_err(Error::wrong)?.timestamp();
         if is_chosen && at > begin {
             let ms = u64::try_from(at.as_millisecond());
-            return ms.map(Timestamp).map_err(|error| error.to_string());
+            return ms.map(Timestamp).map_err(Error::wrong);
         }
-        date = date.tomorrow().map_err(out_of_range)?;
+        date = date.tomorrow().map_err(Error::wrong)?;
     }
 }
 
@@ -121,7 +114,7 @@ pub(super) fn obstacle(schedule: &DrillSchedule, now: Timestamp) -> Option<Strin
             "it could not begin at {}: the cluster had no leader, or other drills were running",
             clock(time)
         )),
-        Err(why) => Some(why),
+        Err(error) => Some(error.why),
     }
 }
 
@@ -143,8 +136,8 @@ pub(super) fn moved_on(
             };
             match first(time, from) {
                 Ok(next) => next,
-                Err(why) => {
-                    not_run = not_run.or(Some(why));
+                Err(error) => {
+                    not_run = not_run.or(Some(error.why));
                     now.plus(TRY_AGAIN)
                 }
             }
@@ -199,7 +192,7 @@ mod tests {
             ("03:00", "x"),
         ] {
             let why = parse(at, &[day.to_owned()]).unwrap_err();
-            assert!(why.contains("\nfix: "), "{why}");
+            assert!(matches!(why.fix, Some(crate::Fix::Operator(_))), "{why}");
         }
     }
 

@@ -1,7 +1,7 @@
 //! The server that gets the canaries, in the place of a customer's server.
 //!
 //! It listens on the loopback address, so that no firewall is in the way. It notes the canaries and drops all messages.
-//! Each node has its own, so a node that is to be refused is refused by its own one.
+//! Each node has its own sink. In a `node-blocked` drill, the sink of the blocked node refuses the canaries.
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -34,10 +34,6 @@ const MESSAGE_BYTES_MAX: u64 = 1 << 20;
 /// Sessions at a time. The delivery opens no more.
 const SESSIONS_MAX: usize = 32;
 
-/// Begins to listen.
-///
-/// # Errors
-/// The socket cannot be opened.
 pub(super) fn listen(cluster: &Cluster) -> io::Result<Listener> {
     let listener = Listener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0)))?;
     cluster.fault_injector().set_sink(listener.address()?);
@@ -55,7 +51,6 @@ pub(super) async fn run(cluster: Cluster, listener: Listener) {
     accept::serve(listener, Arc::new(port), std::future::pending()).await;
 }
 
-/// The listener, and what its sessions need.
 struct Port {
     cluster: Cluster,
     stop: watch::Receiver<bool>,
@@ -108,7 +103,7 @@ impl SessionHandler for CanarySession {
                     let receipt = Receipt { canary, at_ms };
                     self.cluster.fault_injector().received(drill, receipt);
                 }
-                // A message without the field is no canary.
+                // A message that is no canary is accepted and dropped too.
                 Reply::new(250, 0, 0, "taken")
             }
             Question::Etrn(_) | Question::Login(_) | Question::Proof(_) | Question::Atrn(_) => {

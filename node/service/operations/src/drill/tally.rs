@@ -34,7 +34,7 @@ pub(super) struct Timeline {
     pub(super) queued: u64,
     /// Nodes whose receipts are not known.
     pub(super) silent: Vec<String>,
-    /// Why it ended before its time.
+    /// Why the drill ended early.
     pub(super) stopped: Option<String>,
 }
 
@@ -42,7 +42,6 @@ pub(super) struct Timeline {
 const AFTERMATH_MS: u64 = 3_000;
 
 impl Tally {
-    /// The number of the next canary.
     pub(super) fn send(&mut self) -> u64 {
         self.0.push(Canary::default());
         self.0.len() as u64 - 1
@@ -164,7 +163,7 @@ fn verdict(
                 lasted / 1000
             ));
         }
-        // No connection breaks, so nothing excuses a copy.
+        // No connection breaks in this kind of drill, so a duplicate is a fault.
         if doubled > 0 {
             return failed(format!("{doubled} canaries arrived twice"));
         }

@@ -22,14 +22,12 @@ use tokio_util::sync::CancellationToken;
 
 pub use request::{Erasure, erase};
 
-/// How often a node looks for work.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
-/// How long after the end of an erasure a wipe begins. Sessions and deliveries that were under way end in this time, and
-/// erasures that follow each other share a wipe.
+/// How long after the end of an erasure a wipe begins. Sessions and deliveries that were under way end in this time,
+/// and erasures that follow each other share a wipe.
 const WIPE_DELAY: Duration = Duration::from_secs(15);
 
-/// The delay after a wipe has failed.
 const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
@@ -40,9 +38,9 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
 }
 
 async fn lead(cluster: &Cluster) {
-    let mut rounds = Ticker::of("erasure");
+    let mut ticker = Ticker::of("erasure");
     loop {
-        rounds.after(sleep(LOOK_EVERY)).await;
+        ticker.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = take_steps(cluster).await {
             tracing::info!("an erasure cannot go on now; trying again: {error}");
         }
@@ -60,9 +58,9 @@ async fn take_steps(cluster: &Cluster) -> io::Result<()> {
 }
 
 async fn follow(cluster: &Cluster) {
-    let mut rounds = Ticker::of("wipe");
+    let mut ticker = Ticker::of("wipe");
     loop {
-        rounds.after(sleep(LOOK_EVERY)).await;
+        ticker.after(sleep(LOOK_EVERY)).await;
         if let Err(error) = wipe_if_due(cluster).await {
             tracing::warn!("erased data is still on this node's disk; trying again: {error}");
             sleep(RETRY_AFTER).await;
@@ -82,7 +80,8 @@ async fn wipe_if_due(cluster: &Cluster) -> io::Result<()> {
     // The history comes first, because it needs no quorum.
     if let Some(history) = cluster.history().cloned() {
         let erased = cluster.read_long(move |kv| erased_after(kv, wiped)).await;
-        let (erased, cluster) = (erased.map_err(io::Error::other)?, cluster.clone());
+        let erased = erased.map_err(io::Error::other)?;
+        let cluster = cluster.clone();
         let rewrite = move || {
             history.erase(&|name, at| {
                 whose(&cluster.view(), &erased, name, at).map_err(io::Error::other)
@@ -91,7 +90,8 @@ async fn wipe_if_due(cluster: &Cluster) -> io::Result<()> {
         holdfast_system::blocking(rewrite).await??;
     }
     cluster.wipe().await?;
-    let (node, index) = (cluster.me().id, last.index);
+    let node = cluster.me().id;
+    let index = last.index;
     propose(cluster, Command::RecordWipe { node, index }).await?;
     cluster.read_barrier().await;
     let seconds = began.elapsed().as_secs();
@@ -99,7 +99,7 @@ async fn wipe_if_due(cluster: &Cluster) -> io::Result<()> {
     Ok(())
 }
 
-/// The entry up to which this node has wiped its disk, and the last erasure, if that is later.
+/// If a wipe is due, returns the log index that the last wipe covered, and the end of the last erasure.
 fn due(cluster: &Cluster) -> io::Result<Option<(u64, LogPoint)>> {
     let view = cluster.view();
     let wiped = query::wiped(&view, cluster.me().id).map_err(io::Error::other)?;
@@ -122,7 +122,7 @@ fn erased_after(kv: &dyn KvRead, index: u64) -> Result<Erased, KvError> {
     Ok(erased)
 }
 
-/// Whose addresses were in this domain at this time.
+/// Who owned the domain `name` at the time `at`: an erased customer, a present customer, or neither.
 fn whose(kv: &dyn KvRead, erased: &Erased, name: &Domain, at: Timestamp) -> Result<Whose, KvError> {
     let text = name.as_str();
     let above = text.match_indices('.').map(|(dot, _)| &text[dot + 1..]);

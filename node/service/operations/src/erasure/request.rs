@@ -15,7 +15,7 @@ use crate::{Error, Person};
 const WAIT_TIME_MAX: Duration = Duration::from_secs(5);
 const WAIT_POLL: Duration = Duration::from_millis(100);
 
-/// What goes, and how far the erasure is.
+/// What an erasure deletes, and how far it is.
 #[derive(Default)]
 pub struct Erasure {
     pub is_order: bool,
@@ -24,7 +24,7 @@ pub struct Erasure {
     pub open: Counts,
     pub finished_messages: u64,
     pub began_at: Option<Timestamp>,
-    /// Since then, the state has nothing of the domain.
+    /// Since this time, the ledger has nothing of the domain.
     pub ended_at: Option<Timestamp>,
     /// The name of each node, and whether it has wiped its disk.
     pub nodes: Vec<(String, bool)>,
@@ -54,11 +54,8 @@ pub async fn erase(
             sleep(WAIT_POLL).await;
         }
     }
-    Ok(with_progress(
-        &cluster.view(),
-        &domain,
-        found.unwrap_or_default(),
-    )?)
+    let found = found.unwrap_or_default();
+    Ok(with_progress(&cluster.view(), &domain, found)?)
 }
 
 /// `None`: the cluster has no trace of the domain.
@@ -87,7 +84,7 @@ fn what_goes(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Erasure>, KvErro
 }
 
 fn with_progress(kv: &dyn KvRead, domain: &Domain, mut found: Erasure) -> Result<Erasure, KvError> {
-    // An erasure that has ended says nothing about an owner that it did not reach.
+    // If the name has had a new owner since the erasure ended, that erasure says nothing about the new owner.
     let has_owner = query::domain(kv, domain)?.is_some()
         || query::order(kv, domain)?.is_some()
         || query::former_owner(kv, domain)?.is_some_and(|it| !it.is_erased);

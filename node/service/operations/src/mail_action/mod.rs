@@ -23,7 +23,7 @@ pub struct Action {
     pub states: Vec<State>,
     /// The name in the audit, and in the fate of deleted mail.
     pub by: String,
-    /// Only count.
+    /// Count the messages, and change nothing.
     pub dry_run: bool,
 }
 
@@ -31,7 +31,7 @@ pub struct Action {
 pub enum Selection {
     /// An id that the cluster does not have changes nothing.
     Ids(Vec<MessageId>),
-    /// The states are those of the action.
+    /// The search's own states are replaced by [`Action::states`].
     Search(Wanted),
 }
 
@@ -40,11 +40,11 @@ pub enum Selection {
 pub struct Done {
     pub messages: u64,
     pub bytes: u64,
-    /// Not redelivered, because the content is gone.
+    /// Messages that were not redelivered, because their content is gone.
     pub without_content: u64,
-    /// Not changed: below level 6, a command would also change rows that are not selected.
+    /// Messages that were skipped, because below level 6 a command would also change rows that are not selected.
     pub needs_upgrade: u64,
-    /// Not bounced by a search, because the sender may be forged.
+    /// Messages that a search found and did not bounce, because their sender may be forged.
     pub forged: u64,
 }
 
@@ -91,7 +91,7 @@ pub async fn run(
     let has_fates = cluster.level() >= level::FATES;
     let mut plan = Plan::new(action, only, selection, has_fates)?;
     let mut done = Done::default();
-    // A retired domain does not keep the mail of other domains from its redelivery.
+    // A retired domain is reported at the end, so that the mail of the other domains is still redelivered.
     let mut retired = None;
     // Each page has its own view. Mail of earlier pages does not come again.
     while let Some(pieces) = plan.next(&cluster.view(), &mut done)? {
@@ -122,11 +122,9 @@ fn not_redelivered(retired: &Domain, done: Done) -> Error {
         why += &format!(". Queued again in other domains: {}", done.messages);
     }
     let fix = format!("bring the domain back first: holdfast domain resume {retired}");
-    Error {
-        why,
-        ..Refusal::Retired.into()
-    }
-    .with(crate::Fix::Operator(fix))
+    Error::from(Refusal::Retired)
+        .reworded(why)
+        .operator_fix(fix)
 }
 
 /// Returns the number of changed messages.
@@ -136,7 +134,9 @@ async fn propose(
     action: &Action,
     piece: Piece,
 ) -> Result<u64, Error> {
-    let (domain, how, by) = (piece.domain.clone(), action.how, &action.by);
+    let domain = piece.domain.clone();
+    let how = action.how;
+    let by = &action.by;
     match person.propose(cluster, action.command(piece)).await {
         Ok(Reply::Disposed { messages, more }) => {
             tracing::info!(%domain, ?how, messages, by, "a person changed mail");

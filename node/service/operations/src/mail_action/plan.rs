@@ -48,7 +48,7 @@ struct Row {
     state: State,
     len: u64,
     has_content: bool,
-    /// It has expired, and is not dismissed.
+    /// The mail has expired, and no person has dismissed that yet.
     is_unseen: bool,
     may_be_forged: bool,
 }
@@ -155,7 +155,8 @@ impl Plan {
         Ok(Some(selected))
     }
 
-    /// What changes the shown rows of one message, and spares its others. `None`: no command of this level does.
+    /// The scope that changes the shown rows of one message and no others. `None`: this feature level has no such
+    /// scope.
     fn scope(&self, view: &dyn KvRead, shown: &[Row]) -> Result<Option<Scope>, KvError> {
         let all = rows_of(view, self.how, shown[0].id)?.into_iter();
         let hidden: Vec<State> = all

@@ -114,7 +114,8 @@ impl World {
 
     /// The primary answers for one recipient.
     fn answer(&mut self, message: MessageId, recipient: u32, verdict: Verdict, reply: &str) {
-        let (domain, node) = (domain("example.org"), NodeId(1));
+        let domain = domain("example.org");
+        let node = NodeId(1);
         let acquire = Command::AcquireLease {
             domain: domain.clone(),
             node,
@@ -169,7 +170,8 @@ impl World {
 
     /// The rows of a list, as `state: recipients`.
     fn list(&self, only: Option<&str>, wanted: Wanted) -> Vec<String> {
-        let (mut walk, mut rows) = (Walk::new(wanted, only.map(domain)), Vec::new());
+        let mut walk = Walk::new(wanted, only.map(domain));
+        let mut rows = Vec::new();
         while let Some(page) = walk.next(&self.kv, 7).unwrap() {
             rows.extend(page.into_iter().map(|found| {
                 let (state, to): (State, Vec<String>) = match found {

@@ -8,7 +8,7 @@ use super::{LOOKED_AT_MAX, PAGE, State, Wanted};
 #[derive(Clone, Debug)]
 pub struct Listed {
     pub state: State,
-    /// With only the recipients in that state.
+    /// The message, with only the recipients that are in `state`.
     pub mail: Finished,
 }
 
@@ -30,19 +30,14 @@ impl Listed {
 }
 
 /// The domain that lists the finished mail for this name: the parent of a host, or else the domain itself.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn owner(view: &dyn KvRead, name: &Domain) -> Result<Domain, KvError> {
     Ok(query::parent_domain(view, name)?.unwrap_or_else(|| name.clone()))
 }
 
-/// The first domains with messages that expired without a notification, and the numbers of these.
-///
-/// # Errors
-/// The rows cannot be read.
+/// The first domains with messages that expired without a notification, each with the number of such messages.
 pub fn missed(view: &dyn KvRead, limit: usize) -> Result<Vec<(Domain, u64)>, KvError> {
-    let (mut found, mut after) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut after = None;
     let mut left = query::finished_total(view)?.missed;
     while left > 0 && found.len() < limit {
         let page = query::domains_with_finished_mail(view, after.as_ref(), PAGE)?;
@@ -70,9 +65,6 @@ pub struct Page {
 }
 
 /// About `limit` of the finished messages of the domain and its hosts, behind `after`.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn page(
     view: &dyn KvRead,
     domain: &Domain,
@@ -80,37 +72,28 @@ pub fn page(
     mut after: Option<Seq>,
     limit: usize,
 ) -> Result<Page, KvError> {
-    let (mut found, mut looked_at) = (Vec::new(), 0);
+    let mut found = Page::default();
     for _ in 0..LOOKED_AT_MAX / PAGE {
         let rows = query::finished(view, domain, after, PAGE)?;
         for mail in &rows {
-            if found.len() >= limit {
-                return Ok(Page {
-                    mail: found,
-                    next: after,
-                    looked_at,
-                });
+            if found.mail.len() >= limit {
+                found.next = after;
+                return Ok(found);
             }
             after = Some(mail.seq);
-            looked_at += 1;
-            found.extend(entries(mail).filter(|listed| is_wanted(listed, wanted)));
+            found.looked_at += 1;
+            let matching = entries(mail).filter(|listed| is_wanted(listed, wanted));
+            found.mail.extend(matching);
         }
         if rows.len() < PAGE {
-            after = None;
-            break;
+            return Ok(found);
         }
     }
-    Ok(Page {
-        mail: found,
-        next: after,
-        looked_at,
-    })
+    found.next = after;
+    Ok(found)
 }
 
 /// The entries of one message, in all domains.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>, KvError> {
     let mut found = Vec::new();
     for (domain, mail) in query::finished_message(view, id)? {
@@ -120,9 +103,6 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
 }
 
 /// The domain's entries at one position, in these states.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn at(
     view: &dyn KvRead,
     domain: &Domain,
@@ -148,7 +128,7 @@ fn entries(mail: &Finished) -> impl Iterator<Item = Listed> {
 
 fn is_wanted(Listed { state, mail }: &Listed, wanted: &Wanted) -> bool {
     let recipients: Vec<String> = (mail.recipients.iter().map(|to| to.address.clone())).collect();
-    let message = (mail.reverse_path.as_str(), mail.received_at, mail.len);
+    let from = mail.reverse_path.as_str();
     wanted.states.contains(state)
         && mail.recipients.iter().any(|to| {
             wanted.ended_after.is_none_or(|after| to.at >= after)
@@ -156,5 +136,5 @@ fn is_wanted(Listed { state, mail }: &Listed, wanted: &Wanted) -> bool {
                 && (!wanted.only_missed || to.is_missed())
                 && (wanted.reply.is_empty() || super::has_part(&to.reply, &wanted.reply))
         })
-        && wanted.fits_message(message, &recipients, &wanted.reply)
+        && wanted.fits_message(from, mail.received_at, mail.len, &recipients, &wanted.reply)
 }

@@ -13,7 +13,6 @@ use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 pub use tally::{Tally, tally};
 pub use walk::{Found, Walk};
 
-/// Rows of one queue read at once.
 const PAGE: usize = 256;
 
 /// Rows read for one page. A search with few results reads a long queue in several pages.
@@ -28,13 +27,13 @@ pub struct Wanted {
     pub from: String,
     /// Part of a recipient's address, in any case.
     pub to: String,
-    /// Part of either.
+    /// Part of the reverse-path or of a recipient's address.
     pub text: String,
     pub received_before: Option<Timestamp>,
     pub received_after: Option<Timestamp>,
-    /// Bytes.
+    /// A size in bytes.
     pub larger_than: u64,
-    /// Bytes.
+    /// A size in bytes.
     pub smaller_than: Option<u64>,
     /// Part of the primary's last reply, in any case.
     pub reply: String,
@@ -73,7 +72,7 @@ impl Listed {
         })
     }
 
-    /// `None`: never, or not in this state.
+    /// `None`: the lifetime is unlimited, or mail in this state does not expire.
     #[must_use]
     pub fn expires_at(&self, policy: &Policy) -> Option<Timestamp> {
         let end = self.row.expires_at(policy, self.envelope.received_at);
@@ -104,9 +103,6 @@ pub struct Page {
 }
 
 /// At most `limit` of the domain's messages behind `after`.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn page(
     view: &dyn KvRead,
     domain: &Domain,
@@ -186,10 +182,7 @@ fn rows(
     Ok((rows, known_to.is_some()))
 }
 
-/// The places of one message, in all domains and queues.
-///
-/// # Errors
-/// The rows cannot be read.
+/// The open rows of one message, in all domains and queues.
 pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>, KvError> {
     let Some((seq, envelope)) = query::message(view, id)? else {
         return Ok(Vec::new());
@@ -207,9 +200,6 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
 }
 
 /// The domain's open mail at one position, in these states.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn at(
     view: &dyn KvRead,
     domain: &Domain,
@@ -245,14 +235,15 @@ impl Wanted {
     /// Compares everything except for the state.
     fn fits(&self, envelope: &Envelope, recipients: &[String], reply: &str) -> bool {
         let from = envelope.reverse_path.as_str();
-        let message = (from, envelope.received_at, envelope.body.len);
-        self.fits_message(message, recipients, reply)
+        let at = envelope.received_at;
+        self.fits_message(from, at, envelope.body.len, recipients, reply)
     }
 
-    /// The message is its reverse-path, the time of its arrival and its length.
     fn fits_message(
         &self,
-        (from, at, len): (&str, Timestamp, u64),
+        from: &str,
+        at: Timestamp,
+        len: u64,
         recipients: &[String],
         reply: &str,
     ) -> bool {

@@ -1,11 +1,8 @@
 //! How much mail a domain has in each state.
 
-use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{FinishedCounts, KvError, KvRead, Seq, State};
+use holdfast_ledger::query;
+use holdfast_ledger::{FinishedCounts, KvError, KvRead, State};
 use holdfast_mail::Domain;
-
-/// Rows read at once.
-const PAGE: usize = 4096;
 
 /// Messages by state. A message with several recipients may count twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -14,7 +11,7 @@ pub struct Tally {
     pub refused: u64,
     pub on_hold: u64,
     pub deleted: u64,
-    /// With the domain's hosts.
+    /// Includes the mail of the hosts below the domain.
     pub finished: FinishedCounts,
 }
 
@@ -34,39 +31,23 @@ impl Tally {
     }
 }
 
-/// # Errors
-/// The rows cannot be read.
 pub fn tally(view: &dyn KvRead, domain: &Domain) -> Result<Tally, KvError> {
     let mut tally = Tally {
         queued: query::pending(view, domain)?,
         finished: query::finished_counts(view, domain)?,
         ..Tally::default()
     };
-    each(
-        |after| query::refused_after(view, domain, after, PAGE),
-        |_| tally.refused += 1,
-    )?;
-    each(
-        |after| query::on_hold(view, domain, after, PAGE),
-        |row| match row.discard_at {
+    let refused = |after, limit| query::refused_after(view, domain, after, limit);
+    for row in query::in_order(None, refused) {
+        row?;
+        tally.refused += 1;
+    }
+    let on_hold = |after, limit| query::on_hold(view, domain, after, limit);
+    for row in query::in_order(None, on_hold) {
+        match row?.discard_at {
             None => tally.on_hold += 1,
             Some(_) => tally.deleted += 1,
-        },
-    )?;
-    Ok(tally)
-}
-
-fn each(
-    page: impl Fn(Option<Seq>) -> Result<Vec<QueueEntry>, KvError>,
-    mut count: impl FnMut(&QueueEntry),
-) -> Result<(), KvError> {
-    let mut after = None;
-    loop {
-        let rows = page(after)?;
-        rows.iter().for_each(&mut count);
-        match rows.last().filter(|_| rows.len() >= PAGE) {
-            Some(last) => after = Some(last.seq),
-            None => return Ok(()),
         }
     }
+    Ok(tally)
 }

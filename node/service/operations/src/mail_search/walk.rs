@@ -11,7 +11,6 @@ use holdfast_mail::{Domain, Envelope, MessageId};
 
 use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
 
-/// Notifications, or names of domains, read at once.
 const PAGE: usize = 256;
 
 #[derive(Clone, Debug)]
@@ -26,7 +25,7 @@ pub enum Found {
         report: QueuedDsn,
         envelope: Envelope,
     },
-    /// The domain of a host's mail is its parent.
+    /// For the mail of a host, `domain` is the host's parent domain.
     Finished {
         domain: Domain,
         mail: finished::Listed,
@@ -75,9 +74,6 @@ impl Walk {
     }
 
     /// The messages that were searched so far, and about how many there are.
-    ///
-    /// # Errors
-    /// The rows cannot be read.
     pub fn progress(&self, view: &dyn KvRead) -> Result<(u64, u64), KvError> {
         let (open, finished) = match &self.only {
             Some(only) => {
@@ -109,7 +105,6 @@ impl Walk {
         }
     }
 
-    /// What follows the open mail of a domain.
     fn behind(&self, domain: Domain) -> Cursor {
         match self.only {
             Some(_) => Cursor::Notifications(None),
@@ -130,7 +125,7 @@ impl Walk {
         Ok(page)
     }
 
-    /// Passes over a limited number of empty pages, because each small domain has some.
+    /// Like [`Self::next`], but skips a limited number of empty pages, because each small domain yields some.
     fn next_part(
         &mut self,
         view: &dyn KvRead,
@@ -147,9 +142,6 @@ impl Walk {
     }
 
     /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
-    ///
-    /// # Errors
-    /// The rows cannot be read.
     pub fn next(&mut self, view: &dyn KvRead, limit: usize) -> Result<Option<Vec<Found>>, KvError> {
         match std::mem::replace(&mut self.cursor, Cursor::End) {
             Cursor::In(domain, after) => {
@@ -247,25 +239,26 @@ impl Walk {
                 continue;
             };
             let to = envelope.recipients.first();
-            let Some(domain) = to.and_then(|to| to.address.domain()).cloned() else {
-                continue;
-            };
             let recipients: Vec<String> = to.map(|to| to.address.to_string()).into_iter().collect();
-            if self.only.as_ref().is_none_or(|only| *only == domain)
-                && self.wanted.fits(&envelope, &recipients, &report.last_reply)
-            {
-                found.push(Found::Notification {
-                    domain,
-                    report,
-                    envelope,
-                });
-            }
+            found.extend(self.if_wanted(report, envelope, &recipients));
         }
         Ok(found)
     }
 
-    /// Messages that are kept only until their senders are notified. After an outage that takes ten minutes, because the
-    /// primary may have accepted them.
+    /// A notification is listed under the domain of the envelope's first recipient.
+    fn if_wanted(&self, report: QueuedDsn, envelope: Envelope, to: &[String]) -> Option<Found> {
+        let domain = envelope.recipients.first()?.address.domain()?.clone();
+        let is_wanted = self.only.as_ref().is_none_or(|only| *only == domain)
+            && self.wanted.fits(&envelope, to, &report.last_reply);
+        is_wanted.then_some(Found::Notification {
+            domain,
+            report,
+            envelope,
+        })
+    }
+
+    /// Messages that are kept only until their senders are notified. After an outage that takes ten minutes, because
+    /// the primary may have accepted them.
     fn pending_dsns(
         &mut self,
         view: &dyn KvRead,
@@ -278,8 +271,8 @@ impl Walk {
         }
         let mut found = Vec::new();
         for pending in page {
-            // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed with
-            // the finished mail.
+            // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed
+            // with the finished mail.
             if pending.kind != Kind::Failed
                 || !places(view, pending.about)?.is_empty()
                 || !query::finished_message(view, pending.about)?.is_empty()
@@ -287,10 +280,6 @@ impl Walk {
                 continue;
             }
             let Some((seq, envelope)) = query::message(view, pending.about)? else {
-                continue;
-            };
-            let to = envelope.recipients.first();
-            let Some(domain) = to.and_then(|to| to.address.domain()).cloned() else {
                 continue;
             };
             let recipients = envelope.recipients.iter();
@@ -303,15 +292,7 @@ impl Walk {
                 next_at: pending.not_before,
                 give_up_at: pending.not_before,
             };
-            if self.only.as_ref().is_none_or(|only| *only == domain)
-                && self.wanted.fits(&envelope, &recipients, &report.last_reply)
-            {
-                found.push(Found::Notification {
-                    domain,
-                    report,
-                    envelope,
-                });
-            }
+            found.extend(self.if_wanted(report, envelope, &recipients));
         }
         Ok(found)
     }

@@ -13,7 +13,7 @@ const LINE_OCTETS: usize = 57;
 
 pub(crate) struct Paragraph {
     pub text: String,
-    /// It follows the text. No other text becomes a link, because servers choose a part of it.
+    /// A link after the text. URLs in the text do not become links, because the text can quote other servers.
     pub link: Option<String>,
 }
 
@@ -24,7 +24,7 @@ impl From<String> for Paragraph {
 }
 
 #[derive(Template)]
-#[template(path = "letter.html")]
+#[template(path = "notice.html")]
 struct Html<'a> {
     name: &'a str,
     subject: &'a str,
@@ -95,7 +95,8 @@ fn text_part(kind: &str, text: &str) -> Vec<u8> {
     let head = format!(
         "Content-Type: text/{kind}; charset=utf-8\r\nContent-Transfer-Encoding: quoted-printable\r\n\r\n"
     );
-    let (mut out, mut quoted) = (head.into_bytes(), Quoted::default());
+    let mut out = head.into_bytes();
+    let mut quoted = Quoted::default();
     for line in text.lines() {
         quoted.text(line.as_bytes(), &mut out);
         quoted.line_end(&mut out);
@@ -103,7 +104,7 @@ fn text_part(kind: &str, text: &str) -> Vec<u8> {
     out
 }
 
-/// Neither quoted-printable nor base64 can have `=_`.
+/// The boundary begins with `=_`, which cannot occur in quoted-printable or base64.
 fn multipart(kind: &str, parameters: &str, parts: [Vec<u8>; 2]) -> Vec<u8> {
     let mut out =
         format!("Content-Type: multipart/{kind}; boundary=\"=_{kind}\"{parameters}\r\n\r\n")

@@ -13,36 +13,39 @@ use crate::provider::brand::Branding;
 const SUBJECT: &str = "Your inbox for when your mail server is down";
 
 pub struct LinkMail {
-    /// It answers for the mail, as for other mail that it sends.
+    /// The account that is responsible for this message, as for other mail that it sends.
     pub account: String,
     pub domain: Domain,
     pub to: Address,
     pub link: String,
-    /// Where the person can ask for another one.
-    pub entrance: String,
+    /// The inbox sign-in page, where the person can ask for another link.
+    pub sign_in_url: String,
     pub is_requested: bool,
 }
 
 impl LinkMail {
-    /// Queues the mail. The ledger has counted it with its key.
+    /// Queues the mail. The ledger counted it against the limits when it stored the link's key.
     ///
     /// # Errors
     /// The cluster has not accepted it, or that is not known.
     pub async fn send(self, cluster: &Cluster) -> Result<(), Error> {
-        let (host, head) = (
-            cluster.me().smtp_name.clone(),
-            Branding::read(&cluster.view())?,
-        );
-        let mut draft = cluster.acceptor().begin(self.to.domain());
-        let (id, at) = (draft.id(), cluster.time());
+        let host = cluster.me().smtp_name.clone();
+        let branding = Branding::read(&cluster.view())?;
+        let mut draft = cluster.acceptor().begin();
+        let id = draft.id();
+        let at = cluster.time();
         let header = format!(
             "Date: {}\r\nFrom: {} <no-reply@{host}>\r\nTo: <{}>\r\nMessage-ID: <{id}@{host}>\r\nSubject: {SUBJECT}\r\n\
              Auto-Submitted: auto-generated\r\n",
             at.rfc5322(),
-            head.sender("Backup mail service"),
+            branding.sender("Backup mail service"),
             self.to,
         );
-        let content = [header.into_bytes(), head.body(SUBJECT, &self.paragraphs())].concat();
+        let content = [
+            header.into_bytes(),
+            branding.body(SUBJECT, &self.paragraphs()),
+        ]
+        .concat();
         let written = draft.write(Bytes::from(content));
         written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
         let is_international = !self.to.as_str().is_ascii();
@@ -78,7 +81,7 @@ impl LinkMail {
             format!("While your company's mail server is down, you can read and answer your mail at {} here.", self.domain.to_unicode()).into(),
             linked("Open your inbox: ", &self.link),
             format!("{why} It works in one browser, and needs no password. Do not pass it on.").into(),
-            linked("For a second device, ask for another link: ", &self.entrance),
+            linked("For a second device, ask for another link: ", &self.sign_in_url),
         ]
     }
 }

@@ -1,7 +1,5 @@
-//! A notice as a mail.
+//! Writes a notice as a mail message.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use holdfast_ledger::customers::notice::{Event, EventKind, Target};
 use holdfast_mail::{Domain, Timestamp};
 
@@ -10,10 +8,7 @@ use super::text::Text;
 use super::{event_id, event_type};
 use crate::provider::brand::Branding;
 
-/// Octets of text in one encoded word, so that its line stays short (RFC 2047 section 2).
-const WORD_OCTETS_MAX: usize = 39;
-
-pub struct Letter<'a> {
+pub struct NoticeMail<'a> {
     /// Never empty.
     pub events: &'a [Event],
     pub owner: Option<&'a Domain>,
@@ -26,9 +21,10 @@ pub struct Letter<'a> {
     pub head: &'a Branding,
 }
 
-impl Letter<'_> {
+impl NoticeMail<'_> {
     pub fn write(&self) -> Vec<u8> {
-        let (event, target) = (&self.events[0], self.target);
+        let event = &self.events[0];
+        let target = self.target;
         let text = Text::of(self.events, self.portal);
         let consent = self.portal.map(|portal| {
             let domain = self
@@ -84,17 +80,11 @@ impl Letter<'_> {
 }
 
 /// The value of an unstructured header field.
-pub(super) fn encoded(mut text: &str) -> String {
+pub(super) fn encoded(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();
     }
-    let mut words = Vec::new();
-    while !text.is_empty() {
-        let (word, rest) = text.split_at(text.floor_char_boundary(WORD_OCTETS_MAX));
-        words.push(format!("=?utf-8?B?{}?=", STANDARD.encode(word)));
-        text = rest;
-    }
-    words.join(" ")
+    holdfast_message::encode_words(text).join(" ")
 }
 
 #[cfg(test)]
@@ -118,7 +108,7 @@ mod tests {
             secret: "CODE".to_owned(),
             ..Target::default()
         };
-        let letter = Letter {
+        let notice = NoticeMail {
             events: &[event],
             owner: None,
             target: &target,
@@ -127,7 +117,7 @@ mod tests {
             portal: Some("https://portal.example"),
             head: &Branding::default(),
         };
-        let written = letter.write();
+        let written = notice.write();
         assert!(written.is_ascii());
         let read = MessageParser::new().parse(&written).unwrap();
         assert_eq!(

@@ -1,9 +1,9 @@
 //! Tells customers and operators of events, by mail and by webhook.
 //!
 //! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
-//! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every door (`targets.rs`), the words of
-//! an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`).
-//! `link.rs` mails the link to an inbox.
+//! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every interface (`targets.rs`), the
+//! words of an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`). `link.rs`
+//! mails the link to an inbox.
 
 pub(crate) mod branding;
 pub mod link;
@@ -15,7 +15,7 @@ pub mod webhook;
 use holdfast_ledger::customers::notice::{Event, EventKind};
 use holdfast_mail::MessageId;
 
-/// The same in every attempt, and for every target.
+/// The id of an event. It is the same in every attempt and for every target.
 pub(crate) fn event_id(event: &Event) -> String {
     let id = MessageId::from_bytes(&event.id);
     format!("evt_{}", id.map(|id| id.to_string()).unwrap_or_default())

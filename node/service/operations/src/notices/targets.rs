@@ -1,4 +1,5 @@
-//! What people do with targets. The command line, the portal and the API all call these.
+//! Operations on *targets*: the mailboxes and webhooks that get notices. The command line, the portal and the API all
+//! call these.
 
 use std::time::Duration;
 
@@ -18,7 +19,6 @@ use tokio::time::{Instant, sleep};
 use super::{event_id, event_type, text, webhook};
 use crate::{Error, Fix, Person};
 
-/// How long a person waits for the result of a test.
 const TEST_TIME_MAX: Duration = Duration::from_secs(8);
 const TEST_POLL: Duration = Duration::from_millis(100);
 
@@ -32,9 +32,9 @@ const CODE_LEN: usize = 16;
 pub struct NewTarget<'a> {
     /// A mailbox or a URL.
     pub address: &'a str,
-    /// Of a webhook. Empty: `json`.
+    /// The format of a webhook. Empty: `json`.
     pub format: &'a str,
-    /// Only operators may say so.
+    /// Allows a webhook at a private address. Only operators may set it.
     pub is_private: bool,
 }
 
@@ -61,11 +61,6 @@ pub struct Targets<'a> {
     pub owner: Option<&'a Domain>,
 }
 
-/// Whether this is why a target was not added. Its status code is that of other refusals, and was released so.
-pub fn says_it_exists(why: &str) -> bool {
-    why == Error::from(Refusal::TargetExists).why
-}
-
 pub fn id_of(target: &Target) -> String {
     format!("{:08x}", target.id)
 }
@@ -82,9 +77,10 @@ pub fn kind_of(target: &Target) -> &'static str {
 
 /// The target with this id or address.
 pub fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
-    let is_it = |it: &Target| {
-        let is_mailbox = it.kind() == TargetKind::Mail && it.address.eq_ignore_ascii_case(name);
-        id_of(it) == name || it.address == name || is_mailbox
+    let is_it = |target: &Target| {
+        let is_mailbox =
+            target.kind() == TargetKind::Mail && target.address.eq_ignore_ascii_case(name);
+        id_of(target) == name || target.address == name || is_mailbox
     };
     let found = query::targets(view, owner)?.into_iter().find(is_it);
     Ok(found.ok_or(Refusal::UnknownTarget)?)
@@ -122,18 +118,19 @@ pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvE
         } else {
             "failed"
         };
-        lines.push(line(
-            &sent.event.unwrap_or_default(),
-            sent.target,
-            state,
-            sent.reply,
-        ));
+        let event = sent.event.unwrap_or_default();
+        lines.push(line(&event, sent.target, state, sent.reply));
     }
     for target in &targets {
         let queued = query::notices(view, owner, target.id, QUEUED_SHOWN)?;
-        lines.extend(queued.iter().map(|it| Line {
+        lines.extend(queued.iter().map(|notice| Line {
             next_at: Some(queued[0].next_at),
-            ..line(&it.event, target.id, "queued", queued[0].last_reply.clone())
+            ..line(
+                &notice.event,
+                target.id,
+                "queued",
+                queued[0].last_reply.clone(),
+            )
         }));
     }
     lines.sort_by_key(|line| line.at);
@@ -145,7 +142,7 @@ impl Targets<'_> {
     /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
     pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
         let target = checked(new, self.owner)?;
-        // Also a mailbox that is written in other letter case.
+        // `find` also matches a mailbox that differs only in case.
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
             return Err(Refusal::TargetExists.into());
         }
@@ -164,11 +161,10 @@ impl Targets<'_> {
         if !has_code(&target, code) {
             return Err(Refusal::WrongCode.into());
         }
-        let (domain, code) = (self.owner.cloned(), target.secret.clone());
         self.propose(Command::ConfirmTarget {
-            domain,
+            domain: self.owner.cloned(),
             target: target.id,
-            code,
+            code: target.secret.clone(),
         })
         .await?;
         Ok(Target {
@@ -193,18 +189,19 @@ impl Targets<'_> {
         crate::is_no_rehearsal(self.cluster)?;
         let target = find(&self.cluster.view(), self.owner, name)?;
         self.may_ask(&target)?;
-        let (domain, event) = (self.owner.cloned(), self.new_id());
+        let event = self.new_id();
         self.propose(Command::TestTarget {
-            domain,
+            domain: self.owner.cloned(),
             target: target.id,
             event,
         })
         .await?;
-        let (id, until) = (format!("evt_{event}"), Instant::now() + TEST_TIME_MAX);
+        let id = format!("evt_{event}");
+        let until = Instant::now() + TEST_TIME_MAX;
         loop {
             let lines = lines(&self.cluster.view(), self.owner)?;
             let line = lines.into_iter().find(|line| line.id == id);
-            // A target that has failed is tried again later.
+            // After a failed attempt, the notice stays queued with a later `next_at`.
             let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
             match line {
                 Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
@@ -256,7 +253,7 @@ impl Targets<'_> {
     }
 
     async fn propose(&self, command: Command) -> Result<(), Error> {
-        self.person.propose(self.cluster, command).await.map(drop)
+        self.person.execute(self.cluster, command).await
     }
 }
 

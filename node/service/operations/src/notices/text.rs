@@ -4,11 +4,12 @@ use holdfast_ledger::Primary;
 use holdfast_ledger::customers::notice::{Event, EventKind};
 use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
-use holdfast_mail::readable::{count, count_is, for_customers, grouped};
+use holdfast_mail::readable::{count, count_is, grouped};
+use holdfast_mail::released::for_customers;
 
 use crate::domains::explain::primary_text;
 
-/// Events that a summary names.
+/// The most events that a summary lists.
 const NAMED_MAX: usize = 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -43,7 +44,6 @@ impl Text {
         }
     }
 
-    /// The paragraphs and the link.
     pub fn body(&self) -> String {
         let all = self.paragraphs.iter().chain(&self.link);
         all.map(String::as_str).collect::<Vec<_>>().join("\n\n")
@@ -97,8 +97,8 @@ pub(crate) fn subject(event: &Event) -> String {
 
 /// The new server of a change. Empty: the event has none.
 pub(super) fn server(event: &Event) -> String {
-    let primary = event.server.as_ref().and_then(|it| {
-        let (host, port) = (it.host.clone(), it.port.try_into().ok()?);
+    let primary = event.server.as_ref().and_then(|server| {
+        let (host, port) = (server.host.clone(), server.port.try_into().ok()?);
         Some(Primary { host, port })
     });
     primary.as_ref().map(primary_text).unwrap_or_default()
@@ -115,7 +115,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
     let (since, until) = (Timestamp(event.since_ms), Timestamp(event.until_ms));
     let (from, to) = (since.minute(), until.minute());
     let queued = format!("{} queued, and safe.", count_is(event.queued, "message"));
-    let (account, server) = (&event.account, server(event));
+    let account = &event.account;
+    let server = server(event);
     let first = match event.kind() {
         EventKind::ServerDown if event.until_ms == 0 => {
             format!(
@@ -217,7 +218,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             event.kind(),
             EventKind::ServerBack | EventKind::BacklogDelivered
         );
-    // A server chooses its answer.
+    // The reason can quote another server, so it may have control characters.
     let reason = for_customers(&event.reason.replace(char::is_control, " "));
     let reason = has_reason.then(|| format!("Reason: {reason}"));
     let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
@@ -227,7 +228,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
 fn path(event: &Event) -> String {
     let page = match event.kind() {
         _ if event.domain.is_empty() => return "/".to_owned(),
-        // Its advice is about them.
+        // The advice in this event is about the inboxes.
         EventKind::ServerDown if !event.fix.is_empty() => "/inboxes",
         EventKind::ServerBack | EventKind::BacklogDelivered => "/outages",
         EventKind::Unprotected | EventKind::Protected => "/dns",

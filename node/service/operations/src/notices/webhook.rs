@@ -1,7 +1,7 @@
-//! A notice as a request, signed as <https://www.standardwebhooks.com> says.
+//! Sends a notice as an HTTP request, signed as <https://www.standardwebhooks.com> says.
 //!
-//! Customers choose the URL. So it obeys the rules for primaries: no private address and no node of this cluster, unless
-//! an operator allows that. Each redirect is checked again.
+//! Customers choose the URL. So it obeys the rules for primaries: no private address and no node of this cluster,
+//! unless an operator allows that. Each redirect is checked again.
 
 use std::time::{Duration, SystemTime};
 
@@ -31,10 +31,10 @@ use crate::provider::brand::{self, Brand};
 
 const SECRET_PREFIX: &str = "whsec_";
 
-/// For one request. The specification recommends 15 to 30 seconds.
+/// The specification recommends 15 to 30 seconds.
 const REQUEST_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// A receiver that asks for more gets a request after this time. News of an outage is of no use days later.
+/// A longer Retry-After is cut to this time. News of an outage is of no use days later.
 const RETRY_AFTER_MAX: Duration = Duration::from_secs(4 * 3600);
 
 pub(super) fn new_secret() -> String {
@@ -61,9 +61,11 @@ pub(super) fn place(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_>, String
 pub async fn send(
     cluster: &Cluster,
     resolver: &Resolver,
-    (owner, target): (Option<&Domain>, &Target),
+    owner: Option<&Domain>,
+    target: &Target,
     events: &[Event],
-    (portal, brand): (Option<&str>, &Brand),
+    portal: Option<&str>,
+    brand: &Brand,
 ) -> (Outcome, String) {
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
     let client = Client {
@@ -77,19 +79,15 @@ pub async fn send(
         time_max: REQUEST_TIME_MAX,
         answer_max: 0,
     };
-    let answer = post(
-        &client,
-        target,
-        &Payload::of(target.kind(), events, portal, brand),
-    )
-    .await;
+    let payload = Payload::of(target.kind(), events, portal, brand);
+    let answer = post(&client, target, &payload).await;
     if let Ok(answer) = &answer {
-        heed(cluster, (owner, target), answer).await;
+        heed(cluster, owner, target, answer).await;
     }
     match answer.map(|it| it.status()) {
         Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
         Ok(status @ StatusCode::GONE) => (Outcome::Dropped, status.to_string()),
-        // As a server answers an address that is not on its list.
+        // A server with an allowlist answers 403 to a node that is not on it.
         Ok(status @ StatusCode::FORBIDDEN) => (Outcome::RefusedNode, status.to_string()),
         Ok(status) => (Outcome::Deferred, status.to_string()),
         Err(Failure::Request(
@@ -100,10 +98,11 @@ pub async fn send(
     }
 }
 
-/// Records what the receiver has asked for. If that fails, it asks again.
+/// Records a Retry-After or a 410. If that fails, the receiver's next answer repeats it.
 async fn heed(
     cluster: &Cluster,
-    (owner, target): (Option<&Domain>, &Target),
+    owner: Option<&Domain>,
+    target: &Target,
     answer: &Response<Bytes>,
 ) {
     let wait = answer
@@ -161,7 +160,7 @@ async fn post(
         place(&url, target.private).map_err(Failure::Url)?;
         let request = payload.request(&url, &target.secret, holdfast_system::now());
         let answer = client.send(request.map_err(Failure::Url)?).await?;
-        // The other redirects ask for a GET, which has no notice.
+        // Other redirects turn the request into a GET, which would lose the notice.
         if !matches!(
             answer.status(),
             StatusCode::TEMPORARY_REDIRECT | StatusCode::PERMANENT_REDIRECT
@@ -187,7 +186,8 @@ struct Payload {
 
 impl Payload {
     fn of(kind: TargetKind, events: &[Event], portal: Option<&str>, brand: &Brand) -> Self {
-        let (event, mut text) = (&events[0], Text::of(events, portal));
+        let event = &events[0];
+        let mut text = Text::of(events, portal);
         text.paragraphs.extend(brand::signature(brand));
         let as_json = || vec![("content-type", "application/json".to_owned())];
         let (headers, body) = match kind {
@@ -271,7 +271,7 @@ fn card(text: &Text) -> Value {
     })
 }
 
-/// A server's answer must not call a whole channel, or hide a link.
+/// Escapes a text for a chat, so that a quoted SMTP reply cannot mention a whole channel or disguise a link.
 fn inert(text: &str) -> String {
     let text = text
         .replace('&', "&amp;")

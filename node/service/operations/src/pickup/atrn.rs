@@ -1,8 +1,8 @@
 //! On-demand mail relay (RFC 2645), port 366. A customer behind NAT, or with an address that changes, connects, logs in
 //! and sends ATRN. Then client and server swap roles, and queued mail goes over the same connection.
 //!
-//! The node with the connection delivers. The ledger names it (`RenewReceiveSession`), and the other nodes do not deliver for the
-//! domain meanwhile.
+//! The node with the connection delivers. The ledger names it (`RenewReceiveSession`), and the other nodes do not
+//! deliver for the domain meanwhile.
 
 use std::convert::Infallible;
 use std::io;
@@ -69,10 +69,9 @@ const DOMAINS_MAX: usize = 100;
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(60);
 
 /// How long the connection waits until a delivery takes it. Another node may have the domain's lease, and needs less
-/// time than this to give it back.
+/// time than this to release it.
 const DELIVERY_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// What the service works with.
 pub struct OnDemand {
     pub name: String,
     pub cluster: Cluster,
@@ -94,7 +93,6 @@ pub async fn run(service: OnDemand, listener: Listener, stop: CancellationToken)
     open.detach_all();
 }
 
-/// The listener, and what its sessions need.
 struct Port {
     service: OnDemand,
     closing: watch::Receiver<bool>,
@@ -128,7 +126,7 @@ impl ConnectionHandler for Port {
     }
 }
 
-/// Why a customer is not served now.
+/// The 421 reply to a connection that is not admitted.
 fn refusal(subject: u16, detail: u16, why: &str) -> Vec<u8> {
     Reply::new(421, subject, detail, why).to_bytes()
 }
@@ -188,11 +186,10 @@ async fn login_is_late(login: oneshot::Receiver<Infallible>) {
     }
 }
 
-/// The session of one client.
 struct AtrnSession<'a> {
     service: &'a OnDemand,
     peer: SocketAddr,
-    /// Dropped at the login.
+    /// Dropping this sender at the login cancels the timeout in [`login_is_late`].
     login_pending: Option<oneshot::Sender<Infallible>>,
     customer: Option<Customer>,
     /// The client logged in with CRAM-MD5, so it is fetchmail, which reads one line at a time.
@@ -216,19 +213,20 @@ impl server::SessionHandler for AtrnSession<'_> {
         Some(match question {
             Question::Login(login) => {
                 let authenticator = &self.service.authenticator;
-                let (cluster, from) = (&self.service.cluster, self.peer.ip());
-                let customer = authenticator.program(cluster, &login, from, self.wanted());
+                let cluster = &self.service.cluster;
+                let customer =
+                    authenticator.program(cluster, &login, self.peer.ip(), self.wanted());
                 self.log_in(customer.await)
             }
             Question::Proof(proof) => {
                 let authenticator = &self.service.authenticator;
-                let (cluster, from) = (&self.service.cluster, self.peer.ip());
-                let customer = authenticator.proof(cluster, &proof, from, self.wanted());
+                let cluster = &self.service.cluster;
+                let customer = authenticator.proof(cluster, &proof, self.peer.ip(), self.wanted());
                 self.reads_by_line = true;
                 self.log_in(customer.await)
             }
             Question::Atrn(domains) => self.atrn(domains).await,
-            // The session refuses mail here.
+            // The session rejects mail here.
             _ => Reply::new(502, 5, 1, "not here"),
         })
     }
@@ -280,7 +278,6 @@ impl Customer {
         })
     }
 
-    /// Renews the receive session for one of the granted domains.
     async fn renew(&self, receive_session: &ReceiveSession) -> Result<(), String> {
         let may_answer = receive_session.cluster.may_answer_people();
         may_answer.map_err(|behind| behind.to_string())?;
@@ -293,7 +290,6 @@ impl Customer {
 }
 
 impl AtrnSession<'_> {
-    /// The scope that a token needs.
     fn wanted(&self) -> Scopes {
         Scopes {
             fetch: true,
@@ -331,12 +327,8 @@ impl AtrnSession<'_> {
         };
         // RFC 2645 section 5.2.1: if one domain is denied, all are.
         let Some(asked) = asked.iter().map(owned).collect::<Option<Vec<_>>>() else {
-            return Reply::new(
-                450,
-                7,
-                1,
-                "ATRN request refused: a domain does not belong to your account",
-            );
+            let text = "ATRN request refused: a domain does not belong to your account";
+            return Reply::new(450, 7, 1, text);
         };
         let view = self.service.cluster.view();
         let unreadable = |error: KvError| {
@@ -344,30 +336,18 @@ impl AtrnSession<'_> {
             Reply::new(451, 3, 0, "the state cannot be read; try again")
         };
         // Without names, the client gets those of its domains that are allowed.
-        let (mut wanted, is_named) = if asked.is_empty() {
-            (account.domains.clone(), false)
-        } else {
-            (asked, true)
-        };
-        let count = wanted.len();
+        let is_named = !asked.is_empty();
+        let candidates = if is_named { &asked } else { &account.domains };
         let mut denied = None;
-        let mut failed = None;
-        wanted.retain(|domain| match customer.denial(&view, domain) {
-            Ok(None) => true,
-            Ok(Some(why)) => {
-                denied = Some(why);
-                false
+        let mut wanted = Vec::new();
+        for domain in candidates {
+            match customer.denial(&view, domain) {
+                Ok(None) => wanted.push(domain.clone()),
+                Ok(Some(why)) => denied = Some(why),
+                Err(error) => return unreadable(error),
             }
-            Err(error) => {
-                failed = Some(error);
-                false
-            }
-        });
-        if let Some(error) = failed {
-            return unreadable(error);
         }
-        if let Some(why) = denied.filter(|_| is_named && wanted.len() < count || wanted.is_empty())
-        {
+        if let Some(why) = denied.filter(|_| is_named || wanted.is_empty()) {
             return Reply::new(450, 7, 1, format!("ATRN request refused: {why}"));
         }
         let has_mail =
@@ -381,12 +361,8 @@ impl AtrnSession<'_> {
             }
         }
         if waiting.is_empty() && !self.service.cluster.is_current() {
-            return Reply::new(
-                451,
-                3,
-                0,
-                "this node is catching up; try again or connect to another one",
-            );
+            let text = "this node is catching up; try again or connect to another one";
+            return Reply::new(451, 3, 0, text);
         }
         if waiting.is_empty() {
             return Reply::new(453, 0, 0, "You have no mail");
@@ -401,12 +377,9 @@ impl AtrnSession<'_> {
                 Ok(receive_session) => granted.push(receive_session),
                 Err(why) if why.reason == Some(Refusal::OtherReceiveSession) => {
                     tracing::info!(client = %self.peer.ip(), %why, "ATRN was refused");
-                    return Reply::new(
-                        450,
-                        3,
-                        2,
-                        "ATRN request refused: the mail is being delivered to another address now",
-                    );
+                    let text =
+                        "ATRN request refused: the mail is being delivered to another address now";
+                    return Reply::new(450, 3, 2, text);
                 }
                 Err(why) => {
                     return Reply::new(451, 3, 2, format!("unable to process ATRN now: {why}"));
@@ -457,18 +430,11 @@ async fn deliver(
         }
         let domain = receive_session.domain.clone();
         tracing::info!(%domain, client = %peer.ip(), account = receive_session.account, "mail is delivered over an ATRN connection");
-        let (give_back, returned) = oneshot::channel();
-        connection.returns_to(give_back);
+        let (return_sender, returned) = oneshot::channel();
+        connection.returns_to(return_sender);
         service.reversed.offer(domain.clone(), connection);
-        match until_returned(
-            service,
-            customer,
-            &receive_session,
-            rest.as_slice(),
-            returned,
-        )
-        .await
-        {
+        let later = rest.as_slice();
+        match until_returned(service, customer, &receive_session, later, returned).await {
             Some(returned) => connection = returned,
             None => return,
         }

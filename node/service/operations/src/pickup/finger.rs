@@ -41,11 +41,10 @@ pub async fn run(
         connections: ConnectionCounter::default(),
     };
     let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // Each ends in a moment.
+    // The open connections end by themselves after their timeouts.
     open.detach_all();
 }
 
-/// The listener, and what its answers need.
 struct Port {
     cluster: Cluster,
     requests: Arc<PickupRequests>,
@@ -75,7 +74,6 @@ impl ConnectionHandler for Port {
     }
 }
 
-/// Reads one line and answers it.
 async fn serve(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     wait_max: Duration,

@@ -20,7 +20,6 @@ pub const RENEW_EVERY: Duration = Duration::from_secs(3);
 /// How long a renewal may take. After that, the session may have ended.
 const RENEW_TIME_MAX: Duration = Duration::from_secs(6);
 
-/// The session ends when this is dropped.
 pub struct ReceiveSession {
     pub cluster: Cluster,
     pub domain: Domain,
@@ -53,7 +52,6 @@ impl ReceiveSession {
         Ok(receive_session)
     }
 
-    /// Keeps the session from ending.
     pub async fn renew(&self) -> Result<(), Error> {
         let command = Command::RenewReceiveSession {
             domain: self.domain.clone(),
@@ -70,7 +68,9 @@ impl ReceiveSession {
 
 impl Drop for ReceiveSession {
     fn drop(&mut self) {
-        let (cluster, domain, session) = (self.cluster.clone(), self.domain.clone(), self.id);
+        let cluster = self.cluster.clone();
+        let domain = self.domain.clone();
+        let session = self.id;
         tracing::info!(%domain, to = %self.to, "the receive session ended; mail is queued again");
         tokio::spawn(async move {
             let until = Instant::now() + TTL;

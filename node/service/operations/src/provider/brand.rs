@@ -5,14 +5,14 @@ use holdfast_ledger::{BRAND_OCTETS_MAX, KvError, KvRead, LOGO_OCTETS_MAX, query}
 
 use crate::Error;
 
-/// The grounds of the portal with the least contrast to a link, light and dark (`portal/src/page/style.css`).
-const LIGHT_GROUND: Rgb = Rgb([0xfb, 0xe7, 0xe5]);
-const DARK_GROUND: Rgb = Rgb([0x35, 0x27, 0x0f]);
+/// The background colours of the portal with the least contrast to a link, light and dark
+/// (`portal/src/page/style.css`).
+const LIGHT_BACKGROUND: Rgb = Rgb([0xfb, 0xe7, 0xe5]);
+const DARK_BACKGROUND: Rgb = Rgb([0x35, 0x27, 0x0f]);
 
 /// Level AA of WCAG 2 for text.
 const CONTRAST_MIN: f64 = 4.5;
 
-/// The brand with its logo.
 #[derive(Clone, Debug, Default)]
 pub struct Branding {
     pub brand: Brand,
@@ -54,7 +54,7 @@ impl Branding {
     }
 }
 
-/// Why people could not read this brand.
+/// Checks the lengths of name and contact, and the syntax of the colour.
 pub fn check(brand: &Brand) -> Result<(), Error> {
     let is_line =
         |text: &String| text.len() <= BRAND_OCTETS_MAX && !text.contains(char::is_control);
@@ -72,7 +72,7 @@ pub fn check(brand: &Brand) -> Result<(), Error> {
     Ok(())
 }
 
-/// The name in pages.
+/// The provider's name as pages show it.
 pub fn name(brand: &Brand) -> &str {
     if brand.name.is_empty() {
         "Holdfast"
@@ -101,9 +101,9 @@ pub fn contact_link(brand: &Brand) -> Option<String> {
 pub fn colours(brand: &Brand) -> Option<[String; 2]> {
     let colour = Rgb::parse(&brand.colour)?;
     Some(
-        [(LIGHT_GROUND, 0), (DARK_GROUND, 255)].map(|(ground, towards)| {
+        [(LIGHT_BACKGROUND, 0), (DARK_BACKGROUND, 255)].map(|(background, towards)| {
             let mut steps = (0..=50).map(|step| colour.mixed(towards, f64::from(step) / 50.0));
-            let readable = steps.find(|it| it.contrast(ground) >= CONTRAST_MIN);
+            let readable = steps.find(|it| it.contrast(background) >= CONTRAST_MIN);
             let Rgb([red, green, blue]) = readable.unwrap_or(Rgb([towards; 3]));
             format!("#{red:02x}{green:02x}{blue:02x}")
         }),
@@ -130,7 +130,7 @@ impl Rgb {
         )
     }
 
-    /// As WCAG 2 defines it.
+    /// The contrast ratio of WCAG 2.
     fn contrast(self, other: Self) -> f64 {
         let [a, b] = [self, other].map(|colour| {
             let [red, green, blue] = colour.0.map(|part| match f64::from(part) / 255.0 {
@@ -162,8 +162,8 @@ mod tests {
                 .unwrap()
                 .map(|it| Rgb::parse(&it).unwrap());
             assert!(
-                light.contrast(LIGHT_GROUND) >= CONTRAST_MIN
-                    && dark.contrast(DARK_GROUND) >= CONTRAST_MIN
+                light.contrast(LIGHT_BACKGROUND) >= CONTRAST_MIN
+                    && dark.contrast(DARK_BACKGROUND) >= CONTRAST_MIN
             );
         }
         for text in ["red", "#12345", "#+12345", "#123456;x"] {

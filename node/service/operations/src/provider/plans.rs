@@ -8,10 +8,11 @@ use holdfast_ledger::{
 use holdfast_mail::Domain;
 
 use crate::domains::change::Change;
-use crate::domains::lifetime::{self, Scope, Shortened};
+use crate::domains::lifetime::{Scope, Shortened};
+use crate::domains::settings::commit::SettingsChange;
 use crate::{Error, Person};
 
-/// What is not named stays.
+/// A new plan, or a change of one. A field of `change` that is `None` keeps its value.
 #[derive(Default)]
 pub struct Wanted {
     pub name: String,
@@ -29,13 +30,13 @@ pub async fn set(
     person: &Person,
     wanted: Wanted,
 ) -> Result<Option<Shortened>, Error> {
-    let (name, change) = (wanted.name, wanted.change);
+    let Wanted { name, change, .. } = wanted;
     let known = query::plan(&cluster.view(), &name)?;
     check(&name, &change, known.as_ref())?;
     if wanted.is_new && change.currency.is_none() {
         return Err(Error::wrong("a new plan needs a currency, such as EUR"));
     }
-    // In a real run, the ledger decides.
+    // The ledger checks this, but a dry run does not reach the ledger.
     if wanted.dry_run && known.is_some() == wanted.is_new {
         return Err(known
             .map_or(Refusal::UnknownPlan, |_| Refusal::PlanExists)
@@ -48,13 +49,13 @@ pub async fn set(
         must_be_new: wanted.is_new,
         must_exist: !wanted.is_new,
     });
-    let change = lifetime::Change {
+    let change = SettingsChange {
         scope: Scope::Plan(name),
         entries: command.into_iter().map(|it| vec![it]).collect(),
         expire_now: wanted.expire_now,
         dry_run: wanted.dry_run,
     };
-    change.make(cluster, person).await
+    change.commit(cluster, person).await
 }
 
 /// Checks what the ledger checks too, with errors that say what to type.
@@ -111,7 +112,8 @@ pub fn subscription(
     domain: &Domain,
     change: &Change,
 ) -> Result<Option<Command>, Error> {
-    let (plan, extra_steps) = (change.plan.clone(), change.extra_steps);
+    let plan = change.plan.clone();
+    let extra_steps = change.extra_steps;
     if plan.is_none() && extra_steps.is_none() && !change.follow_plan {
         return Ok(None);
     }

@@ -5,7 +5,7 @@ use holdfast_mail::Domain;
 
 use crate::Error;
 
-/// A month that has usage, and whether it is over. An empty text means this month.
+/// Parses a month for which usage is stored, and says whether it is over. An empty text means this month.
 pub fn month(view: &dyn KvRead, text: &str) -> Result<(Month, bool), Error> {
     let now = Month::of(query::now(view)?);
     let month = match text {
@@ -27,7 +27,8 @@ pub fn month(view: &dyn KvRead, text: &str) -> Result<(Month, bool), Error> {
     Ok((month, month < now))
 }
 
-/// The next lines by name, also of removed domains. More than `limit` only so that the last name has all of its lines.
+/// The next usage rows by domain name, also of removed domains. The page exceeds `limit` only to complete its last
+/// domain.
 pub fn page(
     view: &dyn KvRead,
     month: Month,

@@ -12,9 +12,9 @@ use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use super::{Act, Error};
 
 pub struct NewInvitation {
-    /// Of the account.
+    /// The name of the colleague's future account.
     pub name: String,
-    /// It is shown once, and is not stored.
+    /// The code is shown once. The ledger stores only its hash.
     pub code: String,
 }
 
@@ -48,7 +48,7 @@ impl Act<'_> {
         }
     }
 
-    /// The person is the one who was invited.
+    /// Accepts an invitation. The acting person is the invited colleague.
     pub async fn join(&self, code: &str, password_hash: String) -> Result<(), Error> {
         self.propose(Command::JoinDomain {
             domain: self.domain.clone(),
@@ -59,7 +59,7 @@ impl Act<'_> {
         .await
     }
 
-    /// Also withdraws an invitation.
+    /// Removes a colleague's account, or withdraws the invitation.
     pub async fn remove_colleague(&self, name: &str) -> Result<(), Error> {
         if !is_account_name(name) {
             return Err(Refusal::UnknownAccount.into());

@@ -35,11 +35,11 @@ impl<'a> Act<'a> {
     }
 
     async fn propose(&self, command: Command) -> Result<(), Error> {
-        self.person.propose(self.cluster, command).await.map(drop)
+        self.person.execute(self.cluster, command).await
     }
 }
 
-/// The reviews whose time has come. The ledger checks each again.
+/// The commands that advance a pause or a change of the primary whose time has come. The ledger checks the time again.
 pub fn due(
     view: &dyn KvRead,
     domain: &Domain,
@@ -59,9 +59,9 @@ pub fn due(
     if state.has(|it| matches!(it, Kind::Paused { .. })) {
         let policy = query::policy(view, domain)?;
         let is_bounded = state.has(|it| *it == Kind::BoundReached(Bound::Notices));
-        let is_due = |it: Pause| {
-            let waits = is_bounded && it.announced.is_none() && now < it.until;
-            !waits && it.review_at(policy.notify_after) <= now
+        let is_due = |pause: Pause| {
+            let waits = is_bounded && pause.announced.is_none() && now < pause.until;
+            !waits && pause.review_at(policy.notify_after) <= now
         };
         if policy.pause().is_some_and(is_due) {
             due.push(Command::ReviewPause {

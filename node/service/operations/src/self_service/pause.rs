@@ -9,13 +9,14 @@ use super::{Act, Error};
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 
 impl Act<'_> {
-    /// The time counts from now, also for a pause that runs.
+    /// Pauses delivery for `time` from now. If a pause is running, this replaces its end.
     pub async fn pause(&self, time: Duration) -> Result<(), Error> {
         if !(PAUSE_MIN..=PAUSE_MAX).contains(&time) {
             let why = "a pause lasts between a minute and 7 days, and can be prolonged";
             return Err(Error::wrong(why));
         }
-        let (domain, until) = (self.domain.clone(), self.cluster.time().plus(time));
+        let domain = self.domain.clone();
+        let until = self.cluster.time().plus(time);
         self.propose(Command::PauseDelivery { domain, until }).await
     }
 
@@ -38,13 +39,11 @@ mod tests {
         let mut state = TestState::at_level(level::NEWEST);
         state.add("a.example");
         state.add("b.example");
-        let (ours, route) = (
-            domain("a.example"),
-            Route {
-                direct: true,
-                ..Route::default()
-            },
-        );
+        let ours = domain("a.example");
+        let route = Route {
+            direct: true,
+            ..Route::default()
+        };
         state.enter(Command::SetRoute {
             domain: ours.clone(),
             route,

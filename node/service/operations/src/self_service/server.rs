@@ -19,7 +19,8 @@ const SERVER_OCTETS_MAX: usize = 1_100;
 impl Act<'_> {
     /// The server that the person has typed, if the person may send the domain's mail there.
     pub async fn check_server(&self, text: &str) -> Result<Primary, Error> {
-        let (who, now) = (&self.person.who, self.cluster.time());
+        let who = &self.person.who;
+        let now = self.cluster.time();
         if let Some(refusal) = server_change::obstacle(&self.cluster.view(), self.domain, who, now)?
         {
             return Err(refusal.into());
@@ -38,7 +39,8 @@ impl Act<'_> {
         Ok(to)
     }
 
-    /// A name is checked again at each connection. An address is not, because it counts as the operator's choice.
+    /// Requires public addresses. Delivery checks a host name again at each connection, but trusts an IP address as the
+    /// operator's choice.
     async fn check_addresses(&self, host: &str) -> Result<(), Error> {
         let resolver = self.cluster.resolver();
         let found = timeout(LOOK_UP_TIME_MAX, Host::named(resolver, host)).await;
@@ -52,7 +54,7 @@ impl Act<'_> {
         Ok(())
     }
 
-    /// `to` comes from [`Self::check_server`]. The account must have given a code a moment ago.
+    /// `to` comes from [`Self::check_server`]. The account must have entered a second-factor code a moment ago.
     pub async fn request_server_change(&self, to: Primary) -> Result<(), Error> {
         self.propose(Command::RequestServerChange {
             domain: self.domain.clone(),

@@ -31,7 +31,7 @@ const CHECKED_PERIOD: Duration = Duration::from_secs(60);
 pub enum Verdict {
     /// The DNS has the key that signs.
     Dkim,
-    /// No signature holds, but SPF allows every node.
+    /// No signature can be verified, but SPF allows every node.
     Spf,
     Fail,
     /// The DNS did not answer a question that decides it.
@@ -39,7 +39,6 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// For programs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -117,13 +116,11 @@ pub async fn check(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
 }
 
 /// Asks the DNS, and changes nothing.
-///
-/// # Errors
-/// The state cannot be read.
 pub async fn judge(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
     let nodes = Published::look_up(cluster).await;
     let keys = query::signing_keys(&cluster.view(), domain)?;
-    let (dns, name) = (cluster.resolver(), domain.own_name());
+    let dns = cluster.resolver();
+    let name = domain.own_name();
     let (active, waiting, spf, policy) = tokio::join!(
         record(dns, &name, keys.active),
         record(dns, &name, keys.waiting),

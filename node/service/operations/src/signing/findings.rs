@@ -3,7 +3,7 @@
 use holdfast_mail::auth::dkim_record::Found;
 use holdfast_mail::auth::dmarc::Request;
 use holdfast_mail::auth::dns::DnsFailed;
-use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::checkup::{About, Finding, Weight};
 
 use super::check::{Check, Evidence, Record, Spf, Verdict};
 
@@ -13,24 +13,18 @@ const FORBIDDEN: &str =
 
 pub(super) fn of(evidence: &Evidence) -> Check {
     let verdict = evidence.verdict();
-    // A proof that is missing is a fault only if there is no other.
+    // Missing DKIM or SPF is a fault only if the verdict is a failure. Otherwise it is a warning.
     let missing = match verdict {
         Verdict::Fail => Weight::Fault,
         _ => Weight::Warning,
     };
     let mut findings = Vec::new();
-    findings.extend(
-        evidence
-            .active
-            .as_ref()
-            .map(|it| key("key", it, Weight::Fault)),
-    );
-    findings.extend(
-        evidence
-            .waiting
-            .as_ref()
-            .map(|it| key("new key", it, Weight::Warning)),
-    );
+    if let Some(record) = &evidence.active {
+        findings.push(key("key", record, Weight::Fault));
+    }
+    if let Some(record) = &evidence.waiting {
+        findings.push(key("new key", record, Weight::Warning));
+    }
     if findings.is_empty() {
         let what = "Your mail is not signed: the domain has no key.";
         findings.push(finding(
@@ -158,6 +152,7 @@ fn policy(policy: Result<Option<Request>, DnsFailed>) -> Finding {
 fn finding(weight: Weight, what: &str, fix: &str) -> Finding {
     Finding {
         weight,
+        about: About::Zone,
         what: what.to_owned(),
         fix: fix.to_owned(),
     }

@@ -37,7 +37,6 @@ pub enum KeyState {
 }
 
 impl KeyState {
-    /// For programs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -55,31 +54,23 @@ pub struct ShownKey {
     pub state: KeyState,
     pub record: TxtRecord,
     pub made_at: Timestamp,
-    /// Of a waiting key that the DNS has: the earliest time at which it signs.
+    /// The earliest time at which a waiting key signs, once the DNS has it.
     pub signs_from: Option<Timestamp>,
-    /// Of a retired key: from when its record may be removed.
+    /// The time from which the record of a retired key may be removed.
     pub remove_from: Option<Timestamp>,
     /// What the key does, and what to do with its record.
     pub sentence: String,
 }
 
 /// Whether mail from the domain gets a signature.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn is_signing(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
     Ok(query::signing_keys(view, domain)?.active.is_some())
 }
 
 /// The domain's keys, the newest first.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn keys(cluster: &Cluster, domain: &Domain) -> Result<Vec<ShownKey>, KvError> {
-    let (keys, now) = (
-        query::signing_keys(&cluster.view(), domain)?,
-        cluster.time(),
-    );
+    let keys = query::signing_keys(&cluster.view(), domain)?;
+    let now = cluster.time();
     let shown = |key: &Key, state| {
         let signs_from = keys.ready_at().filter(|_| state == KeyState::Waiting);
         ShownKey {
@@ -124,7 +115,7 @@ fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> String 
 /// # Errors
 /// A key waits already, too many were made, or the cluster does not take it.
 pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
-    // The ledger would refuse too, but only after the work is done.
+    // The ledger would refuse too, but only after the key is generated.
     if cluster.level() < level::SIGNING {
         return Err(Refusal::NotFinalized.into());
     }
@@ -149,19 +140,14 @@ pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Re
         public_key,
         private_key,
     };
-    person.propose(cluster, command).await.map(drop)
+    person.execute(cluster, command).await
 }
 
 /// Deletes the domain's private keys. Its mail is not signed any more.
-///
-/// # Errors
-/// The cluster does not take the change.
 pub async fn stop(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
     let domain = domain.clone();
-    person
-        .propose(cluster, Command::StopSigning { domain })
-        .await
-        .map(drop)
+    let command = Command::StopSigning { domain };
+    person.execute(cluster, command).await
 }
 
 /// The public key as the DNS has it, and the private key.
@@ -172,9 +158,10 @@ pub(super) fn generate() -> Result<(String, Vec<u8>), Unspecified> {
     Ok((BASE64.encode(public.as_ref()), private.as_ref().to_vec()))
 }
 
-/// A name that no cache knows, and that the customer's own server does not use.
+/// A new selector. It is random, so that no DNS cache has it and the customer's own server does not use it.
 fn selector(now: Timestamp) -> String {
-    let (day, random) = (now.civil(), u32::from_be_bytes(holdfast_system::random()));
+    let day = now.civil();
+    let random = u32::from_be_bytes(holdfast_system::random());
     format!(
         "mx{:04}{:02}{:02}-{random:08x}",
         day.year, day.month, day.day

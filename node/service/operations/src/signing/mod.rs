@@ -2,17 +2,15 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `message.rs` | which message is signed, and how |
 //! | `keys.rs` | making keys, listing them, and stopping |
 //! | `publication.rs` | looks for a key in the DNS, and lets it sign once it is there |
 //! | `check.rs` | whether replies will pass DMARC; in words `findings.rs` |
 //!
-//! Only `message.rs` reads a private key.
+//! The signer itself is `inbound/src/submission/signer.rs`. Only that file reads a private key.
 
 mod check;
 mod findings;
 mod keys;
-mod message;
 mod publication;
 
 use std::time::Duration;
@@ -20,8 +18,6 @@ use std::time::Duration;
 use crate::Error;
 pub use check::{Check, Verdict, check, judge};
 pub use keys::{KeyState, ShownKey, is_signing, keys, make_key, stop};
-pub use message::Signer;
-pub use message::{NotSigned, sign};
 pub use publication::run;
 
 /// How long the DNS may take for one check.

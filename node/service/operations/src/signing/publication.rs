@@ -57,7 +57,7 @@ pub(super) async fn advance(cluster: &Cluster, domain: &Domain) -> Result<(), Er
     let Some(key) = query::signing_keys(&cluster.view(), domain)?.waiting else {
         return Ok(());
     };
-    // No answer is neither yes nor no.
+    // If the DNS does not answer, nothing is recorded.
     let Ok(found) = look_up(cluster.resolver(), domain, &key).await else {
         return Ok(());
     };
@@ -93,5 +93,5 @@ async fn record(
         selector: key.selector,
     };
     let checker = Person::service(CHECKER, cluster);
-    checker.propose(cluster, used).await.map(drop)
+    checker.execute(cluster, used).await
 }

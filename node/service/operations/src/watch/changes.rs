@@ -1,7 +1,7 @@
-//! What is new in a domain's state, for someone who knows of its problems so far.
+//! Compares a domain's problems with those that a reader already knows of.
 //!
-//! Both audiences come here. Customers know what the ledger has recorded as announced (`news.rs`). An operator who follows
-//! `holdfast events` knows the look before. Each has its own *topics*: the released names under which it hears of problems.
+//! Notices and `holdfast events` both use this. Customers know what the ledger has recorded as announced (`news.rs`),
+//! and an operator's stream knows its previous poll. Each has its own *topics*: the released names of the problems.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! Watches over all domains, so that people hear of a problem before it costs mail.
 //!
-//! - Every node asks the others whether they take mail. With the quorum, that is the [`Service`](holdfast_context::service::Service).
+//! - Every node asks the others whether they take mail. With the quorum, that is the `Service`.
 //! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
 //!   It finds the pauses and the changes of a primary whose time has come, too.
@@ -26,7 +26,6 @@ pub use changes::{Change, changes};
 use news::News;
 pub use survey::{StateFilter, Survey, Surveyed};
 
-/// How often the other nodes are asked.
 const ASK_EVERY: Duration = Duration::from_secs(3);
 
 /// The delay between two surveys is so many times as long as a survey, within limits. Events wait for it.
@@ -34,7 +33,7 @@ const SURVEY_SHARE: u32 = 25;
 const SURVEY_DELAY_MIN: Duration = Duration::from_secs(2);
 const SURVEY_DELAY_MAX: Duration = Duration::from_secs(30);
 
-/// If a survey takes no longer, `status` makes one of its own.
+/// If the last survey took at most this long, `status` makes a new one.
 const QUICK: Duration = Duration::from_millis(10);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
@@ -43,13 +42,12 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct Surveys(ArcSwapOption<Survey>);
 
-/// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToken) {
     let asking = async {
-        let mut rounds = Ticker::of("reports");
+        let mut ticker = Ticker::of("reports");
         loop {
             cluster.note_reports(&cluster.reports().await);
-            rounds.after(sleep(ASK_EVERY)).await;
+            ticker.after(sleep(ASK_EVERY)).await;
         }
     };
     tokio::select! {
@@ -60,20 +58,16 @@ pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToke
 }
 
 async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
-    let (mut news, mut delay) = (None, SURVEY_DELAY_MIN);
-    let mut rounds = Ticker::of("survey");
+    let mut news = None;
+    let mut delay = SURVEY_DELAY_MIN;
+    let mut ticker = Ticker::of("survey");
     loop {
-        rounds.after(sleep(delay)).await;
+        ticker.after(sleep(delay)).await;
         let announces = cluster.is_acting_leader()
             && cluster.level() >= level::EVENTS
             && matches!(query::is_rehearsal(&cluster.view()), Ok(false));
-        match survey(
-            cluster,
-            surveys,
-            announces.then(|| news.take().unwrap_or_default()),
-        )
-        .await
-        {
+        let known = announces.then(|| news.take().unwrap_or_default());
+        match survey(cluster, surveys, known).await {
             Ok((survey, found)) => {
                 delay = (survey.took * SURVEY_SHARE).clamp(SURVEY_DELAY_MIN, SURVEY_DELAY_MAX);
                 news = found;
@@ -92,7 +86,8 @@ async fn survey(
     surveys: &Surveys,
     mut news: Option<News>,
 ) -> Result<(Arc<Survey>, Option<News>), KvError> {
-    let (service, now) = (cluster.service(), cluster.time());
+    let service = cluster.service();
+    let now = cluster.time();
     let read =
         cluster.read_long(move |view| Ok((Survey::of(view, &service, now, news.as_mut())?, news)));
     let (survey, news) = read.await?;
@@ -101,7 +96,7 @@ async fn survey(
     Ok((survey, news))
 }
 
-/// What is not committed, the next survey finds again.
+/// A failed proposal needs no retry, because the next survey finds the same work again.
 async fn announce(cluster: &Cluster, news: &mut News) {
     for part in news.take().chunks(DOMAINS_PER_COMMAND_MAX) {
         let announcements = part.to_vec();
@@ -120,7 +115,7 @@ async fn announce(cluster: &Cluster, news: &mut News) {
     }
 }
 
-/// What is not committed, the next survey finds again.
+/// A failed proposal needs no retry, because the next survey finds the same work again.
 async fn review(cluster: &Cluster, due: Vec<Command>) {
     for command in due {
         if let Err(error) = cluster

@@ -18,13 +18,13 @@ use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
 const GIVE_INBOXES: &str =
     "Your people can read and answer their mail meanwhile. Give them their inboxes in the portal.";
 
-/// A problem that lasts no longer is no news.
+/// A problem must last this long before it is announced.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 
-/// Undelivered mail makes one event in this time at most, and so do long rows of refusals.
+/// Undelivered mail makes one event in this time at most, and so do long runs of refusals.
 const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
 
-/// How long the news of a long row of refusals waits at most, so that it comes within an hour.
+/// How long the news of a long run of refusals waits at most, so that it comes within an hour.
 const REFUSALS_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
 
 /// The events about problems that last. Each is made once, until its problem is over.
@@ -42,7 +42,8 @@ type Differences = HashMap<(Domain, EventKind), Timestamp>;
 
 #[derive(Debug, Default)]
 pub(super) struct News {
-    /// Since when a problem has been there without an event, or gone after one: in the last survey, and in this one.
+    /// Since when each problem has differed from what was announced. `before` is from the previous survey, and
+    /// `differences` from the current one.
     before: Differences,
     differences: Differences,
     found: Vec<Announcement>,
@@ -51,7 +52,7 @@ pub(super) struct News {
 }
 
 impl News {
-    /// Ends a survey.
+    /// Ends a survey, and returns what it has found to announce.
     pub(super) fn take(&mut self) -> Vec<Announcement> {
         self.before = std::mem::take(&mut self.differences);
         std::mem::take(&mut self.found)
@@ -73,7 +74,7 @@ impl News {
             raised: known.raised().collect(),
             events: Vec::new(),
         };
-        // The first outage changes the version.
+        // A domain at version 0 has never had an outage, so its outages need not be read.
         if known.version > 0 {
             let first = query::queued(view, domain, None, 1)?.pop();
             for outage in query::outages(view, domain)? {
@@ -113,10 +114,10 @@ impl News {
         now: Timestamp,
         new: &mut Announcement,
     ) {
-        let topic_of = |it: &Problem| {
+        let topic_of = |problem: &Problem| {
             LASTING
                 .iter()
-                .position(|kind| event_of(&it.kind) == Some(*kind))
+                .position(|kind| event_of(&problem.kind) == Some(*kind))
         };
         let known = (0..LASTING.len()).filter(|at| new.raised.contains(&LASTING[*at]));
         for (at, change) in changes(known, &state.problems, topic_of) {
@@ -178,12 +179,12 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
     })
 }
 
-/// Whether another problem hides the one of this event.
+/// Whether the problem of this event may still exist, hidden behind another problem.
 fn may_last(kind: EventKind, state: &DomainState) -> bool {
     match kind {
-        EventKind::Unprotected => state.has(|it| {
+        EventKind::Unprotected => state.has(|problem| {
             matches!(
-                it,
+                problem,
                 Kind::Unchecked { .. } | Kind::Unprotected { .. } | Kind::NotAccepting(_)
             )
         }),
@@ -212,7 +213,7 @@ fn of_problem(domain: &Domain, state: &DomainState, problem: &Problem, seen: Tim
     event
 }
 
-/// The events that an outage still owes. `is_queued`: some of its mail is.
+/// The events of an outage that are due and not yet announced. `is_queued`: some mail of the outage is still queued.
 fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
     let steps = [
         (EventKind::ServerDown, outage.is_long(now)),
@@ -240,7 +241,7 @@ fn of_outage(outage: &Outage, is_queued: bool, now: Timestamp) -> Vec<Event> {
     owed.take_while(|(_, is_due)| *is_due).map(event).collect()
 }
 
-/// Expired mail is news soon. Refusals are ordinary, and wait for the end of the day.
+/// The event that sums up undelivered mail. Expired mail is announced soon. Refusals are ordinary, and wait for a day.
 fn digest(known: &Announced, notify_after: Duration, now: Timestamp) -> Option<Event> {
     let wait_max = if known.expired > 0 {
         notify_after.min(DIGEST_EVERY)

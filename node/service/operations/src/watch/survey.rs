@@ -1,4 +1,4 @@
-//! One look at the states of all domains.
+//! A survey is a snapshot of the states of all domains.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -15,21 +15,20 @@ use crate::domains::state::{Colour, DomainState, Kind, PROTECTED, Service, State
 /// So many domains are read in a few milliseconds.
 const FEW: usize = 100;
 
-/// Orders read from the view at a time.
 const PAGE: usize = 256;
 
 #[derive(Debug, Default)]
 pub struct Survey {
     /// Numbers of domains, by the word of their state.
     pub states: BTreeMap<&'static str, u64>,
-    /// These count also if the domain has a graver problem.
+    /// The unprotected domains, including those that have a graver problem.
     pub unprotected: u64,
     /// Of the unprotected ones, those that were protected before.
     pub lost: u64,
     pub unchecked: u64,
-    /// By name, with those that are only ordered.
+    /// All domains and orders, sorted by name.
     pub domains: Vec<Surveyed>,
-    /// The plans that they have.
+    /// The plans that these domains are on.
     pub plans: BTreeSet<Arc<str>>,
     pub at: Timestamp,
     pub(super) took: Duration,
@@ -99,7 +98,8 @@ impl Survey {
         now: Timestamp,
         mut news: Option<&mut News>,
     ) -> Result<Self, KvError> {
-        let (began, mut survey) = (Instant::now(), Self::default());
+        let began = Instant::now();
+        let mut survey = Self::default();
         let mut states = States::new(view, service, now);
         for record in domains::all(view) {
             let domain = record?.name;

@@ -1,6 +1,7 @@
 //! Reads the DNS of every domain: once a day, after the nodes' names have changed, and more often while it is wrong.
 //!
-//! The first node in rank checks a domain. If it does not report in time, the next one does.
+//! Each domain ranks the nodes, and the first one checks its zone. If that node does not report in time, the next one
+//! does.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,13 +36,14 @@ const CHECK_EVERY: Duration = Duration::from_millis(50);
 const CHECKS_MAX: usize = 64;
 const CHECK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Checks between two searches.
-const ROUND_MAX: usize = 1_000;
+/// The most checks in one pass.
+const PASS_MAX: usize = 1_000;
 
-/// How much longer each rank waits.
+/// Each node waits this much longer than the node that ranks before it.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
-/// A search reads all domains. The delay after an idle one is so many times longer, within limits.
+/// The search for due zones reads all domains. If it finds none, the next one waits this many times its duration,
+/// within the limits below.
 const SEARCH_SHARE: u32 = 50;
 const SEARCH_DELAY_MIN: Duration = Duration::from_secs(2);
 const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
@@ -50,27 +52,27 @@ const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
 const RESOLVER_DELAY: Duration = Duration::from_secs(15);
 
-/// The nodes' names, and since when this node knows them.
+/// A hash of the nodes' names, and the time when this node first saw it.
 #[derive(Clone, Copy, Debug)]
 struct Names {
     hash: u64,
     since: Timestamp,
 }
 
-/// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
     let watching = async {
         let mut known: Option<Names> = None;
-        let mut rounds = Ticker::of("zones");
+        let mut ticker = Ticker::of("zones");
         loop {
-            let (hash, since) = (members_hash(&cluster.members()), cluster.time());
+            let hash = members_hash(&cluster.members());
+            let since = cluster.time();
             let names = known
                 .filter(|it| it.hash == hash)
                 .unwrap_or(Names { hash, since });
             known = Some(names);
-            let delay = round(&cluster, &resolver, names).await;
+            let delay = check_due_zones(&cluster, &resolver, names).await;
             let delay = delay.clamp(SEARCH_DELAY_MIN, SEARCH_DELAY_MAX);
-            rounds.after(sleep(delay)).await;
+            ticker.after(sleep(delay)).await;
         }
     };
     stop.run_until_cancelled(watching).await;
@@ -80,24 +82,17 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
 pub(crate) async fn check_now(cluster: &Cluster, domain: &Domain) {
     let is_judged = || -> Result<bool, KvError> {
         let view = cluster.view();
-        match query::domain(&view, domain)? {
-            Some(record) => Ok(!restored::leaves_zone_alone(
-                &view,
-                &record,
-                cluster.time(),
-            )?),
-            None => Ok(false),
-        }
+        let Some(record) = query::domain(&view, domain)? else {
+            return Ok(false);
+        };
+        restored::leaves_zone_alone(&view, &record, cluster.time()).map(|is_left| !is_left)
     };
     if can_record(cluster)
         && matches!(is_judged(), Ok(true))
         && cluster.resolver().answers(RESOLVER_TIME_MAX).await
     {
-        record(
-            cluster,
-            vec![check(cluster, cluster.resolver(), domain.clone()).await],
-        )
-        .await;
+        let checked = check(cluster, cluster.resolver(), domain.clone()).await;
+        record(cluster, vec![checked]).await;
     }
 }
 
@@ -105,19 +100,17 @@ fn can_record(cluster: &Cluster) -> bool {
     cluster.has_quorum() && cluster.is_current() && cluster.level() >= level::EVENTS
 }
 
-/// Returns the delay until the next round.
-async fn round(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration {
+/// Checks the zones that are due. Returns the delay until the next pass.
+async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration {
     if !can_record(cluster) {
         return Duration::ZERO;
     }
-    let (began, me, members, now) = (
-        Instant::now(),
-        cluster.me().id,
-        cluster.on_duty(),
-        cluster.time(),
-    );
+    let began = Instant::now();
+    let me = cluster.me().id;
+    let members = cluster.on_duty();
+    let now = cluster.time();
     let due = cluster
-        .read_long(move |view| due(view, (me, &members), names, now))
+        .read_long(move |view| due(view, me, &members, names, now))
         .await;
     let due = due.unwrap_or_else(|error| {
         tracing::error!(%error, "the zones that are due for a check cannot be read");
@@ -195,7 +188,8 @@ async fn record(cluster: &Cluster, checks: Vec<ZoneCheck>) {
 /// The first domains that the node `me` checks now: its own before those of other nodes.
 fn due(
     view: &dyn KvRead,
-    (me, members): (NodeId, &[NodeId]),
+    me: NodeId,
+    members: &[NodeId],
     names: Names,
     now: Timestamp,
 ) -> Result<Vec<Domain>, KvError> {
@@ -217,7 +211,7 @@ fn due(
         }
     }
     found.sort_unstable();
-    Ok(found.into_iter().take(ROUND_MAX).map(|it| it.3).collect())
+    Ok(found.into_iter().take(PASS_MAX).map(|it| it.3).collect())
 }
 
 fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {
@@ -258,7 +252,7 @@ mod tests {
         let due_after = |state: &TestState, minutes: u64, hash| {
             let names = Names { hash, since: start };
             let now = start.plus(Duration::from_secs(minutes * 60));
-            let due = due(&state.kv, (ME, &[ME]), names, now).unwrap();
+            let due = due(&state.kv, ME, &[ME], names, now).unwrap();
             due.iter()
                 .map(Domain::to_string)
                 .collect::<Vec<_>>()
@@ -291,15 +285,14 @@ mod tests {
     fn a_node_checks_its_own_domains_first_and_those_of_a_silent_node_a_minute_later() {
         let mut state = TestState::at_level(level::NEWEST);
         (0..600).for_each(|number| state.add(&format!("d{number}.example")));
-        let (members, names) = (
-            [ME, NodeId(2)],
-            Names {
-                hash: 0,
-                since: state.now,
-            },
-        );
-        let due_at = |now| due(&state.kv, (ME, &members), names, now).unwrap();
-        let (own, all) = (due_at(state.now), due_at(state.now.plus(RANK_DELAY)));
+        let members = [ME, NodeId(2)];
+        let names = Names {
+            hash: 0,
+            since: state.now,
+        };
+        let due_at = |now| due(&state.kv, ME, &members, names, now).unwrap();
+        let own = due_at(state.now);
+        let all = due_at(state.now.plus(RANK_DELAY));
         assert!((200..400).contains(&own.len()));
         assert!(all.len() == 600 && all.starts_with(&own));
     }

@@ -6,7 +6,7 @@ use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{self as wire, CheckReply, CheckRequest};
 use holdfast_context::Cluster;
 use holdfast_ledger::Primary;
-use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::checkup::{About, Finding, Weight};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_transport::primary::hosts;
 use tokio::time::timeout;
@@ -19,7 +19,7 @@ const LOOK_TIME_MAX: Duration = Duration::from_secs(40);
 /// How long the DNS may take to say where a new primary is.
 const LOOP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// What another node finds.
+/// Asks another node for its findings about a domain.
 pub(super) struct Check;
 
 impl PeerRequest for Check {
@@ -33,7 +33,6 @@ impl PeerRequest for Check {
     }
 }
 
-/// Answers the other nodes with the findings of this node.
 pub(super) fn answer_others(cluster: &Cluster) {
     cluster.answer::<Check, _>(|cluster, _: NodeId, asked| async move {
         let domain = Domain::from_stored(&asked.domain).map_err(|error| error.to_string())?;
@@ -92,6 +91,11 @@ pub(super) async fn check_everywhere(
 
 fn to_wire(found: Result<Vec<Finding>, String>) -> CheckReply {
     let finding = |finding: Finding| wire::Finding {
+        about: Some(match finding.about {
+            About::Zone => 0,
+            About::Primary => 1,
+            About::Node => 2,
+        }),
         weight: match finding.weight {
             Weight::Fault => 0,
             Weight::Warning => 1,
@@ -117,6 +121,12 @@ fn from_wire(reply: CheckReply) -> Result<Vec<Finding>, String> {
         return Err(reply.error);
     }
     let finding = |finding: wire::Finding| Finding {
+        about: match finding.about {
+            None => holdfast_mail::released::finding_about(&finding.what),
+            Some(1) => About::Primary,
+            Some(2) => About::Node,
+            Some(_) => About::Zone,
+        },
         weight: match finding.weight {
             0 => Weight::Fault,
             1 => Weight::Warning,

@@ -44,9 +44,10 @@ fn own_chain(cluster: &Cluster) -> Vec<Bytes> {
         .collect()
 }
 
-/// Adds to the evidence which MX hosts such senders skip.
+/// Adds to the evidence the MX hosts whose certificates fail MTA-STS or DANE, or could not be fetched.
 pub(super) async fn check(cluster: &Cluster, resolver: &Resolver, evidence: &mut Evidence) {
-    let (mut found, mut unverified) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut unverified = Vec::new();
     for (host, node) in evidence.named_nodes() {
         let mut rules = Vec::new();
         if matches!(&evidence.mta_sts, Sts::Policy(it) if it.mode == Mode::Enforce && it.names(host))

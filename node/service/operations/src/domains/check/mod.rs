@@ -12,7 +12,7 @@ use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
 use holdfast_mail::Domain;
-use holdfast_mail::checkup::{Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
+use holdfast_mail::checkup::{About, Evidence, Finding, Host, Mail, hosts_wanted, judge};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
 use holdfast_transport::primary::dial::literal;
 use holdfast_transport::primary::reversed::ReversedConnections;
@@ -44,7 +44,7 @@ pub(crate) async fn zone_evidence(
     let record = record.ok_or("the domain is not configured here yet")?;
     let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
     let members = cluster.members();
-    // Names are compared with those in the DNS.
+    // The DNS answers with A-labels, so the nodes' names are compared in that form.
     let ours: Vec<String> = members
         .iter()
         .map(|member| ascii(&member.smtp_name))
@@ -58,7 +58,7 @@ pub(crate) async fn zone_evidence(
     let me = ascii(&cluster.me().smtp_name);
     let primary = (!route.by_mx).then(|| ascii(&record.primary.host));
     let named = primary.iter().filter(|host| literal(host).is_none());
-    // A name of the customer may lead to a node.
+    // Every MX host is resolved, because a customer's own host name may point to a node.
     let mut names: BTreeSet<String> = ours.iter().chain(named).cloned().collect();
     names.insert(me.clone());
     if let Mail::Exchangers(list) = &mail {
@@ -93,7 +93,7 @@ pub(crate) async fn zone_evidence(
     Ok(evidence)
 }
 
-/// What this node finds.
+/// Checks the domain's DNS and its primary from this node.
 ///
 /// # Errors
 /// The domain's record cannot be read, or there is none.
@@ -135,18 +135,17 @@ pub async fn findings(
     let mut found = judge(&evidence);
     found.extend(client_unknown);
     if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
-        found.push(Finding {
-            weight: Weight::Warning,
-            what: "our nodes are first, but defer senders while the primary is up: all mail comes late".to_owned(),
-            fix: format!("`domain set {domain} --while-up relay`"),
-        });
+        found.push(Finding::warning(
+            "our nodes are first, but defer senders while the primary is up: all mail comes late"
+                .to_owned(),
+            format!("`domain set {domain} --while-up relay`"),
+        ));
     }
     if policy.first_mx && route.by_mx {
-        found.push(Finding {
-            weight: Weight::Warning,
-            what: "--first-mx has no effect, because the MX records name the primary".to_owned(),
-            fix: format!("`domain set {domain} --primary HOST`"),
-        });
+        found.push(Finding::warning(
+            "--first-mx has no effect, because the MX records name the primary".to_owned(),
+            format!("`domain set {domain} --primary HOST`"),
+        ));
     }
     found.sort();
     Ok(found)
@@ -157,17 +156,18 @@ pub async fn in_service(cluster: &Cluster) -> Vec<Member> {
     cluster.note_reports(&cluster.reports().await)
 }
 
-/// Mail is delivered all the same, but the primary checks the cluster's address instead of the sender's.
+/// The warning for a primary that refuses XCLIENT or PROXY. Mail is still delivered, but the primary sees the node's
+/// address instead of the sender's.
 fn client_unknown(domain: &Domain, wanted: ClientInfo, why: &str) -> Finding {
     let needed = match wanted {
         ClientInfo::Proxy => "give the domain a primary with a port for the PROXY protocol",
         _ => "allow our nodes to use XCLIENT there (Postfix: smtpd_authorized_xclient_hosts)",
     };
-    Finding {
-        weight: Weight::Warning,
-        what: format!("the primary does not learn which client sent a message: {why}"),
-        fix: format!("{needed}, or turn it off: `domain route {domain} --tell-client none`"),
-    }
+    Finding::warning(
+        format!("the primary does not learn which client sent a message: {why}"),
+        format!("{needed}, or turn it off: `domain route {domain} --tell-client none`"),
+    )
+    .about(About::Primary)
 }
 
 async fn host(resolver: &Resolver, name: &str) -> Host {

@@ -16,7 +16,7 @@ use tokio::time::timeout;
 use crate::acme::TlsaRecords;
 use crate::watch::zones;
 
-/// How long the lines for a zone wait for its present records.
+/// How long [`advice`] waits for the domain's present MX records.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The findings of all nodes, the worst first, each with the names of the nodes.
@@ -28,16 +28,17 @@ pub struct Found {
 
 /// What a domain's zone should say.
 pub struct Advice {
-    /// The records that it needs.
     pub records: Vec<Record>,
-    /// Its MX records that must go.
+    /// The MX records that the customer must remove.
     pub in_the_way: Vec<Exchanger>,
-    /// Whether its present records could be read.
+    /// Whether the present MX records could be read.
     pub is_read: bool,
-    /// The nodes are its first mail exchangers.
+    /// Whether the nodes are the domain's first mail exchangers.
     pub is_first: bool,
-    /// All of that as the lines of a zone file, with optional records in comments.
+    /// The advice as the lines of a zone file, with optional records in comments.
     pub text: String,
+    /// The same for readers who have no command line.
+    pub text_without_commands: String,
 }
 
 /// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
@@ -62,7 +63,9 @@ pub async fn advice(
     let is_among = |names: &[String], mx: &Exchanger| {
         (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&mx.host))
     };
-    let (mut named, mut in_the_way, mut others) = (Vec::new(), Vec::new(), Vec::new());
+    let mut named = Vec::new();
+    let mut in_the_way = Vec::new();
+    let mut others = Vec::new();
     for mx in now.iter().flatten().cloned() {
         if is_among(&senders, &mx) {
             named.push(mx);
@@ -101,17 +104,19 @@ pub async fn advice(
         None => "; the zone cannot be read now: compare the numbers with those of its MX records\n"
             .to_owned(),
     };
-    // The last line of the zone says that these stand in the nodes' own zones.
+    // The TLSA records follow the last line of `Zone::lines`, which says that they belong in the nodes' zones.
     let tlsa = TlsaRecords::of(&view, &ours)?;
     let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
     let tlsa = tlsa.now.iter().chain(&next);
     let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
+    let text = |names_commands| format!("{notes}{}{tlsa}", zone.lines(names_commands));
     Ok(Advice {
         records: zone.records(),
         in_the_way,
         is_read: now.is_some(),
         is_first: primary.is_none(),
-        text: notes + &zone.lines() + &tlsa,
+        text: text(true),
+        text_without_commands: text(false),
     })
 }
 
@@ -127,8 +132,9 @@ async fn present_records(cluster: &Cluster, domain: &Domain) -> Option<Vec<Excha
     }
 }
 
-/// `count` of the nodes' names: those that the zone has `named`, then some from as many regions as there are. Each domain
-/// has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice for few domains.
+/// Chooses `count` nodes for the MX records: first those that are `named` already, then others from as many regions as
+/// possible. Each domain has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice
+/// for few domains.
 fn spread(
     domain: &Domain,
     mut members: Vec<Member>,

@@ -1,6 +1,7 @@
-//! A customer leaves (`ledger/src/customers/cancellation/apply.rs`). The leader takes each step when it is due.
+//! Cancels a domain (`ledger/src/customers/cancellation/apply.rs`). The leader takes each step when it is due.
 //!
-//! No person looks at the mail. So only commands that check their own conditions end it, never a person's Dispose.
+//! A timer takes these steps, and no person reviews the mail. So the steps use only commands whose conditions the
+//! ledger checks, and never discard open mail with `Dispose`.
 
 use std::time::Duration;
 
@@ -16,28 +17,25 @@ use crate::audit::{commit, deadline};
 use crate::domains::names;
 use crate::{Error, Person};
 
-/// Who ends a cancellation, in the audit. No account has such a name.
+/// The name of this service in the audit. No account can have such a name.
 const ENDER: &str = "end of cancellation";
 
-const ROUND_DELAY: Duration = Duration::from_secs(5);
+const PASS_DELAY: Duration = Duration::from_secs(5);
 
-/// Hosts below a domain have queues of their own. So many are looked for among the domains with mail.
+/// Hosts below a domain have queues of their own. The search for them reads at most this many queues.
 const SEARCHED_MAX: usize = 100_000;
 
 pub async fn begin(cluster: &Cluster, person: &Person, name: &str) -> Result<(), Error> {
     let domain = names::parse(cluster, name)?;
-    person
-        .propose(cluster, Command::CancelDomain { domain })
-        .await
-        .map(drop)
+    let command = Command::CancelDomain { domain };
+    person.execute(cluster, command).await
 }
 
-/// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let ending = async {
-        let mut rounds = Ticker::of("cancellations");
+        let mut ticker = Ticker::of("cancellations");
         loop {
-            rounds.after(sleep(ROUND_DELAY)).await;
+            ticker.after(sleep(PASS_DELAY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
@@ -62,7 +60,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
     stop.run_until_cancelled(ending).await;
 }
 
-/// The domains whose time is over.
+/// The domains whose period of cancellation or retirement is over.
 #[derive(Default)]
 struct Due {
     cancelled: Vec<Domain>,
@@ -86,7 +84,7 @@ impl Due {
     }
 }
 
-/// Takes the next step.
+/// Expires the mail on hold of a cancelled domain. If no mail is open, ends the cancellation.
 async fn end(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
     let person = Person::service(ENDER, cluster);
     let has_open_mail = query::charged(&cluster.view(), domain)?.messages > 0;
@@ -109,10 +107,8 @@ async fn end(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
         return Ok(());
     }
     let domain = domain.clone();
-    person
-        .propose(cluster, Command::EndCancellation { domain })
-        .await
-        .map(drop)
+    let command = Command::EndCancellation { domain };
+    person.execute(cluster, command).await
 }
 
 /// The commands for the mail on hold of a domain and its hosts. Damaged mail waits for a person, and all other mail

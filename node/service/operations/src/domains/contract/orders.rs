@@ -12,10 +12,7 @@ use crate::domains::recipient_source::change::NewSource;
 use crate::domains::recipients::Mode;
 use crate::{Error, Fix, Person};
 
-/// In the answer to an operator who adds the name of an order. The domain does not exist then.
-pub const NOT_PROVEN: &str = "the order is not proven";
-
-/// A repeated order changes nothing.
+/// Orders a domain. Repeating an order changes nothing.
 pub async fn place(
     cluster: &Cluster,
     person: &Person,
@@ -37,22 +34,16 @@ pub async fn place(
     terms.change_policy(&wanted.policy);
     let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
     let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
-        let code = proof::new_code();
-        return person
-            .propose(
-                cluster,
-                Command::PlaceOrder {
-                    domain,
-                    reference,
-                    code,
-                    terms,
-                    source,
-                },
-            )
-            .await
-            .map(drop);
+        let command = Command::PlaceOrder {
+            domain,
+            reference,
+            code: proof::new_code(),
+            terms,
+            source,
+        };
+        return person.execute(cluster, command).await;
     };
-    // Anybody can order any name. Whoever has its DNS takes it from an order that is not proven.
+    // Any customer can order any name. So the one who controls its DNS can take it from an unproven order.
     let code = proof::claim(cluster, &domain, &reference);
     let record = proof::record_of(&domain, &code);
     if proof::look_up(cluster, &record).await.is_err() {
@@ -61,7 +52,7 @@ pub async fn place(
         );
         return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
     }
-    retired::make_way(cluster, person, &domain).await?;
+    retired::purge_before_reuse(cluster, person, &domain).await?;
     for command in [
         Command::EndOrder {
             domain: domain.clone(),
@@ -102,10 +93,8 @@ pub async fn set_reference(
 ) -> Result<(), Error> {
     check_reference(&new)?;
     let domain = parse(cluster, name)?;
-    person
-        .propose(cluster, Command::SetReference { domain, old, new })
-        .await
-        .map(drop)
+    let command = Command::SetReference { domain, old, new };
+    person.execute(cluster, command).await
 }
 
 /// Does to an order what [`set`](crate::domains::change::set) does to a domain.
@@ -116,11 +105,12 @@ pub(crate) async fn change(
     change: Change,
 ) -> Result<Order, Error> {
     if !change.must_exist {
-        let (name, reference) = (order.name, order.reference);
+        let name = order.name;
+        let reference = order.reference;
         let why = format!(
-            "a billing system has ordered {name} as {reference:?}, and {NOT_PROVEN}; nothing was changed"
+            "a billing system has ordered {name} as {reference:?}, and the order is not proven"
         );
-        return Err(Error::exists(why).with(Fix::CancelOrder(name)));
+        return Err(Error::exists(why).unchanged().with(Fix::CancelOrder(name)));
     }
     let terms = &mut order.terms;
     if !change.primary.is_empty() {
@@ -136,17 +126,12 @@ pub(crate) async fn change(
         terms.follow_plan(query::plan(&cluster.view(), &terms.plan)?.as_ref());
     }
     if !change.dry_run {
-        let (domain, code, terms) = (order.name.clone(), order.code.clone(), terms.clone());
-        person
-            .propose(
-                cluster,
-                Command::ChangeOrder {
-                    domain,
-                    code,
-                    terms,
-                },
-            )
-            .await?;
+        let command = Command::ChangeOrder {
+            domain: order.name.clone(),
+            code: order.code.clone(),
+            terms: terms.clone(),
+        };
+        person.execute(cluster, command).await?;
     }
     Ok(order)
 }
@@ -163,11 +148,9 @@ pub async fn prove(
     };
     if !is_trusted && let Err(why) = proof::check(cluster, &order).await {
         let fix = format!("add this line to the zone: {}", proof::record(&order));
-        return Err(Error {
-            why,
-            ..Refusal::NotProven.into()
-        }
-        .with(Fix::Anywhere(fix)));
+        return Err(Error::from(Refusal::NotProven)
+            .reworded(why)
+            .with(Fix::Anywhere(fix)));
     }
     proof::accept(cluster, person, &order).await
 }

@@ -23,7 +23,8 @@ pub(crate) fn new_code() -> String {
     random.iter().map(|octet| format!("{octet:02x}")).collect()
 }
 
-/// The code with which an order takes a name from another one. Only who has the DNS can publish it, so it is no secret.
+/// The code with which an order takes a name from another one. Only the owner of the zone can publish the code, so it
+/// need not be secret.
 pub fn claim(cluster: &Cluster, domain: &Domain, reference: &str) -> String {
     let whose = format!("{} {reference}", domain.own_name());
     format!(
@@ -43,14 +44,14 @@ pub fn record_of(domain: &Domain, code: &str) -> TxtRecord {
     }
 }
 
-/// The order is proven, and becomes a domain.
+/// Turns a proven order into a domain.
 pub async fn accept(cluster: &Cluster, person: &Person, order: &Order) -> Result<(), Error> {
-    retired::make_way(cluster, person, &order.name).await?;
+    retired::purge_before_reuse(cluster, person, &order.name).await?;
     let command = Command::ProveOrder {
         domain: order.name.clone(),
         code: order.code.clone(),
     };
-    person.propose(cluster, command).await.map(drop)
+    person.execute(cluster, command).await
 }
 
 /// Asks the DNS. The error says what is missing.
@@ -62,15 +63,10 @@ pub(crate) async fn look_up(
     cluster: &Cluster,
     TxtRecord { name, text }: &TxtRecord,
 ) -> Result<(), String> {
+    // Some DNS control panels store the quotes as part of the text.
+    let is_proof = |it: &String| it.trim_matches([' ', '"']).eq_ignore_ascii_case(text);
     match timeout(CHECK_TIME_MAX, cluster.resolver().texts(name)).await {
-        // Some panels store the quotes.
-        Ok(Ok(found))
-            if found
-                .iter()
-                .any(|it| it.trim_matches([' ', '"']).eq_ignore_ascii_case(text)) =>
-        {
-            Ok(())
-        }
+        Ok(Ok(found)) if found.iter().any(is_proof) => Ok(()),
         Ok(Ok(found)) if found.is_empty() => Err(format!("{name} has no TXT record")),
         Ok(Ok(_)) => Err(format!("no TXT record of {name} says {text}")),
         Ok(Err(error)) => Err(format!("the DNS does not answer about {name}: {error}")),
@@ -107,7 +103,7 @@ impl Awaited for Order {
                     domain: self.name.clone(),
                     code: self.code,
                 };
-                checker.propose(cluster, command).await.map(drop)
+                checker.execute(cluster, command).await
             }
             Err(_) => return,
         };

@@ -14,12 +14,12 @@ use crate::{Error, Fix, Person};
 
 /// Finished messages that are purged at once, in several commands. No more than these are left to `RemoveDomain`, which
 /// deletes them in one entry.
-const ROUND: usize = 4 * DISPOSE_MAX;
+const BATCH: usize = 4 * DISPOSE_MAX;
 
 /// How long one call purges. The command line waits 30 seconds for an answer.
 const PURGE_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Returns the number of finished messages that go with it.
+/// Removes a domain or an order. Returns the number of finished messages that are deleted with it.
 pub async fn remove(
     cluster: &Cluster,
     person: &Person,
@@ -27,12 +27,11 @@ pub async fn remove(
     dry_run: bool,
 ) -> Result<u64, Error> {
     let domain = names::parse(cluster, name)?;
-    // Mail to the name of an order is that of other customers.
+    // An order has no mail. Mail that is queued for its name was sent there by other customers.
     if query::order(&cluster.view(), &domain)?.is_some() {
         if !dry_run {
-            person
-                .propose(cluster, Command::RemoveDomain { domain })
-                .await?;
+            let command = Command::RemoveDomain { domain };
+            person.execute(cluster, command).await?;
         }
         return Ok(0);
     }
@@ -41,9 +40,8 @@ pub async fn remove(
         is_removable(cluster, &domain)?;
     } else {
         purge(cluster, person, &domain).await?;
-        person
-            .propose(cluster, Command::RemoveDomain { domain })
-            .await?;
+        let command = Command::RemoveDomain { domain };
+        person.execute(cluster, command).await?;
     }
     Ok(counts.delivered + counts.bounced + counts.dropped + counts.discarded)
 }
@@ -77,8 +75,8 @@ pub(crate) async fn purge(
     let began = Instant::now();
     let mut after = None;
     loop {
-        let oldest = query::finished(&cluster.view(), domain, after, ROUND + 1)?;
-        if oldest.len() <= ROUND {
+        let oldest = query::finished(&cluster.view(), domain, after, BATCH + 1)?;
+        if oldest.len() <= BATCH {
             return Ok(());
         }
         is_removable(cluster, domain)?;
@@ -89,7 +87,7 @@ pub(crate) async fn purge(
         } else {
             may_go_on(began)?;
         }
-        let oldest = &oldest[..ROUND];
+        let oldest = &oldest[..BATCH];
         let until = deadline();
         let piece = |mail: &[Finished]| {
             let command = Command::Dispose {

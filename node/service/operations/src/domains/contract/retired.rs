@@ -1,7 +1,7 @@
 //! What an operator can do with a retired domain (`ledger/src/customers/cancellation/retirement.rs`).
 //!
-//! For a billing system the domain is gone. So the HTTP API calls nothing here, and its late `DELETE` or `resume` changes
-//! nothing.
+//! A retired domain is one whose cancellation has ended, and whose undelivered mail is still kept. For a billing system
+//! the domain is gone. So the HTTP API calls nothing here, and its late `DELETE` or `resume` changes nothing.
 
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, Retired};
@@ -15,10 +15,8 @@ use crate::domains::{change, names};
 use crate::{Error, Fix, Person};
 
 pub fn find(cluster: &Cluster, name: &str) -> Result<Option<Retired>, Error> {
-    Ok(query::retired(
-        &cluster.view(),
-        &names::parse(cluster, name)?,
-    )?)
+    let domain = names::parse(cluster, name)?;
+    Ok(query::retired(&cluster.view(), &domain)?)
 }
 
 /// Says more than "no such domain", if the domain is retired.
@@ -33,7 +31,7 @@ pub fn explain(cluster: &Cluster, name: &str, error: Error) -> Error {
                 "see that mail: `holdfast mail list --domain {name} --finished`. Bring the domain back: `holdfast domain \
                  resume {name}`. Purge it: `holdfast domain remove {name}`"
             );
-            Error { why, ..error }.with(Fix::Operator(fix))
+            error.reworded(why).operator_fix(fix)
         }
         _ => error,
     }
@@ -52,16 +50,17 @@ pub async fn revive_or_resume(cluster: &Cluster, person: &Person, name: &str) ->
         .await;
     revived.map(drop).map_err(|error| match error.reason {
         Some(Refusal::NotProven) => {
-            let why =
-                format!("{name} was ordered again after its cancellation; nothing was changed");
-            Error::conflict(why).with(Fix::CancelOrder(retired.name))
+            let why = format!("{name} was ordered again after its cancellation");
+            Error::conflict(why)
+                .unchanged()
+                .with(Fix::CancelOrder(retired.name))
         }
         Some(Refusal::UnknownPlan) => {
             let plan = retired.plan;
-            let why = format!("the plan {plan} of {name} was removed; nothing was changed");
-            Error::conflict(why).with(Fix::Operator(format!(
-                "add it again: holdfast plan add {plan}"
-            )))
+            let why = format!("the plan {plan} of {name} was removed");
+            Error::conflict(why)
+                .unchanged()
+                .operator_fix(format!("add it again: holdfast plan add {plan}"))
         }
         _ => error,
     })
@@ -96,12 +95,12 @@ pub(crate) fn refuse_import(cluster: &Cluster, name: &Domain) -> Result<(), Erro
     let fix = format!(
         "leave it out. Or bring it back: `holdfast domain resume {name}`. Or purge it: `holdfast domain remove {name}`"
     );
-    Err(Error::exists(why).with(Fix::Operator(fix)))
+    Err(Error::exists(why).operator_fix(fix))
 }
 
-/// The name is about to get a new record. That purges a retired domain in one entry, which all other mail waits for. So
-/// one with much mail is purged here, in parts.
-pub(crate) async fn make_way(
+/// Prepares for adding a domain with this name. Adding it purges a retired domain of the same name in one log entry,
+/// which all other mail waits for. So a retired domain with much mail is purged here first, in parts.
+pub(crate) async fn purge_before_reuse(
     cluster: &Cluster,
     person: &Person,
     domain: &Domain,
@@ -115,7 +114,7 @@ pub(crate) async fn make_way(
     Ok(())
 }
 
-/// Only the first part is in the audit.
+/// Purges in several commands, of which only the first is in the audit.
 async fn purge(cluster: &Cluster, person: &Person, domain: Domain) -> Result<(), Error> {
     let began = Instant::now();
     let part = Command::PurgeRetired { domain };

@@ -16,19 +16,16 @@ use super::recipients::loss_sentence;
 use super::state::Audience;
 use super::state::quota::is_full;
 
-/// In the place of a primary: mail goes to the hosts that the domain's MX records name before the nodes.
+/// The word that people type instead of a primary. Mail then goes to the hosts that the domain's MX records name before
+/// the nodes.
 pub const BY_MX: &str = "mx";
 
 /// Messages whose last reply is read to find out what the primary demands.
 const DEMANDS_AMONG: usize = 64;
 
-/// Refused messages that are counted.
+/// The count of refused messages stops here.
 pub const REFUSED_MAX: usize = 10_000;
 
-/// What becomes of a message for the domain.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn sentences(
     view: &dyn KvRead,
     record: &DomainRecord,
@@ -62,16 +59,14 @@ pub fn sentences(
     });
     says.extend(hosts);
     says.extend(demand(view, domain)?.map(|(demand, reply)| {
-        let (meaning, fix) = (demand.meaning(), demand.fix());
+        let meaning = demand.meaning();
+        let fix = demand.fix();
         format!("Mail is queued because the primary {meaning}. To have it delivered, {fix}. The primary's reply: {reply}")
     }));
     Ok(says)
 }
 
 /// What the primary demands of the nodes before it takes queued mail, and its reply. The oldest mail counts first.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
     let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
     let has_login = query::route(view, domain)?.login.is_some();
@@ -147,9 +142,6 @@ fn hosts(
 }
 
 /// Where the domain's mail goes, in words.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn destination(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
     Ok(if query::route(view, &record.name)?.by_mx {
         "the hosts that its MX records name before the nodes".to_owned()
@@ -159,9 +151,6 @@ pub fn destination(view: &dyn KvRead, record: &DomainRecord) -> Result<String, K
 }
 
 /// The domain's primary as operators type it: `mx`, or `host:port`.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn primary_of(view: &dyn KvRead, record: &DomainRecord) -> Result<String, KvError> {
     Ok(if query::route(view, &record.name)?.by_mx {
         BY_MX.to_owned()
@@ -180,13 +169,12 @@ pub fn primary_text(primary: &Primary) -> String {
     }
 }
 
-/// Everything that a domain's mail depends on.
 struct Facts<'a> {
     audience: Audience,
     domain: &'a Domain,
     primary: &'a str,
     policy: &'a Policy,
-    /// The settings of the domain itself. They go before the plan's.
+    /// The domain's own settings, which override those of the plan.
     own: &'a PolicyChange,
     /// The plan, with its extra steps.
     plan: Option<&'a (String, u32)>,
@@ -195,7 +183,6 @@ struct Facts<'a> {
     stored: Counts,
     /// Names that the list has lost, and that are still accepted.
     lost: u64,
-    /// The cluster's feature level.
     level: u32,
     refused: usize,
     pickup_acl: &'a PickupAcl,
@@ -244,7 +231,7 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     says.extend([primary(facts), recipients(facts)]);
     says.extend((facts.lost > 0).then(|| loss_sentence(facts.lost)));
     says.extend([
-        hold(facts),
+        lifetime(facts),
         kept(facts),
         refusal(facts),
         delay(facts),
@@ -257,7 +244,7 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
     says
 }
 
-/// Operators get the exact number.
+/// Formats a size: exactly for operators, rounded for customers.
 fn size(bytes: u64, audience: Audience) -> String {
     match audience {
         Audience::Operator => format!("{bytes} bytes"),
@@ -347,7 +334,7 @@ fn arrival(facts: &Facts<'_>) -> String {
         domain.to_string()
     };
     let reach = facts.reach;
-    if reach.is_some_and(|reach| health::puts_off(policy, reach, facts.clock)) {
+    if reach.is_some_and(|reach| health::defers_senders(policy, reach, facts.clock)) {
         return format!(
             "A message for {to} gets 451 now, because the primary is up and the sender can reach it; {room}."
         );
@@ -422,7 +409,7 @@ fn primary(facts: &Facts<'_>) -> String {
         }) => format!(
             "The primary has been down for {} ({})",
             span(clock.since(*since)),
-            why.trim_end_matches("; mail is kept")
+            holdfast_mail::released::down_reason(why).cause
         ),
     };
     let then = match policy.while_up {
@@ -463,11 +450,11 @@ fn recipients(facts: &Facts<'_>) -> String {
     .to_owned()
 }
 
-fn hold(facts: &Facts<'_>) -> String {
+fn lifetime(facts: &Facts<'_>) -> String {
     match facts.policy.hold {
-        Some(hold) => format!(
+        Some(lifetime) => format!(
             "Mail that cannot be delivered is tried again for {} after it arrived. Then it expires, and {}.",
-            span(hold),
+            span(lifetime),
             bounces(facts)
         ),
         None => "Mail that cannot be delivered is tried again without end.".to_owned(),

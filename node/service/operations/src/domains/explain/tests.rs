@@ -4,7 +4,8 @@ use super::*;
 
 #[test]
 fn a_new_domain_is_told_of_in_words() {
-    let (domain, policy) = (Domain::parse("a.example").unwrap(), Policy::default());
+    let domain = Domain::parse("a.example").unwrap();
+    let policy = Policy::default();
     let facts = Facts {
         audience: Audience::Operator,
         domain: &domain,

@@ -1,24 +1,24 @@
-//! The state as it would be after some commands. The ledger's own rules make it, and nothing is proposed.
+//! The state as it would be after some commands. The ledger applies them to an overlay, and nothing is proposed.
 
 use std::collections::BTreeMap;
 
 use holdfast_ledger::{Command, Kv, KvError, KvRead, Logged, Row, apply};
 use holdfast_mail::Timestamp;
 
-pub(crate) struct Trial<'a> {
+pub(crate) struct DryRun<'a> {
     view: &'a dyn KvRead,
     /// `None`: the row is deleted.
     written: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> DryRun<'a> {
     /// A command that the ledger refuses changes nothing.
     pub(crate) fn of(
         view: &'a dyn KvRead,
         commands: &[Command],
         at: Timestamp,
     ) -> Result<Self, KvError> {
-        let mut trial = Self {
+        let mut dry_run = Self {
             view,
             written: BTreeMap::new(),
         };
@@ -28,13 +28,13 @@ impl<'a> Trial<'a> {
                 position,
                 at,
             };
-            apply(&mut trial, when, command, &mut Vec::new())?;
+            apply(&mut dry_run, when, command, &mut Vec::new())?;
         }
-        Ok(trial)
+        Ok(dry_run)
     }
 }
 
-impl KvRead for Trial<'_> {
+impl KvRead for DryRun<'_> {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         match self.written.get(key) {
             Some(value) => Ok(value.clone()),
@@ -58,7 +58,7 @@ impl KvRead for Trial<'_> {
     }
 }
 
-impl Kv for Trial<'_> {
+impl Kv for DryRun<'_> {
     fn put(&mut self, key: &[u8], value: &[u8]) {
         self.written.insert(key.to_vec(), Some(value.to_vec()));
     }
@@ -81,8 +81,8 @@ mod tests {
             state.put(key.as_bytes(), b"old");
         }
         let mut changed = state.clone();
-        let mut trial = Trial::of(&state, &[], Timestamp(0)).unwrap();
-        for kv in [&mut trial as &mut dyn Kv, &mut changed] {
+        let mut dry_run = DryRun::of(&state, &[], Timestamp(0)).unwrap();
+        for kv in [&mut dry_run as &mut dyn Kv, &mut changed] {
             kv.delete(b"b1");
             kv.delete(b"b2");
             for key in ["b3", "b4", "b6", "c0"] {
@@ -90,10 +90,10 @@ mod tests {
             }
         }
         for from in ["", "b1", "b3", "b4", "b7"] {
-            assert_eq!(trial.get(from.as_bytes()), changed.get(from.as_bytes()));
+            assert_eq!(dry_run.get(from.as_bytes()), changed.get(from.as_bytes()));
             for limit in [0, 1, 2, 3, usize::MAX] {
                 let scan = |kv: &dyn KvRead| kv.scan(b"b", from.as_bytes(), limit);
-                assert_eq!(scan(&trial), scan(&changed), "{from} {limit}");
+                assert_eq!(scan(&dry_run), scan(&changed), "{from} {limit}");
             }
         }
     }

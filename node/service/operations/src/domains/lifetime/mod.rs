@@ -1,7 +1,8 @@
 //! What a shorter queue lifetime does to the mail that is queued already, in numbers and in words.
 //!
-//! The ledger gives the grace (`ledger/src/mail/grace/mod.rs`). Each door asks [`foresee`] before it proposes a change, so that
-//! a change and its dry run say the same, and so that no mail ends by a slip where the ledger gives no grace yet.
+//! For a day after such a change, the *grace*, the ledger keeps the mail that would expire. Each change is run through
+//! [`foresee`] before it is proposed. So a change and its dry run say the same, and a mistaken change cannot end mail
+//! in the cases that have no grace.
 
 pub(crate) mod dry_run;
 
@@ -14,16 +15,12 @@ use holdfast_ledger::{Command, GRACE_TIME, KvError, KvRead, Policy, level};
 use holdfast_mail::readable::{count, span};
 use holdfast_mail::{Domain, Timestamp};
 
-use crate::{Error, Fix, Person};
-use dry_run::Trial;
-
-/// Rows that are read at once.
-const PAGE: usize = 1_024;
+use dry_run::DryRun;
 
 /// Whose queue lifetime changes.
 #[derive(Clone, Debug)]
 pub enum Scope {
-    /// With its hosts.
+    /// A domain and the hosts below it.
     Domain(Domain),
     /// The domains that have their lifetime from this plan.
     Plan(String),
@@ -39,7 +36,7 @@ pub struct Shortened {
     /// The messages that the change makes expire within a day, because no grace keeps them.
     pub ending: u64,
     pub lifetime: Duration,
-    /// The lifetime before. `None`: no end.
+    /// The lifetime before the change. `None`: unlimited.
     pub before: Option<Duration>,
     /// When the first message expires. `None`: at once.
     pub first: Option<Timestamp>,
@@ -49,9 +46,6 @@ pub struct Shortened {
 }
 
 /// What the commands would do to the lifetime of queued mail. It includes a grace that is running already.
-///
-/// # Errors
-/// The state cannot be read.
 pub async fn foresee(
     cluster: &Cluster,
     scope: Scope,
@@ -67,20 +61,8 @@ pub async fn foresee(
     cluster.read_long(read).await
 }
 
-/// The command that ends a grace now. `None`: the cluster gives no grace yet.
-#[must_use]
-pub fn end_grace(cluster: &Cluster, scope: &Scope) -> Option<Command> {
-    (cluster.level() >= level::GRACE).then(|| match scope.clone() {
-        Scope::Domain(domain) => Command::EndGrace { domain },
-        Scope::Plan(name) => Command::EndPlanGrace { name },
-    })
-}
-
 impl Shortened {
     /// The mail of a domain whose grace is running.
-    ///
-    /// # Errors
-    /// The state cannot be read.
     pub fn running(
         view: &dyn KvRead,
         domain: &Domain,
@@ -99,7 +81,7 @@ impl Shortened {
         now: Timestamp,
     ) -> Result<Option<Self>, KvError> {
         let now = now.max(query::now(view)?);
-        let after = Trial::of(view, commands, now)?;
+        let after = DryRun::of(view, commands, now)?;
         let mut found = Self {
             before: Some(Duration::ZERO),
             first: Some(Timestamp(u64::MAX)),
@@ -111,7 +93,7 @@ impl Shortened {
         for (queue, owner) in queues(view, scope)? {
             let (old, new) = (query::policy(view, &queue)?, query::policy(&after, &queue)?);
             let counted = found.messages;
-            found.add(view, &queue, (&old, &new), now)?;
+            found.add(view, &queue, &old, &new, now)?;
             owners.extend((found.messages > counted).then_some(owner));
         }
         found.domains = owners.len() as u64;
@@ -124,7 +106,8 @@ impl Shortened {
         &mut self,
         view: &dyn KvRead,
         queue: &Domain,
-        (old, new): (&Policy, &Policy),
+        old: &Policy,
+        new: &Policy,
         now: Timestamp,
     ) -> Result<(), KvError> {
         let running = old.grace.filter(|grace| grace.until() > now);
@@ -141,7 +124,7 @@ impl Shortened {
             ..*new
         };
         waiting(view, queue, |row| {
-            // The id has the time at which the content began. So no envelope has to be read.
+            // A message's id contains the time at which its content began to arrive, so no envelope has to be read.
             let received_at = row.message.at();
             if received_at > since {
                 return;
@@ -159,7 +142,7 @@ impl Shortened {
         })
     }
 
-    /// For operators and customers, before and after the change.
+    /// Describes the effect for operators and customers. The sentences are true before and after the change.
     #[must_use]
     pub fn sentences(&self) -> Vec<String> {
         let of_domains = if self.is_of_plan {
@@ -260,60 +243,14 @@ fn waiting(
 ) -> Result<(), KvError> {
     let mut seen = BTreeSet::new();
     for read in [query::queued, query::refused_after] {
-        let mut after = None;
-        loop {
-            let page = read(view, queue, after, PAGE)?;
-            let unseen = page.iter().filter(|row| seen.insert(row.seq));
-            unseen.for_each(&mut visit);
-            after = page.get(PAGE - 1).map(|row| row.seq);
-            if after.is_none() {
-                break;
+        for row in query::in_order(None, |after, limit| read(view, queue, after, limit)) {
+            let row = row?;
+            if seen.insert(row.seq) {
+                visit(&row);
             }
         }
     }
     Ok(())
-}
-
-/// The way of every change of a domain or a plan, because each can shorten the lifetime of queued mail.
-pub struct Change {
-    pub scope: Scope,
-    /// The commands of each entry of the log.
-    pub entries: Vec<Vec<Command>>,
-    /// A shorter lifetime applies to queued mail without a grace.
-    pub expire_now: bool,
-    pub dry_run: bool,
-}
-
-impl Change {
-    /// Proposes the entries one after the other, and says what they do to queued mail.
-    pub async fn make(
-        mut self,
-        cluster: &Cluster,
-        person: &Person,
-    ) -> Result<Option<Shortened>, Error> {
-        // The ledger would refuse it too, but after the commands before it.
-        if self
-            .entries
-            .iter()
-            .flatten()
-            .any(|it| it.level() > cluster.level())
-        {
-            return Err(holdfast_ledger::Refusal::NotFinalized.into());
-        }
-        if self.expire_now {
-            self.entries
-                .extend(end_grace(cluster, &self.scope).map(|it| vec![it]));
-        }
-        let shortened = foresee(cluster, self.scope, self.entries.concat()).await?;
-        let refusal = shortened.as_ref().and_then(Shortened::refusal);
-        if let Some(why) = refusal.filter(|_| !self.expire_now) {
-            return Err(Error::conflict(why).with(Fix::ExpireNow));
-        }
-        for commands in self.entries.into_iter().filter(|_| !self.dry_run) {
-            person.propose_together(cluster, commands).await?;
-        }
-        Ok(shortened)
-    }
 }
 
 #[cfg(test)]

@@ -65,7 +65,7 @@ fn running(state: &TestState) -> Option<Shortened> {
 }
 
 /// What prepares the state, and a change from 30 days to 5.
-fn doors() -> [(Option<Command>, Command); 5] {
+fn shortenings() -> [(Option<Command>, Command); 5] {
     [
         (None, hold("a.example", 5 * DAY)),
         (None, subscribe("a.example", Some("cheap"), false)),
@@ -79,8 +79,8 @@ fn doors() -> [(Option<Command>, Command); 5] {
 }
 
 #[test]
-fn every_door_says_beforehand_what_the_ledger_then_does() {
-    for (first, change) in doors() {
+fn every_interface_says_beforehand_what_the_ledger_then_does() {
+    for (first, change) in shortenings() {
         let mut state = outage(level::GRACE);
         if let Some(first) = first {
             state.enter(first);
@@ -105,8 +105,8 @@ fn every_door_says_beforehand_what_the_ledger_then_does() {
 }
 
 #[test]
-fn before_the_upgrade_is_finalized_every_door_refuses_to_end_mail() {
-    for (first, change) in doors() {
+fn before_the_upgrade_is_finalized_every_interface_refuses_to_end_mail() {
+    for (first, change) in shortenings() {
         let mut state = outage(level::GRACE - 1);
         if let Some(first) = first {
             state.enter(first);
@@ -185,11 +185,13 @@ fn a_plan_counts_the_domains_that_have_its_lifetime_with_their_hosts() {
 #[test]
 fn a_long_queue_is_counted_whole() {
     let mut state = outage(level::GRACE);
-    for _ in 0..PAGE {
+    // More rows than one read returns.
+    const MESSAGES: usize = 1_024;
+    for _ in 0..MESSAGES {
         state.accept("a.example");
     }
     let found = of_a(&state, &[hold("a.example", HOUR)]).unwrap();
-    assert_eq!(found.in_grace, PAGE as u64 + 2);
+    assert_eq!(found.in_grace, MESSAGES as u64 + 2);
 }
 
 #[test]
@@ -208,7 +210,7 @@ fn a_host_that_becomes_a_domain_does_not_lose_its_mail_to_the_default_lifetime()
     let scope = Scope::Domain(domain("pc.a.example"));
     let found = Shortened::by(&state.kv, &scope, &add, state.now);
     let found = found.unwrap().unwrap();
-    // The door refuses what the ledger gives no grace.
+    // The operation refuses a change for which the ledger gives no grace.
     assert_eq!(found.in_grace + found.ending, 1);
     assert_eq!(found.refusal().is_some(), found.in_grace == 0);
 }

@@ -1,6 +1,6 @@
 //! The time and the memory of one fetch.
 //!
-//! A fetch may take half an hour, so many run at once. Only those that hold much memory take turns.
+//! A fetch may take half an hour, so many run at once. Only those that use much memory take turns.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use holdfast_recipient_files::paging::Gap;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
 
-/// For all servers of a source together.
+/// The time for all servers of a source together.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(30 * 60);
 
-/// For one page, or one message of a directory.
+/// The time for one page, or for one message of a directory.
 pub(super) const ANSWER_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// A fetch is large if it holds a longer answer, or more names or records.
+/// A fetch is large if it has a longer answer, or more names or records.
 const SMALL_OCTETS_MAX: usize = 256 << 10;
 const SMALL_ENTRIES_MAX: usize = 5_000;
 
@@ -47,17 +47,17 @@ impl Budget {
         }
     }
 
-    /// Waits until the fetch may hold so much of an answer.
-    pub(super) async fn hold_octets(&mut self, octets: usize) {
-        self.hold(octets > SMALL_OCTETS_MAX).await;
+    /// Waits until the fetch may buffer so much of an answer.
+    pub(super) async fn reserve_octets(&mut self, octets: usize) {
+        self.take_slot_if(octets > SMALL_OCTETS_MAX).await;
     }
 
     /// Waits until the fetch may go on with so many names or records.
-    pub(super) async fn hold_entries(&mut self, entries: usize) {
-        self.hold(entries > SMALL_ENTRIES_MAX).await;
+    pub(super) async fn reserve_entries(&mut self, entries: usize) {
+        self.take_slot_if(entries > SMALL_ENTRIES_MAX).await;
     }
 
-    async fn hold(&mut self, is_large: bool) {
+    async fn take_slot_if(&mut self, is_large: bool) {
         if is_large && self.slot.is_none() {
             self.slot = self.large_fetches.acquire().await.ok();
         }
@@ -77,11 +77,11 @@ mod tests {
             large_fetches: &ONE,
             ..Budget::new()
         });
-        large.hold_octets(8 << 20).await;
-        assert!(large.hold_entries(50_000).now_or_never().is_some());
-        assert!(other.hold_entries(4_000).now_or_never().is_some());
-        assert!(other.hold_entries(50_000).now_or_never().is_none());
+        large.reserve_octets(8 << 20).await;
+        assert!(large.reserve_entries(50_000).now_or_never().is_some());
+        assert!(other.reserve_entries(4_000).now_or_never().is_some());
+        assert!(other.reserve_entries(50_000).now_or_never().is_none());
         drop(large);
-        assert!(other.hold_entries(50_000).now_or_never().is_some());
+        assert!(other.reserve_entries(50_000).now_or_never().is_some());
     }
 }

@@ -19,7 +19,7 @@ use crate::{Error, Kind, Person};
 
 /// A source as it was typed.
 pub struct NewSource {
-    /// Without its key. An interval of zero means the default.
+    /// The field `key` is ignored here. An interval of zero means the default.
     pub source: Source,
     /// The fingerprint of the server's key, or nothing.
     pub key: String,
@@ -66,7 +66,7 @@ impl NewSource {
 
 /// What people may see of a source.
 pub struct Shown {
-    /// Without its secrets.
+    /// The source without its secret, its client certificate, and the path of an HTTPS URL.
     pub source: Source,
     pub has_client_certificate: bool,
     pub fetched_at: Option<Timestamp>,
@@ -76,11 +76,10 @@ pub struct Shown {
 
 impl Shown {
     pub fn of(source: &Source) -> Self {
-        let (url, secret) = (shown_url(source), String::new());
         Self {
             source: Source {
-                url,
-                secret,
+                url: shown_url(source),
+                secret: String::new(),
                 client_certificate: String::new(),
                 ..source.clone()
             },
@@ -101,9 +100,8 @@ pub async fn set(
     let domain = names::parse(cluster, name)?;
     let source = source.map(NewSource::checked).transpose()?;
     let has_source = source.is_some();
-    person
-        .propose(cluster, Command::SetSource { domain, source })
-        .await?;
+    let command = Command::SetSource { domain, source };
+    person.execute(cluster, command).await?;
     if has_source {
         let listed = Change {
             name: name.to_owned(),
@@ -128,8 +126,9 @@ pub async fn fetch(
     let record = query::source(&cluster.view(), &domain)?;
     let record =
         record.ok_or_else(|| Error::conflict(format!("{domain} has no source of recipients")))?;
-    let (cluster, person) = (cluster.clone(), person.clone());
-    // It goes on if the person does not wait.
+    let cluster = cluster.clone();
+    let person = person.clone();
+    // The fetch has its own task, so it continues if the person stops waiting.
     let fetching = tokio::spawn(async move {
         let mut budget = Budget::new();
         let fetched = super::fetch(&cluster, &record, &mut budget).await;
@@ -141,6 +140,10 @@ pub async fn fetch(
         .map_err(Error::broken)?
         .map_err(|error| match error.kind {
             Kind::Unavailable | Kind::InDoubt => error,
-            _ => Error::conflict(format!("{error}; the old list stays")),
+            _ => Error {
+                kind: Kind::NotFetched,
+                brief: Some(format!("{}; the old list stays", error.brief())),
+                ..Error::conflict(format!("{error}; the old list stays"))
+            },
         })
 }

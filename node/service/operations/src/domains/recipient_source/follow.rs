@@ -12,7 +12,7 @@ use url::form_urlencoded;
 use super::budget::Budget;
 use super::{ENTRIES_MAX, check_length};
 
-/// 100,000 people in pages of 50, with 2,500 octets about each.
+/// These limits allow 100,000 people in pages of 50, with 2,500 octets for each person.
 const PAGES_MAX: usize = 2_000;
 const ALL_PAGES_OCTETS_MAX: usize = 256 << 20;
 
@@ -26,7 +26,7 @@ pub(super) trait Server {
 }
 
 pub(super) struct Answer {
-    /// After redirects.
+    /// The URL that answered, after any redirects.
     pub(super) url: Uri,
     pub(super) octets: usize,
     pub(super) page: Page,
@@ -45,7 +45,9 @@ pub(super) async fn all_pages(
         value: value.into(),
     }));
     let mut pages = Pages::new(&query, is_declared_whole);
-    let (mut asked, mut octets, deadline) = (HashSet::new(), 0, budget.deadline);
+    let mut asked = HashSet::new();
+    let mut octets = 0;
+    let deadline = budget.deadline;
     let end = loop {
         if asked.len() == PAGES_MAX
             || pages.records() > ENTRIES_MAX
@@ -62,7 +64,7 @@ pub(super) async fn all_pages(
         }
         let asking = async {
             budget
-                .hold_entries(pages.names().max(pages.records()))
+                .reserve_entries(pages.names().max(pages.records()))
                 .await;
             server.page(url, pages.form(), budget).await
         };
@@ -102,7 +104,7 @@ pub(super) fn is_same_server(one: &Uri, other: &Uri) -> bool {
     server(one) == server(other)
 }
 
-/// The other parameters stay as they are written: not every server reads `+` as a space.
+/// Sets one parameter in the URL's query. The others stay as they are written: not every server reads `+` as a space.
 fn query_with(url: &Uri, Field { name, value }: &Field) -> String {
     let is_other =
         |pair: &&str| form_urlencoded::parse(pair.as_bytes()).any(|(own, _)| own != *name);
@@ -138,8 +140,8 @@ mod tests {
             _: &mut Budget,
         ) -> Result<Answer, String> {
             sleep(self.delay).await;
-            let start = url.query().map_or(1, |it| {
-                it.strip_prefix("startIndex=").unwrap().parse().unwrap()
+            let start = url.query().map_or(1, |query| {
+                query.strip_prefix("startIndex=").unwrap().parse().unwrap()
             });
             if Some(start) == self.fails_at {
                 return Err("502".to_owned());

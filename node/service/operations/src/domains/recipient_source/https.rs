@@ -170,17 +170,18 @@ async fn get(
     Err("the source redirects too often".to_owned())
 }
 
-/// Hundreds of pages in a row meet the rate limit of many servers.
+/// The Retry-After of a 429, if it is short. Hundreds of pages in a row meet the rate limit of many servers.
 fn wanted_delay(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
     let delay = Duration::from_secs(seconds.parse().ok()?);
     (status == StatusCode::TOO_MANY_REQUESTS && delay <= ANSWER_TIME_MAX).then_some(delay)
 }
 
-/// A wait for memory does not count as the server's time.
+/// Reads the body. The time spent waiting for memory does not count against the server's timeout.
 async fn receive(body: Body, budget: &mut Budget) -> Result<Vec<u8>, String> {
-    let (mut pieces, mut octets, mut time_left) =
-        (body.into_data_stream(), Vec::new(), ANSWER_TIME_MAX);
+    let mut pieces = body.into_data_stream();
+    let mut octets = Vec::new();
+    let mut time_left = ANSWER_TIME_MAX;
     loop {
         let begun = Instant::now();
         match timeout(time_left, pieces.next()).await {
@@ -197,7 +198,7 @@ async fn receive(body: Body, budget: &mut Budget) -> Result<Vec<u8>, String> {
             Err(_) => return Err(Error::Late.to_string()),
         }
         time_left = time_left.saturating_sub(begun.elapsed());
-        budget.hold_octets(octets.len()).await;
+        budget.reserve_octets(octets.len()).await;
     }
 }
 
@@ -212,7 +213,8 @@ fn authorization(source: &Source) -> Option<String> {
     }
 }
 
-/// A page for errors or for signing in often has an address of the domain. Scripts call any text `text/html`.
+/// Whether the body is a web page. An error page or a sign-in page often contains an address of the domain.
+/// Content-Type does not tell, because scripts label any text `text/html`.
 fn is_page(file: &[u8]) -> bool {
     let begin = String::from_utf8_lossy(&file[..file.len().min(1024)]).to_ascii_lowercase();
     ["<!doctype html", "<html", "<body", "<br", "<h1"]

@@ -1,8 +1,10 @@
-//! Lists of recipients that keep themselves: the leader fetches each from a URL (`https.rs`) or a directory (`ldap/`).
+//! Lists of recipients that are updated automatically: the leader fetches each from a URL (`https.rs`) or a directory
+//! (`ldap/`).
 //!
 //! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing. One
-//! that lacks a part removes no name. In all these cases, mail for names that the list lacks is deferred until a fetch succeeds. The customer runs the server, so it obeys the
-//! address rules of primaries, and all that it sends has a limit.
+//! that lacks a part removes no name. In all these cases, mail for names that the list lacks is deferred until a fetch
+//! succeeds. The customer runs the server, so it obeys the address rules of primaries, and all that it sends has a
+//! limit.
 
 mod budget;
 pub mod change;
@@ -39,7 +41,7 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 /// The records of all pages, or the entries of a directory. Many may be of other domains, or have no mail.
 const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
 
-/// Why a node would never fetch from this source.
+/// Checks the settings of a source, without connecting to it.
 pub fn check(source: &Source) -> Result<(), String> {
     if !source.user.is_empty() && source.secret.is_empty() {
         return Err("a login needs its secret".to_owned());
@@ -59,14 +61,15 @@ pub fn check(source: &Source) -> Result<(), String> {
     servers(source)?.iter().try_for_each(check)
 }
 
-/// The source at each of its servers.
+/// One copy of the source for each of its servers, with that server in the URL.
 fn servers(source: &Source) -> Result<Vec<Source>, String> {
     let at = |server: &String| {
         let parsed = server
             .parse::<Authority>()
             .ok()
             .filter(|_| !server.contains('@'));
-        let (authority, mut url) = (parsed?, Url::parse(&source.url).ok()?);
+        let authority = parsed?;
+        let mut url = Url::parse(&source.url).ok()?;
         url.set_host(Some(authority.host())).ok()?;
         url.set_port(authority.port_u16().or(url.port())).ok()?;
         Some(Source {
@@ -128,16 +131,14 @@ fn check_host(source: &Source, host: &str) -> Result<(), String> {
     }
 }
 
-/// Adds what to do about the faults that new sources often have.
+/// Adds advice to the error of rustls about an untrusted certificate, which new sources often have.
 fn with_advice(why: String) -> String {
-    match why {
-        why if why.contains("invalid peer certificate") => {
-            format!(
-                "the server's certificate is not trusted; if it is the company's own, name its authority, or pin its key ({why})"
-            )
-        }
-        why => why,
+    if !why.contains("invalid peer certificate") {
+        return why;
     }
+    format!(
+        "the server's certificate is not trusted; if it is the company's own, name its authority, or pin its key ({why})"
+    )
 }
 
 fn trust(source: &Source) -> Trust {
@@ -163,7 +164,7 @@ async fn store(
             names,
             gap: Some(gap),
         }) => add(cluster, person, record, names, &gap).await,
-        // A server chooses its words.
+        // The error can quote the server, so it may have control characters.
         Err(why) => Err(Error::conflict(
             with_advice(why).replace(char::is_control, " "),
         )),
@@ -192,21 +193,23 @@ async fn store(
     outcome
 }
 
-/// From the first server that answers to the end, or else from the first that sent a part. The error says why each of
-/// them has no answer.
+/// Fetches the list from the first server that answers to the end, or else from the first that sent a part. The error
+/// says why each of them has no answer.
 async fn fetch(
     cluster: &Cluster,
     record: &SourceRecord,
     budget: &mut Budget,
 ) -> Result<List, String> {
-    let (domain, resolver) = (&record.domain, cluster.resolver());
+    let domain = &record.domain;
+    let resolver = cluster.resolver();
     let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
     let scope = if record.source.private {
         Scope::Any
     } else {
         Scope::PublicExcept(&nodes)
     };
-    let (mut errors, mut broken_off) = (Vec::new(), None);
+    let mut errors = Vec::new();
+    let mut broken_off = None;
     for source in servers(&record.source)? {
         let fetched = if is_directory(&source) {
             ldap::fetch(resolver, scope, &source, domain, budget).await
@@ -226,7 +229,7 @@ async fn fetch(
     broken_off.ok_or_else(|| errors.join("; next server: "))
 }
 
-/// The name may have another owner by now.
+/// Fails if the source was changed during the fetch. The domain may even have another owner by now.
 async fn is_still_wanted(cluster: &Cluster, record: &SourceRecord) -> Result<(), Error> {
     cluster.read_barrier().await;
     match query::source(&cluster.view(), &record.domain)? {
@@ -235,7 +238,7 @@ async fn is_still_wanted(cluster: &Cluster, record: &SourceRecord) -> Result<(),
     }
 }
 
-/// The names of a list that is not whole are recipients. It says nothing about other names, so this is a failure.
+/// Adds the names of an incomplete list, and removes none. Always returns an error, because the fetch counts as failed.
 async fn add(
     cluster: &Cluster,
     person: &Person,
@@ -245,9 +248,7 @@ async fn add(
 ) -> Result<Changed, Error> {
     let change = Change {
         add: Vec::from_iter(names),
-        remove: Vec::new(),
-        clear: false,
-        is_confirmed: false,
+        ..Change::default()
     };
     let is_news = !change.add.is_empty()
         && recipients::preview(cluster, &record.domain, &change)
@@ -287,7 +288,7 @@ async fn replace(
         kept,
         ..
     } = foreseen;
-    // No person looks at this change, so a short list is guarded too.
+    // No person reviews this change, so even a short list must not lose most of its names.
     if removed > kept && !is_confirmed {
         return Err(Error::conflict(format!(
             "the source lacks {removed} of the list's {} names; if they have really gone, their removal must be confirmed",

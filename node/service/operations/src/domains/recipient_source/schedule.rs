@@ -20,39 +20,37 @@ use crate::Person;
 /// Fetches at a time. `budget.rs` bounds their memory.
 const FETCHES_MAX: usize = 256;
 
-/// Fetches that are in their first second. Many domains may have their lists on one server.
+/// The most fetches that are in their first second. Many domains may have their lists on one server.
 const STARTING_MAX: usize = 32;
 const START_TIME: Duration = Duration::from_secs(1);
 
-/// Between two searches for sources that are due.
-const ROUND_DELAY: Duration = Duration::from_secs(3);
+const PASS_DELAY: Duration = Duration::from_secs(3);
 
-/// Sources that are read from the state at a time.
 const PAGE: usize = 256;
 
-/// Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let fetching = async {
-        let (mut rounds, mut fetches) = (Ticker::of("sources of recipients"), Fetches::new());
-        let mut next_round = Instant::now() + ROUND_DELAY;
+        let mut ticker = Ticker::of("sources of recipients");
+        let mut fetches = Fetches::new();
+        let mut next_pass = Instant::now() + PASS_DELAY;
         loop {
             let is_busy = !fetches.tasks.is_empty();
             tokio::select! {
-                () = rounds.asked(is_busy) => {}
-                () = sleep_until(next_round) => {}
+                () = ticker.asked(is_busy) => {}
+                () = sleep_until(next_pass) => {}
                 Some(_ended) = fetches.tasks.join_next() => continue,
             }
             if cluster.is_acting_leader() {
                 start_those_due(&cluster, &mut fetches).await;
             }
-            next_round = Instant::now() + ROUND_DELAY;
+            next_pass = Instant::now() + PASS_DELAY;
         }
     };
     stop.run_until_cancelled(fetching).await;
 }
 
 async fn start_those_due(cluster: &Cluster, fetches: &mut Fetches) {
-    // Before the search: a fetch that ends during it may still look due.
+    // This must precede the search: a fetch that ends during the search may still look due.
     fetches.forget_ended();
     let now = cluster.time();
     match cluster.read_long(move |view| due(view, now)).await {
@@ -71,7 +69,8 @@ async fn start_those_due(cluster: &Cluster, fetches: &mut Fetches) {
 
 /// Sources that have failed come last, so that they delay no others.
 fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<SourceRecord>, KvError> {
-    let (mut due, mut after) = (Vec::new(), None);
+    let mut due = Vec::new();
+    let mut after = None;
     loop {
         let page = query::sources(view, after.as_ref(), PAGE)?;
         let Some(last) = page.last() else { break };
@@ -95,12 +94,13 @@ async fn refresh(cluster: Cluster, record: SourceRecord) {
     }
 }
 
-/// Records the attempt first: if it ends this node, the next leader does not repeat it at once.
+/// Records the attempt first: if the fetch crashes this node, the next leader does not repeat it at once.
 async fn begin(cluster: &Cluster, record: &SourceRecord) -> bool {
     if cluster.level() < level::FETCHES_BEGIN {
         return true;
     }
-    let (domain, version) = (record.domain.clone(), record.version);
+    let domain = record.domain.clone();
+    let version = record.version;
     let begun = cluster.propose(
         Command::BeginFetch { domain, version },
         Instant::now() + PROPOSAL_TIME_MAX,
@@ -115,7 +115,7 @@ async fn is_overtaken(cluster: &Cluster, record: &SourceRecord) -> bool {
     matches!(current, Ok(Some(now)) if now.attempts == 0 && now.fetched_at != record.fetched_at)
 }
 
-/// The fetches that run, one for a domain. To the ledger, a long one looks due again.
+/// The running fetches, at most one for each domain. The ledger alone would report a long fetch as due again.
 struct Fetches {
     tasks: JoinSet<()>,
     by_domain: HashMap<Domain, Running>,
@@ -123,7 +123,6 @@ struct Fetches {
 }
 
 struct Running {
-    /// Of the source.
     version: u64,
     task: AbortHandle,
 }

@@ -1,4 +1,4 @@
-//! Whose mail a domain takes, and changing the list of its recipients.
+//! The recipients for which a domain accepts mail, and changes to its list of them.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use crate::audit::{commit, deadline, done};
 use crate::{Error, Fix, Person};
 
-/// Whose mail is taken.
+/// Which recipients a domain accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mode {
     Any,
@@ -32,16 +32,13 @@ impl Mode {
 
     #[must_use]
     pub fn of(policy: &Policy) -> Self {
-        match policy {
-            Policy { verify: true, .. } => Self::Verify,
-            Policy {
-                listed_only: true, ..
-            } => Self::Listed,
-            _ => Self::Any,
+        match (policy.verify, policy.listed_only) {
+            (true, _) => Self::Verify,
+            (false, true) => Self::Listed,
+            (false, false) => Self::Any,
         }
     }
 
-    /// As it is written.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -85,19 +82,20 @@ impl Change {
     }
 }
 
-/// What a change does to a list, in names.
+/// The numbers of names that a change affects.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Changed {
     pub added: u64,
     pub removed: u64,
     pub kept: u64,
-    /// Not on the list afterwards, and accepted until a person confirms the loss. Earlier changes count too.
+    /// The names that a mass removal took off the list, now or earlier. Their mail is accepted until a person confirms
+    /// the removal.
     pub lost: u64,
     /// The lost names that are no longer accepted, because the change is confirmed.
     pub confirmed: u64,
 }
 
-/// What it means that a list has lost so many names. For operators and customers.
+/// Explains [`Changed::lost`] to operators and customers.
 #[must_use]
 pub fn loss_sentence(names: u64) -> String {
     format!(
@@ -108,15 +106,13 @@ pub fn loss_sentence(names: u64) -> String {
 }
 
 /// What [`change`] would do now.
-///
-/// # Errors
-/// It would be refused.
 pub async fn preview(
     cluster: &Cluster,
     domain: &Domain,
     change: &Change,
 ) -> Result<Changed, Error> {
-    let (domain, change) = (domain.clone(), change.clone());
+    let domain = domain.clone();
+    let change = change.clone();
     let read = move |view: &dyn KvRead| Ok(foresee(view, &domain, &change));
     cluster.read_long(read).await?
 }
@@ -138,9 +134,9 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
         if query::level(view)? < level::GRACE && !change.is_confirmed {
             let why = format!(
                 "the list would lose {removed} of its {listed} names, and their mail would be rejected at once: the cluster \
-                 keeps no lost names until its upgrade is finalized; nothing was changed"
+                 keeps no lost names until its upgrade is finalized"
             );
-            return Err(Error::conflict(why).with(Fix::ConfirmRemoval));
+            return Err(Error::conflict(why).unchanged().with(Fix::ConfirmRemoval));
         }
         lost_after += removed;
     }
@@ -154,7 +150,6 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     })
 }
 
-/// Changes the list, and says what has changed.
 pub async fn change(
     cluster: &Cluster,
     person: &Person,
@@ -172,7 +167,8 @@ pub async fn change(
     let loss = query::loss(&cluster.view(), domain)?;
     match loss {
         Some(loss) if is_confirmed => {
-            let (domain, lost_at) = (domain.clone(), loss.at);
+            let domain = domain.clone();
+            let lost_at = loss.at;
             let command = Command::ConfirmRecipients { domain, lost_at };
             commit(cluster, person.gives(command), until).await?;
             changed.confirmed = loss.names;
@@ -182,7 +178,8 @@ pub async fn change(
     Ok(changed)
 }
 
-/// Pieces of a long change that are proposed at once. With fewer, a distant quorum takes long. With more, new mail waits.
+/// Pieces of a long change that are proposed at once. With fewer, a distant quorum takes long. With more, new mail
+/// waits.
 const PIECES_AT_ONCE: usize = 16;
 
 /// Changes the list in one entry, so that the ledger sees how much it loses. At an older feature level, a long change
@@ -195,7 +192,6 @@ async fn propose(
     until: Instant,
 ) -> Result<(), Error> {
     if change.clear {
-        // The list is empty then.
         change.remove.clear();
     }
     if change.add.len() + change.remove.len() <= RECIPIENTS_PER_COMMAND_MAX {
@@ -287,8 +283,8 @@ async fn in_pieces(
     Ok(())
 }
 
-/// The names to add first, and those to remove afterwards. A name that was accepted before and is on the new list is never
-/// refused in between.
+/// The names to add first, and those to remove afterwards. A name that was accepted before and is on the new list is
+/// never rejected in between.
 fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<String>) {
     let (mut add, mut remove) = (change.add, change.remove);
     let new = distinct(&add);
@@ -296,7 +292,7 @@ fn in_order(listed: &BTreeSet<String>, change: Change) -> (Vec<String>, Vec<Stri
         remove.extend(listed.iter().cloned());
     }
     remove.retain(|name| !new.contains(&name.to_lowercase()));
-    // An empty list accepts all names, and a list with one name refuses the others.
+    // An empty list accepts all names, and a list with one name rejects the others.
     if listed.is_empty() && !new.contains(EVERYONE) {
         add.insert(0, EVERYONE.to_owned());
         remove.push(EVERYONE.to_owned());

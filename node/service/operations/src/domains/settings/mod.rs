@@ -1,8 +1,9 @@
 //! The settings of a domain, one row each: how people type it, what programs read, and what the ledger stores.
 //!
 //! The flags of the command line with their help, its JSON, files for `domain apply`, and the audit come from this
-//! table. [`super::explain`] says what a setting does to mail now.
+//! table. [`super::explain`] says what a setting does to mail now, and `commit.rs` commits a change.
 
+pub(crate) mod commit;
 mod values;
 
 use std::time::Duration;
@@ -16,10 +17,10 @@ use holdfast_proto::with_plan_settings;
 use prost::Message;
 use serde_json::{Value, json};
 
+use super::recipients::Mode;
 use values::{character, one_of, parse_character, parse_count};
 pub use values::{parse_size, size};
 
-/// One setting of a domain.
 pub struct Setting {
     /// Its name in files: `quota-messages`. [`Self::flag`] is its name for people.
     pub name: &'static str,
@@ -32,7 +33,7 @@ pub struct Setting {
     kind: Kind,
 }
 
-/// Where a policy has the value of a setting.
+/// Selects the field of a policy that stores a setting.
 type At<T> = fn(&mut PolicyChange) -> &mut Option<T>;
 
 enum Kind {
@@ -54,7 +55,7 @@ enum Kind {
 /// A time in milliseconds.
 struct Time {
     at: At<u64>,
-    /// Words for no time, and for a time without an end.
+    /// Words that stand for special values, such as `never` for zero.
     words: &'static [(&'static str, u64)],
     least: Duration,
     most: Duration,
@@ -197,11 +198,7 @@ pub static SETTINGS: &[Setting] = &[
                 (_, Some(true)) => Some("listed"),
                 _ => Some("any"),
             },
-            change: |word| PolicyChange {
-                listed_only: Some(word == "listed"),
-                verify: Some(word == "verify"),
-                ..PolicyChange::default()
-            },
+            change: |word| Mode::named(word).map(Mode::change).unwrap_or_default(),
         },
     },
     Setting {
@@ -415,7 +412,7 @@ pub fn flag_of(name: &str) -> &str {
 }
 
 impl Setting {
-    /// Whether a plan has it too, as a default for its domains.
+    /// Whether a plan can have this setting, as a default for its domains.
     #[must_use]
     pub fn in_plans(&self) -> bool {
         let all = holdfast_ledger::Policy::default().complete();
@@ -423,7 +420,7 @@ impl Setting {
             .is_some()
     }
 
-    /// Whether a plan has it although nobody has set it there.
+    /// Whether every plan has a value for this setting, even if no operator has set one.
     #[must_use]
     pub fn in_every_plan(&self) -> bool {
         self.text(&holdfast_ledger::settings_of_every_plan())
@@ -436,7 +433,7 @@ impl Setting {
         flag_of(self.name)
     }
 
-    /// The only values that the setting takes. Empty: others than words.
+    /// The words that the setting accepts. Empty: its value is not a word from a list.
     #[must_use]
     pub fn words(&self) -> &'static [&'static str] {
         match self.kind {
@@ -544,7 +541,7 @@ impl Time {
     }
 }
 
-/// One change that does what all of them do. They name different settings.
+/// Merges changes of different settings into one.
 #[must_use]
 pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange {
     let mut all = PolicyChange::default();

@@ -39,7 +39,7 @@ fn every_field_of_a_policy_has_a_row_that_reads_what_it_writes() {
             setting.parse(&text).expect(setting.name)
         });
         let named = PolicyChange {
-            // Said only where it is so.
+            // `pass` is set only where it is true.
             pass: complete.pass.filter(|pass| *pass),
             ..complete
         };

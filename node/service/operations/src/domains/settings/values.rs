@@ -4,9 +4,6 @@ use holdfast_config::notation;
 use holdfast_mail::readable::exact_bytes;
 
 /// Reads a size in bytes; `none` is zero.
-///
-/// # Errors
-/// What a size looks like.
 pub fn parse_size(text: &str) -> Result<u64, String> {
     if text == "none" {
         return Ok(0);

@@ -23,7 +23,6 @@ use holdfast_mail::Domain;
 
 use node_addresses::Published;
 
-/// The products that there are steps for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Product {
     Microsoft365,
@@ -42,7 +41,7 @@ impl Product {
         Self::Mailcow,
     ];
 
-    /// The word for commands and addresses of pages.
+    /// The product's name in commands and URLs.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -111,14 +110,12 @@ pub struct Step {
 }
 
 impl Step {
-    /// How many lines there are to paste.
     #[must_use]
     pub fn rows(&self) -> usize {
         self.paste.lines().count()
     }
 }
 
-/// The steps for the server of `domain`.
 #[must_use]
 pub fn guide(product: Product, domain: &Domain, published: &Published) -> Guide {
     let words = Words::of(domain, published);
@@ -153,7 +150,7 @@ fn paragraphs(text: &str) -> impl Iterator<Item = &str> {
     all.filter(|text| !text.is_empty())
 }
 
-/// What the texts are filled with.
+/// The placeholders of the texts, and their values.
 struct Words {
     all: [(&'static str, String); 7],
     each: Vec<String>,
@@ -182,12 +179,12 @@ impl Words {
         }
     }
 
-    /// A paragraph on one line.
+    /// Joins a paragraph into one line, and fills in its placeholders.
     fn in_prose(&self, text: &str) -> String {
         self.filled(&text.replace('\n', " "))
     }
 
-    /// Lines without their indent.
+    /// Removes the indent of a block to paste, and fills in its placeholders.
     fn in_paste(&self, text: &str) -> String {
         let lines = text
             .lines()

@@ -23,13 +23,9 @@ use super::Product;
 /// The first label of the published name.
 const LABEL: &str = "nodes";
 
-/// How long the DNS may take for one question.
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Domains read at once.
-const PAGE: usize = 256;
-
-/// Dependent domains that are listed, and those that a sentence names. The rest is a number.
+/// The most dependent domains in a list, and in a sentence. The others are only counted.
 const LISTED_MAX: usize = 1_000;
 const NAMED_MAX: usize = 10;
 
@@ -53,7 +49,7 @@ pub struct Published {
 }
 
 impl Published {
-    /// The name alone. The DNS is not asked.
+    /// The name of the nodes' SPF record. This needs no DNS look-up.
     #[must_use]
     pub fn name_in(cluster: &Cluster) -> String {
         let members = cluster.members();
@@ -93,7 +89,7 @@ impl Published {
         all.into_iter().collect()
     }
 
-    /// What keeps the addresses from being complete, one sentence for each node.
+    /// One sentence for each node whose addresses may be incomplete.
     #[must_use]
     pub fn gaps(&self) -> Vec<String> {
         let gap = |node: &NodeAddresses| {
@@ -103,7 +99,7 @@ impl Published {
         self.nodes.iter().filter_map(gap).collect()
     }
 
-    /// What keeps the addresses from being known to all servers, one sentence each.
+    /// The [`Self::gaps`], and what is wrong with the published SPF record.
     pub async fn warnings(&self, resolver: &Resolver) -> Vec<String> {
         let mut warnings = self.gaps();
         warnings.extend(self.unpublished(resolver).await);
@@ -152,8 +148,8 @@ impl NodeAddresses {
 }
 
 /// The name for the nodes' addresses: below the domain that the most nodes have. Of several, it is the domain of the
-/// oldest node, so that a node of another domain does not change a name that customers use already. The oldest host
-/// comes first.
+/// oldest node, so that a node of another domain does not change a name that customers use already. `hosts` must begin
+/// with the oldest node.
 fn published_name<'a>(hosts: impl Iterator<Item = &'a str>) -> String {
     let mut parents: Vec<(&str, usize)> = Vec::new();
     for host in hosts {
@@ -169,17 +165,14 @@ fn published_name<'a>(hosts: impl Iterator<Item = &'a str>) -> String {
             None => parents.push((parent, 1)),
         }
     }
-    // The last one of several would be chosen.
+    // `max_by_key` returns the last of equal elements, so the order is reversed.
     match parents.iter().rev().max_by_key(|(_, count)| *count) {
         Some((parent, _)) => format!("{LABEL}.{parent}"),
         None => LABEL.to_owned(),
     }
 }
 
-/// Whether the domain's primary is known to know the nodes by their addresses.
-///
-/// # Errors
-/// The state cannot be read.
+/// Whether the domain's primary certainly has the nodes' addresses in its configuration.
 pub fn are_known_to(view: &dyn KvRead, record: &DomainRecord) -> Result<bool, KvError> {
     let route = query::route(view, &record.name)?;
     let is_hosted = !route.by_mx && Product::of_host(&record.primary.host).is_some();
@@ -195,32 +188,24 @@ pub enum NodeChange<'a> {
     Left(&'a str),
 }
 
-/// The domains whose primaries are known to know the nodes by their addresses.
+/// The domains whose primaries certainly have the nodes' addresses in their configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependents {
     pub names: Vec<String>,
-    /// How many more there are.
+    /// The number of domains beyond [`LISTED_MAX`].
     pub more: usize,
 }
 
 impl Dependents {
-    /// # Errors
-    /// The state cannot be read.
     pub fn of(view: &dyn KvRead) -> Result<Self, KvError> {
         let mut dependents = Self::default();
-        let mut after = None;
-        loop {
-            let page = query::domains(view, after.as_ref(), PAGE)?;
-            for record in &page {
-                if are_known_to(view, record)? {
-                    dependents.add(record.name.as_str());
-                }
+        for record in crate::domains::all(view) {
+            let record = record?;
+            if are_known_to(view, &record)? {
+                dependents.add(record.name.as_str());
             }
-            if page.len() < PAGE {
-                return Ok(dependents);
-            }
-            after = page.into_iter().next_back().map(|record| record.name);
         }
+        Ok(dependents)
     }
 
     pub fn add(&mut self, domain: &str) {

@@ -1,22 +1,19 @@
-//! After a restore, zones name nodes that are not members yet. A customer who removed them would have to add them again.
-//! So the zones are not judged, and no advice is given, until the operator has had time to bring the nodes back.
+//! After a restore, zones name nodes that are not members yet. A customer who removed them would have to add them
+//! again. So the zones are not judged, and no advice is given, until the operator has had time to bring the nodes back.
 
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::Timestamp;
-use holdfast_mail::checkup::{Finding, Weight};
+use holdfast_mail::checkup::Finding;
 
 use crate::domains::check::zone::{self, Advice, Found};
 
-/// Why a zone is not judged.
+/// What people read instead of a verdict on their zone.
 pub const WHY: &str =
     "the backup servers are being restored, so the records should stay as they are";
 
 /// Whether the domain's zone is not judged now. A domain that came after the restore needs its records as always.
-///
-/// # Errors
-/// The state cannot be read.
 pub(crate) fn leaves_zone_alone(
     view: &dyn KvRead,
     record: &DomainRecord,
@@ -26,9 +23,6 @@ pub(crate) fn leaves_zone_alone(
 }
 
 /// What the domain's zone should say. `None`: it should stay as it is.
-///
-/// # Errors
-/// The state cannot be read.
 pub async fn advice(
     cluster: &Cluster,
     record: &DomainRecord,
@@ -40,18 +34,9 @@ pub async fn advice(
     zone::advice(cluster, record, hosts).await.map(Some)
 }
 
-/// What all nodes find about the domain. In a rehearsal they do not look.
-///
-/// # Errors
-/// The state cannot be read.
+/// What all nodes find about the domain. In a rehearsal of a restore, nothing is checked.
 pub async fn check(cluster: &Cluster, record: &DomainRecord) -> Result<Found, KvError> {
-    let note = |what: String| {
-        let (weight, fix) = (Weight::Warning, String::new());
-        (
-            Finding { weight, what, fix },
-            vec![cluster.me().name.clone()],
-        )
-    };
+    let note = |what: String| (Finding::warning(what, ""), vec![cluster.me().name.clone()]);
     if query::is_rehearsal(&cluster.view())? {
         let what = "nothing is checked: this cluster is a rehearsal of a restore".to_owned();
         return Ok(Found {

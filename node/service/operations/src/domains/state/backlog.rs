@@ -13,7 +13,7 @@ use crate::mail_search::finished;
 /// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
 const NOTICE: Duration = Duration::from_secs(86_400);
 
-/// Where each message must be read, the count stops here. Texts then say "or more".
+/// A count that must read each message stops at this number. Texts then say "or more".
 pub const COUNTED_MAX: u64 = 1_000;
 
 /// Rows of one queue that the search for expiring mail reads. A grace or a redelivery can keep old ones.
@@ -36,7 +36,7 @@ pub struct Expiring {
 }
 
 impl Expiring {
-    /// What follows a number of these messages.
+    /// The suffix for a count that has stopped at [`COUNTED_MAX`].
     #[must_use]
     pub fn or_more(&self) -> &'static str {
         if self.messages >= COUNTED_MAX {
@@ -46,35 +46,33 @@ impl Expiring {
         }
     }
 
-    /// For a table.
+    /// A short description for a cell of a table.
     #[must_use]
     pub fn brief(&self, now: Timestamp) -> String {
         let unnotified = match self.unnotified {
             0 => String::new(),
             unnotified => format!(" ({unnotified} without a notification)"),
         };
-        let (messages, or_more) = (self.messages, self.or_more());
+        let messages = self.messages;
+        let or_more = self.or_more();
         let first = span(self.first.since(now));
         format!("{messages}{or_more} expiring from {first} on{unnotified}")
     }
 }
 
-/// The messages that expire soon.
-///
-/// # Errors
-/// The state cannot be read.
 pub fn expiring(
     view: &dyn KvRead,
     domain: &Domain,
     now: Timestamp,
 ) -> Result<Option<Expiring>, KvError> {
     let policy = query::policy(view, domain)?;
-    let Some(hold) = policy.hold else {
+    let Some(lifetime) = policy.hold else {
         return Ok(None);
     };
-    let until = now.plus(NOTICE.min(hold / 2));
+    let until = now.plus(NOTICE.min(lifetime / 2));
     // A message may be queued for one recipient and refused for another.
-    let (mut found, mut unnotified) = (BTreeMap::<MessageId, Timestamp>::new(), BTreeSet::new());
+    let mut found = BTreeMap::<MessageId, Timestamp>::new();
+    let mut unnotified = BTreeSet::new();
     let mut age = Duration::ZERO;
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
@@ -106,10 +104,8 @@ pub fn expiring(
     }))
 }
 
-/// Whether only the grace of a shorter lifetime keeps one of the oldest messages of this domain or host.
-///
-/// # Errors
-/// The state cannot be read.
+/// Whether one of the oldest messages of this domain or host would expire earlier without the grace period that follows
+/// a shortened lifetime.
 pub fn needs_grace(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
     let owner = finished::owner(view, domain)?;
     if query::grace(view, &owner, now)?.is_none() {

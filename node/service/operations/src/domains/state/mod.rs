@@ -34,13 +34,13 @@ pub use problem::{Audience, Colour, Kind, Problem};
 /// The word for a domain without a problem.
 pub const PROTECTED: &str = "protected";
 
-/// Younger mail may be on its way through the cluster.
+/// Mail counts as waiting from this age on. Younger mail may just be passing through the cluster.
 pub const QUEUED_AFTER: Duration = Duration::from_secs(15);
 
 /// Mail moves if the primary has accepted some within this time.
 const MOVING_WITHIN: Duration = Duration::from_secs(30);
 
-/// A primary that is up, and accepts nothing for so long, does not only greylist.
+/// Delivery is stalled if the primary is up and accepts nothing for this long. Greylisting ends sooner.
 const STALLED_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// A zone is read every day. If that fails for so long, what it said no longer counts.
@@ -51,23 +51,22 @@ const REFUSED_IN_A_ROW: usize = holdfast_ledger::REFUSED_IN_A_ROW as usize;
 /// From this use of the quota on, its owner is warned.
 const QUOTA_HIGH_PERCENT: u64 = 80;
 
-/// Rows that are read to find one of a kind.
+/// The most rows of one table that a check reads.
 const PAGE: usize = 256;
 
-/// The same for sent mail, of which an operator may have put some on hold.
+/// The rows of outgoing mail that are read to find the oldest one that is not on hold.
 const SENT_AMONG: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DomainState {
     /// The gravest first.
     pub problems: Vec<Problem>,
-    /// Queued messages.
     pub queued: u64,
-    /// When the oldest of them arrived.
+    /// When the oldest queued message arrived.
     pub oldest: Option<Timestamp>,
     /// The primary has accepted mail a moment ago.
     pub is_moving: bool,
-    /// While the mail of an outage is delivered.
+    /// How far the delivery of an outage's backlog is, while it runs.
     pub progress: Option<Progress>,
 }
 
@@ -99,10 +98,7 @@ impl<'a> States<'a> {
         }
     }
 
-    /// Also for a host or an external domain, which have only problems of their queue.
-    ///
-    /// # Errors
-    /// The state cannot be read.
+    /// The state of a domain. A host below a domain, or an external domain, can only have problems of its queue.
     pub fn of(&mut self, domain: &Domain) -> Result<DomainState, KvError> {
         let view = self.view;
         let policy = query::policy(view, domain)?;
@@ -127,16 +123,16 @@ impl<'a> States<'a> {
             }
             let mut zone = self.zone(domain)?;
             if zone.is_some() && restored::leaves_zone_alone(view, &record, self.now)? {
-                let (since, why) = (None, restored::WHY.to_owned());
+                let why = restored::WHY.to_owned();
                 zone = Some(Problem {
-                    since,
+                    since: None,
                     kind: Kind::Unchecked { why },
                 });
             }
             state.problems.extend(zone);
             self.sent_mail(domain, &mut state)?;
-            self.ended(domain, &mut state)?;
-            self.slips(domain, &policy, &mut state)?;
+            self.expired_mail(domain, &mut state)?;
+            self.mistaken_changes(domain, &policy, &mut state)?;
             if policy.suspended.is_some() {
                 state.add(
                     policy.cancelled.or(policy.suspended),
@@ -147,11 +143,10 @@ impl<'a> States<'a> {
                 .iter()
                 .find(|it| it.gone_at_ms != 0)
             {
+                let address = shown_address(gone);
                 state.add(
                     Some(Timestamp(gone.gone_at_ms)),
-                    Kind::TargetGone {
-                        address: shown_address(gone),
-                    },
+                    Kind::TargetGone { address },
                 );
             }
             if let Some(change) = server_change::waiting(view, domain)? {
@@ -177,7 +172,7 @@ impl<'a> States<'a> {
             ..
         }) = &reach
         {
-            let why = why.trim_end_matches("; mail is kept").to_owned();
+            let why = holdfast_mail::released::down_reason(why).cause;
             state.add(Some(*since), Kind::Down { why });
         }
         let cannot_ask = down_since.is_some() || policy.signed_in_only;
@@ -191,7 +186,7 @@ impl<'a> States<'a> {
         self.quota(domain, &policy, &mut state)?;
         if query::counts(view, domain)?.messages > 0 {
             self.queue(domain, &policy, reach.as_ref(), &mut state)?;
-            self.decisions(domain, &policy, &mut state)?;
+            self.mail_to_decide(domain, &policy, &mut state)?;
         }
         if policy.stop.is_none() {
             self.mail_of_hosts(domain, &mut state)?;
@@ -276,12 +271,8 @@ impl<'a> States<'a> {
         let used = query::quota_used(self.view, domain)?;
         let percent = quota::percent(policy, used).unwrap_or(0);
         if quota::is_full(policy, used) {
-            state.add(
-                None,
-                Kind::Full {
-                    for_good: policy.full_for_good,
-                },
-            );
+            let for_good = policy.full_for_good;
+            state.add(None, Kind::Full { for_good });
         } else if quota::is_tiny(policy) {
             state.add(None, Kind::QuotaTiny);
         } else if percent >= QUOTA_HIGH_PERCENT {
@@ -290,7 +281,7 @@ impl<'a> States<'a> {
         Ok(())
     }
 
-    /// Whether the queued mail moves.
+    /// Adds the size of the queue, and a problem if the queued mail is not being delivered.
     fn queue(
         &self,
         domain: &Domain,
@@ -298,7 +289,8 @@ impl<'a> States<'a> {
         reach: Option<&Reach>,
         state: &mut DomainState,
     ) -> Result<(), KvError> {
-        let (view, now) = (self.view, self.now);
+        let view = self.view;
+        let now = self.now;
         let Some(first) = query::queued(view, domain, None, 1)?.pop() else {
             return Ok(());
         };
@@ -322,14 +314,15 @@ impl<'a> States<'a> {
         state.is_moving = health.taken > 0 && now.since(health.last) < MOVING_WITHIN;
         if state.is_moving {
             let last = query::outages(view, domain)?.pop();
-            state.progress = last.filter(|it| first.seq <= it.last_seq).and_then(|it| {
-                let (delivered, all) = (it.delivered, it.messages());
-                Some(Progress {
-                    since: it.until?,
-                    delivered,
-                    all,
-                })
-            });
+            state.progress = last
+                .filter(|it| first.seq <= it.last_seq)
+                .and_then(|outage| {
+                    Some(Progress {
+                        since: outage.until?,
+                        delivered: outage.delivered,
+                        all: outage.messages(),
+                    })
+                });
         }
         let reply = first.last_reply;
         let since = oldest
@@ -357,8 +350,8 @@ impl<'a> States<'a> {
         Ok(())
     }
 
-    /// Open mail that needs a person.
-    fn decisions(
+    /// Adds the problems of mail that needs a person's decision: expiring, on hold or refused.
+    fn mail_to_decide(
         &self,
         domain: &Domain,
         policy: &Policy,
@@ -388,12 +381,8 @@ impl<'a> States<'a> {
                 && in_a_row < REFUSED_IN_A_ROW
                 && kept().count() < PAGE;
             if is_kept || !is_healthy {
-                state.add(
-                    Some(first.message.at()),
-                    Kind::Refused {
-                        is_retried: !is_kept,
-                    },
-                );
+                let is_retried = !is_kept;
+                state.add(Some(first.message.at()), Kind::Refused { is_retried });
             }
         }
         Ok(())
@@ -406,37 +395,29 @@ impl<'a> States<'a> {
         if let Some(late) =
             oldest.filter(|it| self.now.since(it.envelope.received_at) >= query::SENT_LATE_AFTER)
         {
-            let (to, reply) = (late.to, late.last_reply);
-            state.add(
-                Some(late.envelope.received_at),
-                Kind::SentWaiting { to, reply },
-            );
+            let kind = Kind::SentWaiting {
+                to: late.to,
+                reply: late.last_reply,
+            };
+            state.add(Some(late.envelope.received_at), kind);
         }
         Ok(())
     }
 
-    fn ended(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
+    fn expired_mail(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
         let finished = query::finished_counts(self.view, domain)?;
         if finished.missed > 0 {
-            state.add(
-                None,
-                Kind::Missed {
-                    messages: finished.missed,
-                },
-            );
+            let messages = finished.missed;
+            state.add(None, Kind::Missed { messages });
         }
         if finished.expired > 0 {
-            state.add(
-                None,
-                Kind::Expired {
-                    messages: finished.expired,
-                },
-            );
+            let messages = finished.expired;
+            state.add(None, Kind::Expired { messages });
         }
         Ok(())
     }
 
-    fn slips(
+    fn mistaken_changes(
         &mut self,
         domain: &Domain,
         policy: &Policy,
@@ -467,7 +448,8 @@ impl<'a> States<'a> {
 
     /// Mail for a host below the domain is in a queue of its own.
     fn mail_of_hosts(&mut self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
-        let (mut waiting, mut expiring) = (Vec::new(), None);
+        let mut waiting = Vec::new();
+        let mut expiring = None;
         for host in self.hosts.of(self.view, domain)? {
             expiring = expiring
                 .into_iter()
@@ -494,7 +476,7 @@ impl<'a> States<'a> {
 }
 
 impl DomainState {
-    /// Without the mail that other customers have sent to the name.
+    /// The state of an order. It ignores the mail that other customers have sent to the ordered name.
     #[must_use]
     pub fn of_order(order: &Order) -> Self {
         let mut state = Self::default();
@@ -516,7 +498,7 @@ impl DomainState {
             .map_or(Colour::Green, |it| it.kind.colour())
     }
 
-    /// That of the gravest problem.
+    /// The word of the gravest problem.
     #[must_use]
     pub fn word(&self) -> &'static str {
         self.problems.first().map_or(PROTECTED, |it| it.kind.word())
@@ -540,15 +522,17 @@ impl DomainState {
     /// Since when the primary is down, and why.
     #[must_use]
     pub fn down(&self) -> Option<(Timestamp, &str)> {
-        self.problems.iter().find_map(|it| match &it.kind {
-            Kind::Down { why } => Some((it.since?, why.as_str())),
-            _ => None,
-        })
+        self.problems
+            .iter()
+            .find_map(|problem| match &problem.kind {
+                Kind::Down { why } => Some((problem.since?, why.as_str())),
+                _ => None,
+            })
     }
 
     #[must_use]
     pub fn expiring(&self) -> Option<Expiring> {
-        self.problems.iter().find_map(|it| match it.kind {
+        self.problems.iter().find_map(|problem| match problem.kind {
             Kind::Expiring(soon) => Some(soon),
             _ => None,
         })
@@ -557,7 +541,8 @@ impl DomainState {
     /// What becomes of the queued mail, for a table. The reason comes last, because tables cut long lines.
     #[must_use]
     pub fn brief(&self, tally: &Tally, now: Timestamp) -> String {
-        let (mut says, mut reason) = (Vec::new(), "");
+        let mut says = Vec::new();
+        let mut reason = "";
         if let Some((since, why)) = self.down() {
             says.push(format!("down {}", span(now.since(since))));
             reason = why;

@@ -7,7 +7,8 @@ use holdfast_ledger::query::Shortened;
 use holdfast_ledger::{CANCELLATION_TIME, Grace};
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_mail::readable::{count, for_customers, span};
+use holdfast_mail::readable::{count, span};
+use holdfast_mail::released::{for_customers, for_operators};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::Obstacle;
@@ -40,15 +41,15 @@ impl Colour {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// Has the command line.
+    /// Gets advice that names commands.
     Operator,
-    /// Has the portal.
+    /// Gets advice that names pages of the portal.
     Customer,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {
-    /// `None`: the state does not tell.
+    /// When the problem began. `None`: the ledger does not record that.
     pub since: Option<Timestamp>,
     pub kind: Kind,
 }
@@ -58,7 +59,7 @@ pub enum Kind {
     NotAccepting(Obstacle),
     /// The domain is only ordered. Its DNS must have this record.
     Unproven(TxtRecord),
-    /// Since this time.
+    /// The domain was cancelled at this time.
     Cancelled(Timestamp),
     Suspended,
     /// Senders find no node that takes mail, or may bring mail to a stranger.
@@ -171,7 +172,7 @@ impl Kind {
         ("unchecked", Colour::Grey),
     ];
 
-    /// The place in [`Self::WORDS`].
+    /// The index in [`Self::WORDS`].
     pub(super) fn rank(&self) -> usize {
         match self {
             Self::NotAccepting(_) => 0,
@@ -309,6 +310,10 @@ impl Kind {
     pub fn fix(&self, domain: &Domain, audience: Audience) -> String {
         let name = domain.to_unicode();
         let list = |which: &str| format!("See `holdfast mail list --domain {name} --{which}`");
+        let redeliver = |which| {
+            let operator = format!("{}, then `mail redeliver` or `mail dismiss`", list(which));
+            (operator, "In the overview, deliver it again or dismiss it")
+        };
         let (operator, customer) = match self {
             Self::Unprotected { fix, .. } => return advice(fix, domain, audience),
             Self::RefusesNodes { demand, .. } => return advice(demand.fix(), domain, audience),
@@ -354,20 +359,8 @@ impl Kind {
                 format!("Accept all mail for now: `holdfast domain set {name} --recipients any`"),
                 "Under Recipients, accept mail for all recipients for now",
             ),
-            Self::Missed { .. } => (
-                format!(
-                    "{}, then `mail redeliver` or `mail dismiss`",
-                    list("missed")
-                ),
-                "In the overview, deliver it again or dismiss it",
-            ),
-            Self::Expired { .. } => (
-                format!(
-                    "{}, then `mail redeliver` or `mail dismiss`",
-                    list("bounced")
-                ),
-                "In the overview, deliver it again or dismiss it",
-            ),
+            Self::Missed { .. } => redeliver("missed"),
+            Self::Expired { .. } => redeliver("bounced"),
             Self::Expiring(_) => (
                 format!("Keep it longer: `holdfast domain set {name} --lifetime TIME`"),
                 "Have your server accept the mail, or keep mail longer under Settings",
@@ -429,7 +422,7 @@ fn reached(bound: Bound) -> String {
     }
 }
 
-/// What an operator can do, and what a customer.
+/// The advice about a reached limit: first for an operator, then for a customer.
 fn relief(bound: Bound, name: &str) -> (String, &'static str) {
     match bound {
         Bound::SentInHour => (
@@ -460,14 +453,7 @@ fn relief(bound: Bound, name: &str) -> (String, &'static str) {
 /// The advice of a check or of a server's answer names commands, which customers do not have.
 fn advice(fix: &str, domain: &Domain, audience: Audience) -> String {
     let words = match audience {
-        Audience::Operator => ["dns", "setup"]
-            .iter()
-            .fold(fix.to_owned(), |fix, command| {
-                fix.replace(
-                    &format!("`domain {command}`"),
-                    &format!("`holdfast domain {command} {}`", domain.to_unicode()),
-                )
-            }),
+        Audience::Operator => for_operators(fix, domain),
         Audience::Customer => for_customers(fix),
     };
     let mut letters = words.chars();

@@ -1,4 +1,5 @@
-//! When people are told that a quota is full. The ledger decides about each message (`ledger/src/mail/accept/quota.rs`).
+//! When people are told that a quota is full. The ledger decides about each message
+//! (`ledger/src/mail/accept/quota.rs`).
 
 use holdfast_ledger::Policy;
 use holdfast_ledger::query::Counts;
@@ -16,7 +17,7 @@ pub fn is_full(policy: &Policy, used: Counts) -> bool {
     !policy.has_room(used.messages, used.bytes, small)
 }
 
-/// Whether even the empty quota turns usual messages away.
+/// Whether the whole quota is smaller than a usual message.
 #[must_use]
 pub(crate) fn is_tiny(policy: &Policy) -> bool {
     policy.is_too_large(SMALL_MESSAGE_BYTES)

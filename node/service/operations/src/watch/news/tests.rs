@@ -29,10 +29,8 @@ impl Leader {
         let mut types = Vec::new();
         for _ in 0..minutes {
             self.ledger.pass(Duration::from_secs(60));
-            let (ledger, state) = (
-                &self.ledger,
-                crate::domains::state::tests::state_of(&self.ledger, NAME),
-            );
+            let ledger = &self.ledger;
+            let state = crate::domains::state::tests::state_of(&self.ledger, NAME);
             self.news
                 .look_at(&ledger.kv, &domain(NAME), &state, ledger.now)
                 .unwrap();
@@ -62,7 +60,7 @@ impl Leader {
 }
 
 #[test]
-fn an_outage_makes_three_events_whoever_leads() {
+fn an_outage_makes_three_events_whichever_node_leads() {
     let mut leader = Leader::new();
     assert_eq!(leader.server(false).minutes(4), "");
     leader.ledger.accept(NAME);

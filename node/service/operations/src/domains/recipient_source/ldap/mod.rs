@@ -7,7 +7,7 @@ mod request;
 
 use std::time::Duration;
 
-use holdfast_decoder::lists::{Directory, Part};
+use holdfast_decoder::lists::Directory;
 use holdfast_ledger::Source;
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
@@ -25,10 +25,10 @@ use request::Search;
 
 const LATE: &str = "the directory does not answer in time";
 
-/// For TLS and the login at one address. The next address may answer.
+/// The time for TLS and the login at one address. After it, the next address is tried.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
 
-/// Messages go to a worker when they are so long together, octets.
+/// LDAP messages are passed to a decoder in batches of about this size.
 const BATCH_OCTETS: usize = 256 << 10;
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
@@ -62,7 +62,8 @@ pub(super) async fn fetch(
     domain: &Domain,
     budget: &mut Budget,
 ) -> Result<List, String> {
-    let (mut list, deadline) = (List::default(), budget.deadline);
+    let mut list = List::default();
+    let deadline = budget.deadline;
     let searching = search_host(resolver, scope, source, domain, budget, &mut list);
     match deadline.limit(searching).await {
         Ok(searched) => searched?,
@@ -82,7 +83,8 @@ async fn search_host(
 ) -> Result<(), String> {
     let search = Search::of(&source.url)?;
     let addresses = Addresses::of(resolver, scope, &search.host, search.port).await;
-    let (mut addresses, mut first_error) = (addresses.map_err(|error| error.to_string())?, None);
+    let mut addresses = addresses.map_err(|error| error.to_string())?;
+    let mut first_error = None;
     loop {
         let (address, stream) = match addresses.connect_next().await {
             Ok(connected) => connected,
@@ -111,29 +113,19 @@ async fn sign_in(
         Box::new(BufReader::new(stream))
     } else {
         if !search.is_ldaps {
-            // Without a buffer, so that nothing that came before TLS is read after it.
+            // The stream has no buffer yet, so no octets from before the handshake can be read after it.
             ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
         }
-        let secured = tls::client_as(
-            identity(source)?.as_ref(),
-            stream,
-            &search.host,
-            trust(source),
-        )
-        .await;
+        let identity = identity(source)?;
+        let secured = tls::client_as(identity.as_ref(), stream, &search.host, trust(source)).await;
         Box::new(BufReader::new(secured.map_err(|error| error.to_string())?))
     };
-    ask(
-        &mut stream,
-        request::bind(2, &source.user, &source.secret),
-        domain,
-        "the login",
-    )
-    .await?;
+    let bind = request::bind(2, &source.user, &source.secret);
+    ask(&mut stream, bind, domain, "the login").await?;
     Ok(stream)
 }
 
-/// One request that has only a result.
+/// Sends a request whose answer is a single result message.
 async fn ask(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     request: Vec<u8>,
@@ -180,7 +172,7 @@ async fn read_message(
     Ok(directory::goes_on(&batch[content..]))
 }
 
-async fn decode(batch: &[u8], domain: &Domain, what: &str) -> Result<Part, String> {
+async fn decode(batch: &[u8], domain: &Domain, what: &str) -> Result<directory::Batch, String> {
     let job = Directory {
         domain: domain.to_string(),
         what: what.to_owned(),
@@ -198,7 +190,8 @@ async fn names(
     list: &mut List,
 ) -> Result<(), String> {
     *list = List::default();
-    let (mut id, mut batch) = (3, Vec::new());
+    let mut id = 3;
+    let mut batch = Vec::new();
     send(&mut stream, &search.page(id, &[])).await?;
     for _ in 0..ENTRIES_MAX {
         tokio::task::consume_budget().await;
@@ -213,7 +206,7 @@ async fn names(
             .take()
             .or(part.elsewhere.map(|url| Gap::Referral { url }));
         check_length(list.names.len(), domain)?;
-        budget.hold_entries(list.names.len()).await;
+        budget.reserve_entries(list.names.len()).await;
         let Some(cookie) = part.end else {
             continue;
         };

@@ -12,7 +12,7 @@ const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 /// Entries in a page. OpenLDAP allows 500 by default.
 const PAGE: i64 = 500;
 
-/// Terms of a filter. It is read by recursion.
+/// The most terms in a filter. The parser of filters is recursive.
 const FILTER_TERMS_MAX: usize = 64;
 
 /// Where Active Directory, Zimbra, Univention, iRedMail and the schemas of common mail servers have addresses.
