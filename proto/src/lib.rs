@@ -1,9 +1,9 @@
-//! The messages of `ledger.proto`. The other two files have crates of their own, `cluster/` and `admin/`, so that the
+//! The messages of `ledger.proto`. The other `.proto` files have crates of their own, so that the
 //! ledger needs no gRPC, and a change of one file rebuilds only its users.
 
 #![allow(clippy::pedantic)]
 
-/// What the replicated log and the state hold.
+/// The commands of the replicated log, and the rows of the state.
 pub mod ledger {
     include!(concat!(env!("OUT_DIR"), "/holdfast.ledger.v1.rs"));
 }
@@ -15,14 +15,15 @@ macro_rules! with_plan_settings {
     ($to:expr, $from:expr) => {
         $crate::with_plan_settings!($to, $from, |_, new| new)
     };
-    // `$how` makes each field of its value in both.
+    // `$how` combines the two values of each field.
     ($to:expr, $from:expr, $how:expr) => {
         $crate::with_plan_settings!($to, $from, $how; hold_ms keep_finished_ms quota_bytes quota_messages full_for_good
             probe_ms ping send_recipients delay_ms keep_delivered_ms keep_readable notify_after_ms server_change_ms
             connections atrn sender_check filter)
     };
     ($to:expr, $from:expr, $how:expr; $($field:ident)*) => {{
-        let (mut to, from) = ($to, &$from);
+        let mut to = $to;
+        let from = &$from;
         $(to.$field = ($how)(to.$field, from.$field);)*
         to
     }};

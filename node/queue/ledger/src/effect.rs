@@ -28,7 +28,6 @@ pub enum Effect {
     DomainChanged {
         domain: Domain,
     },
-    /// The domain's policy was changed.
     PolicyChanged {
         domain: Domain,
     },

@@ -19,8 +19,8 @@ pub trait KvRead {
     /// (included), or at the first one if `from` is empty.
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError>;
 
-    /// The keys from `from` (included) to `before`, the last one first, up to `limit`. A store with many rows replaces
-    /// this, because it reads all rows of the range.
+    /// The keys from `from` (included) to `before`, the last one first, up to `limit`. A large store overrides this
+    /// default, which reads all rows of the range.
     fn last_keys(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, KvError> {
         let common = from.iter().zip(before).take_while(|(a, b)| a == b).count();
         let rows = self.scan(&from[..common], from, usize::MAX)?;

@@ -11,28 +11,38 @@
 //! - **State is the truth, effects are hints.** A task that misses an [`Effect`] finds the same work with
 //!   [`query`].
 //!
-//! Continue with `command/mod.rs` (the commands, and what each does) and `tables/mod.rs` (the rows).
+//! The state is sorted by noun. In a noun's folder, `mod.rs` has its types, `apply.rs` what its commands do, and
+//! `queries.rs` its part of [`query`].
+//!
+//! - `mail/`: the queue. A message passes `mail/accept/`, `mail/queue/`, `mail/outcome/` and `mail/exit.rs`.
+//! - `members/`: the nodes, their certificates, operators, drills, and the restore of a cluster.
+//! - `customers/`: accounts, plans, orders, inboxes, notices, the audit, and erasure.
+//! - The machinery: `command/` declares the commands, `level/` their feature levels, and `apply/` runs them. `tables/`
+//!   has the keys of the rows, and `wire/` the encoding.
+//!
+//! A *primary* is the customer's own mail server. A domain has a *record* if it is configured. A name without one is a
+//! *host* below a configured domain, or an *external* domain that customers send mail to. A *notification* is a DSN to
+//! a sender, and a *notice* tells a customer or an operator of an event.
 //!
 //! | question | file |
 //! |---|---|
 //! | Does a message fit into the quota? | `mail/accept/quota.rs` |
 //! | What if a sender repeats a message whose `250` was lost? | `mail/accept/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
-//! | When does a `5xx` count, and when is the message kept? | `mail/probation/mod.rs`, `mail/probation/acceptance_history.rs` there |
+//! | When does a `5xx` count, and when is the message kept? | `mail/probation/` |
 //! | When does another node try, and whose refusal counts? | `mail/round/`, `mail/round/apply.rs` |
-//! | How long is finished mail kept, and which gives way on a full disk? | `mail/exit.rs`, `mail/finished/mod.rs` |
+//! | How long is finished mail kept, and which is evicted from a full disk? | `mail/exit.rs`, `mail/finished/` |
 //! | Which notifications are merged, or wait for the DNS? | `mail/notification/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
 //! | Who may read, and is a link still valid? | `customers/inbox/queries.rs` |
 //! | May a link, or a request for confirmation, be mailed to this address? | `customers/allowance/mailing.rs` |
 //! | Which delivered mail stays listed? | `is_sought` in `mail/exit.rs` |
-//! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/mod.rs` |
-//! | Which commands change the state, and what does each do? | `command/mod.rs` |
+//! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/` |
 //! | What does a domain's setting do? | `mail/domain/policy.rs`, in words `operations/src/domains/explain/mod.rs` |
-//! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `mail/grace/mod.rs`, `mail/recipients/lost_names.rs` |
-//! | What does a pause stop, and when does it end? | `mail/pause/apply.rs`, `mail/pause/mod.rs`, `delivery/src/scheduler/mod.rs` |
-//! | When may a customer change the primary? | `customers/server_change/mod.rs`, `operations/src/self_service/server.rs` |
-//! | What may an invited colleague do? | `customers/colleague/mod.rs`, `customers/submission/apply.rs` |
-//! | How does a cancellation end, and what stays? | `customers/cancellation/apply.rs`, `customers/cancellation/retirement.rs`, `customers/cancellation/former_owner.rs` |
-//! | What does an erasure remove, and what does it spare? | `customers/erasure/`, `member/src/history/erase.rs` |
+//! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `mail/grace/`, `mail/recipients/lost_names.rs` |
+//! | What does a pause stop, and when does it end? | `mail/pause/`, `delivery/src/scheduler/mod.rs` |
+//! | When may a customer change the primary? | `customers/server_change/`, `operations/src/self_service/server.rs` |
+//! | What may an invited colleague do? | `customers/colleague/`, `customers/submission/apply.rs` |
+//! | How does a cancellation end, and what stays? | `customers/cancellation/` |
+//! | What does an erasure remove, and what does it spare? | `customers/erasure/`, `context/src/history/erase.rs` |
 //! | What expires in the state, and when is it removed? | `apply/sweep.rs`, `cluster/src/upkeep/sweeping.rs` |
 //! | May a domain's mail leave now? | `mail/leaving.rs` |
 
@@ -52,15 +62,15 @@ mod tables;
 mod wire;
 
 pub use apply::{
-    BODY_OCTETS_MAX, CACHED_ANSWERS_MAX, COMMANDS_PER_BATCH_MAX, Command, DAMAGED_REPLY,
-    DISPOSE_MAX, Disposal, FORMAT, LEASE_TTL_MAX, LONG_LIST, Logged, MAILBOX_OWNER, MARK_MAX,
-    MERGED_MAX, NOTIFICATIONS_PER_HOUR, Observation, RECEIVE_SESSION_TTL_MAX, RECIPIENTS_MAX,
-    RECIPIENTS_PER_COMMAND_MAX, REPLY_TEXT_OCTETS_MAX, REPORT_KEPT, REVIEW_MAX, Repeat, SEEN_MAX,
-    SENT_PERIOD, SWEEP_ANSWERS_MAX, SWEEP_FINISHED_MAX, SWEEP_TOMBSTONES_MAX, SWEEP_USAGE_MAX,
-    TOKENS_MAX, TOMBSTONE_KEPT, UNDELETE_TIME, apply, apply_batch, is_collapse,
+    BODY_OCTETS_MAX, COMMANDS_PER_BATCH_MAX, FORMAT, LEASE_TTL_MAX, Logged, REPLY_TEXT_OCTETS_MAX,
+    SWEEP_TOMBSTONES_MAX, TOKENS_MAX, TOMBSTONE_KEPT, apply, apply_batch,
 };
 pub use batch::Batch;
 pub use command::values::Values;
+pub use command::{Command, Repeat};
+pub use customers::allowance::mailing;
+pub use customers::audit::apply::MAILBOX_OWNER;
+pub use customers::audit::{AccountAct, Act};
 pub use customers::brand::{BRAND_OCTETS_MAX, Brand, LOGO_OCTETS_MAX};
 pub use customers::order::{CANCELLATION_TIME, ORDER_TIME, Order, REFERENCE_OCTETS_MAX, Terms};
 pub use customers::plan::{
@@ -71,8 +81,10 @@ pub use customers::source::{
     FETCH_EVERY_MAX, FETCH_EVERY_MIN, FETCHER, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
     Source, SourceRecord,
 };
+pub use customers::usage::apply::SWEEP_USAGE_MAX;
 pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
 pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
+pub use customers::{account, allowance, colleague, inbox, notice, server_change, signing};
 pub use effect::Effect;
 pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
 pub use mail::accept::fingerprints::MESSAGES_A_ROW;
@@ -82,23 +94,38 @@ pub use mail::domain::host::HOSTS_MAX;
 pub use mail::domain::policy::{Filter, Policy, PolicyChange, Probation, SenderCheck, WhileUp};
 pub use mail::domain::route::{ClientInfo, LOGIN_OCTETS_MAX, Primary, Route, RouteTls};
 pub use mail::fate::{Cause, Fate, FateCounts, Silence, State};
+pub use mail::finished::apply::SWEEP_FINISHED_MAX;
 pub use mail::finished::{Content, Ended, Finished, FinishedCounts};
 pub use mail::grace::{GRACE_TIME, Grace};
+pub use mail::message::damage::{DAMAGED_REPLY, MARK_MAX};
+pub use mail::notification::pending_dsn::NOTIFICATIONS_PER_HOUR;
+pub use mail::notification::report::{MERGED_MAX, REPORT_KEPT};
+pub use mail::outage::observe::{Observation, SEEN_MAX};
 pub use mail::outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};
 pub use mail::outcome::{Outcome, ReportFate, ReportOutcome, Verdict};
 pub use mail::pause::{PAUSE_MAX, Pause, Stop};
 pub use mail::pickup::acl::{NETWORKS_MAX, PickupAcl};
-pub use mail::probation::acceptance_history::{Habits, REFUSED_IN_A_ROW, Refused};
+pub use mail::pickup::receive_session::RECEIVE_SESSION_TTL_MAX;
+pub use mail::probation::acceptance_history::{AcceptanceHistory, REFUSED_IN_A_ROW, Refused};
 pub use mail::probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
+pub use mail::queue::dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
+pub use mail::queue::review::REVIEW_MAX;
+pub use mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
+pub use mail::recipients::lost_names::{LONG_LIST, is_collapse};
+pub use mail::round;
+pub use mail::verify_cache::apply::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
 pub use mail::verify_cache::{CachedAnswer, RecipientStatus};
 pub use members::Member;
 pub use members::access::{
     GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
 };
+pub use members::{acme, drill, restore_cluster};
 pub use reply::{Refusal, Replies, Reply};
 pub use wire::Undecodable;
 
 use std::fmt;
+
+use apply::{Tx, refuse};
 
 /// The order of acceptance: the log index, then the position in the entry. It is also the epoch of a lease, because
 /// it is different for every command.

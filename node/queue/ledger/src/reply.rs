@@ -13,9 +13,9 @@ pub enum Reply {
     Accepted {
         seq: Seq,
     },
-    /// For Receive: there is an equal message, and its sender did not get the answer. The caller gives the answer
-    /// now. Doubtful: it is not known yet whether the sender got it; ask again. For Cancel: the message got this reply
-    /// when it was received.
+    /// For Receive: there is an equal message, and its sender did not get the answer. The caller gives the answer now.
+    /// With `client_may_be_gone`, it is not known yet whether the sender got it; ask again. For Cancel: the message got
+    /// this reply when it was received.
     Equal {
         message: MessageId,
         client_may_be_gone: bool,
@@ -66,23 +66,31 @@ pub enum Reply {
 pub struct Replies(pub Vec<Reply>);
 
 /// Makes the refusals of one list: each with its text and its value of the same name in `ledger.proto`. Advice for the
-/// command line stands after `=>`.
+/// command line stands after `=>`. The word `unchanged` stands for the clause "nothing was changed".
 macro_rules! refusals {
-    ($($name:ident: $what:literal $(=> $command:literal)?;)*) => {
+    ($($name:ident: $what:literal $(unchanged $($rest:literal)?)? $(=> $command:literal)?;)*) => {
         /// Why a command changed nothing. Each text says what happened, what is safe and what to do.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
         pub enum Refusal {
-            $(#[error("{}", concat!($what $(, "; ", $command)?))] $name,)*
+            $(#[error("{}{}", Self::$name.what(), concat!($("; ", $command)?))] $name,)*
         }
 
         impl Refusal {
             pub const ALL: &[Self] = &[$(Self::$name),*];
 
-            /// The text for those who have no command line.
+            /// The text without advice for the command line, for the portal and the API.
             #[must_use]
             pub fn what(self) -> &'static str {
                 match self {
-                    $(Self::$name => $what,)*
+                    $(Self::$name => concat!($what $(, "; nothing was changed" $(, "; ", $rest)?)?),)*
+                }
+            }
+
+            /// Like [`Self::what`], for a page that says by itself that nothing was changed.
+            #[must_use]
+            pub fn brief(self) -> &'static str {
+                match self {
+                    $(Self::$name => concat!($what $($(, "; ", $rest)?)?),)*
                 }
             }
 
@@ -103,9 +111,7 @@ macro_rules! refusals {
 }
 
 refusals! {
-    UnknownDomain:
-        "the domain is not configured; nothing was changed"
-        => "add it with `domain add` first";
+    UnknownDomain: "the domain is not configured" unchanged => "add it with `domain add` first";
     DomainExists:
         "the domain is configured already and was left as it is"
         => "use `domain set` to change it";
@@ -116,61 +122,43 @@ refusals! {
     Cancelled:
         "the message was cancelled before it was accepted; its sender still has it and will retry";
     Stale:
-        "the message's id is more than a day older than the cluster's time, so whether it was accepted before \
-         is no longer known; nothing was changed; check the clock of the node that received it, and let the \
-         sender retry under a new id";
-    Malformed:
-        "the command contradicts itself; nothing was changed; this is an error in Holdfast, please report it";
+        "the message's id is more than a day older than the cluster's time, so whether it was accepted before is no \
+         longer known"
+        unchanged "check the clock of the node that received it, and let the sender retry under a new id";
+    Malformed: "the command contradicts itself" unchanged "this is an error in Holdfast, please report it";
     Fenced:
         "the lease on the domain is no longer the caller's; nothing was recorded and the mail is still queued; \
          stop delivering for the domain and acquire the lease again";
     BadToken:
         "the invitation is unknown, used, expired or its secret is wrong; the cluster is unchanged"
         => "make a new one with `invite`";
-    TooManyInvitations:
-        "a thousand invitations are open; nothing was changed; wait until some have expired";
+    TooManyInvitations: "a thousand invitations are open" unchanged "wait until some have expired";
     NameTaken:
         "a member has this name already; the invitation is still good. If that member's machine was rebuilt, \
          remove it from the cluster (cluster leave), and join again. Otherwise choose another name";
-    TryAgain:
-        "the command came at a place in the log where it cannot be carried out; nothing was changed; propose \
-         it again";
+    TryAgain: "the command came at a place in the log where it cannot be carried out" unchanged "propose it again";
     AlreadyBootstrapped:
         "the cluster exists already and was left as it is; join it with an invitation instead";
-    UnknownNode:
-        "the node is not a member of the cluster; nothing was changed"
-        => "see `cluster status` for those that are";
+    UnknownNode: "the node is not a member of the cluster" unchanged => "see `cluster status` for those that are";
     LastMember:
         "this is the cluster's last member; it and the mail stay; let another node join first";
-    DsnChanged:
-        "the pending notification has changed since this one was written; nothing was changed; write it again";
-    FullForNow:
-        "the domain's quota for queued mail is used up; nothing was changed; try again once some of it is \
-         delivered";
-    FullForGood:
-        "the domain's quota for queued mail is used up; nothing was changed; the domain's owner wants such \
-         mail sent back";
+    DsnChanged: "the pending notification has changed since this one was written" unchanged "write it again";
+    FullForNow: "the domain's quota for queued mail is used up" unchanged "try again once some of it is delivered";
+    FullForGood: "the domain's quota for queued mail is used up"
+        unchanged "the domain's owner wants such mail sent back";
     VerifyCacheFull:
         "the cache of the domain's recipients is full; the answer was not stored; the primary is asked again \
          when needed";
-    UnsoundRoute:
-        "the route is not valid: a login or a pinned key needs TLS that is required, and LMTP a fixed host; \
-         nothing was changed";
-    UnknownPlan:
-        "there is no such plan; nothing was changed"
-        => "see `plan list`";
+    UnsoundRoute: "the route is not valid: a login or a pinned key needs TLS that is required, and LMTP a fixed host"
+        unchanged;
+    UnknownPlan: "there is no such plan" unchanged => "see `plan list`";
     PlanExists:
         "the plan exists already and was left as it is"
         => "use `plan set` to change it";
-    PlanInUse:
-        "domains are on the plan; nothing was changed"
-        => "put them on another first, with `domain set --plan`";
-    TooManyPlans:
-        "the list of plans is full, including removed plans that are still on a bill; nothing was changed; \
-         change a plan that is not used instead";
-    NoSteps:
-        "the plan has no steps of extra quota, or the domain is on none; nothing was changed"
-        => "see `plan show`";
+    PlanInUse: "domains are on the plan" unchanged => "put them on another first, with `domain set --plan`";
+    TooManyPlans: "the list of plans is full, including removed plans that are still on a bill"
+        unchanged "change a plan that is not used instead";
+    NoSteps: "the plan has no steps of extra quota, or the domain is on none" unchanged => "see `plan show`";
     NotYourDomain:
         "the sender's address is in no domain of the account's; nothing was accepted";
     TooMuchSent:
@@ -181,11 +169,9 @@ refusals! {
     PurgeFirst:
         "the domain keeps as much finished mail as its quota allows; the rest of this mail stays as it was; purge \
          bounced, dropped or discarded mail first";
-    TooManyNotices:
-        "the domain has had 30 invitations, pauses and changes of its server today; nothing was changed; try again \
-         tomorrow";
-    TooManyAliases:
-        "the inboxes of a domain have at most 50,000 aliases; nothing was changed";
+    TooManyNotices: "the domain has had 30 invitations, pauses and changes of its server today"
+        unchanged "try again tomorrow";
+    TooManyAliases: "the inboxes of a domain have at most 50,000 aliases" unchanged;
     TooManyLinks:
         "5,000 links are mailed in a day at most; try again tomorrow";
     TooMuchForAddress:
@@ -195,119 +181,76 @@ refusals! {
     Retired:
         "the mail of a domain whose cancellation has ended is kept, but not redelivered"
         => "bring the domain back first, with `domain resume`";
-    NoLinkByMail:
-        "this inbox gets no link by mail now; nothing was changed";
-    UnknownAccount:
-        "there is no such account; nothing was changed"
-        => "see `account list`";
+    NoLinkByMail: "this inbox gets no link by mail now" unchanged;
+    UnknownAccount: "there is no such account" unchanged => "see `account list`";
     AccountExists:
         "the account exists already and was left as it is"
         => "use `account set` to change it";
-    AccountLocked:
-        "the account is locked for a while after too many failed sign-ins; nothing was changed"
+    AccountLocked: "the account is locked for a while after too many failed sign-ins" unchanged
         => "wait, or ask the operator for `account unlock`";
     CodeUsed:
         "the code was used already; the sign-in was refused; wait for the next code";
-    TooManyTokens:
-        "the account's list of tokens is full; nothing was changed; remove a token that is not used";
-    NeedsNoReceiveSession:
-        "the domain's mail does not need a receive session; nothing was changed";
-    OtherReceiveSession:
-        "the domain has another receive session, and its mail goes there; nothing was changed; let that \
-         session end first";
-    DrillUnderWay:
-        "a drill is under way; nothing was changed"
+    TooManyTokens: "the account's list of tokens is full" unchanged "remove a token that is not used";
+    NeedsNoReceiveSession: "the domain's mail does not need a receive session" unchanged;
+    OtherReceiveSession: "the domain has another receive session, and its mail goes there"
+        unchanged "let that session end first";
+    DrillUnderWay: "a drill is under way" unchanged
         => "see `drill list`, and wait for its end or end it with `drill stop`";
-    UnknownDrill:
-        "there is no such drill, or it has ended; nothing was changed"
-        => "see `drill list`";
-    TooManySchedules:
-        "the list of drill schedules is full; nothing was changed; remove one first";
-    TooManyRecipients:
-        "the domain's recipient list is full (100,000 names); nothing was changed"
+    UnknownDrill: "there is no such drill, or it has ended" unchanged => "see `drill list`";
+    TooManySchedules: "the list of drill schedules is full" unchanged "remove one first";
+    TooManyRecipients: "the domain's recipient list is full (100,000 names)" unchanged
         => "use `domain set --recipients any` or `--recipients verify` instead";
-    RotationUnderWay:
-        "the certificate authority is being rotated already; nothing was changed"
+    RotationUnderWay: "the certificate authority is being rotated already" unchanged
         => "`cluster rotate-ca` follows it, and --finish ends it";
-    NoRotation:
-        "no rotation of the certificate authority is under way; nothing was changed";
+    NoRotation: "no rotation of the certificate authority is under way" unchanged;
     AuthorityInUse:
         "a node still uses the old certificate authority"
         => "both stay trusted; bring the node back, or remove it with `cluster leave`";
-    NotGranted:
-        "there is no access for that name; nothing was changed"
-        => "see `access list`";
-    TooManyGranted:
-        "the access list is full (1,000 entries); nothing was changed; revoke an entry that is not used";
-    NoAcme:
-        "no certificate is ordered by ACME, or not from this directory any more; nothing was changed"
+    NotGranted: "there is no access for that name" unchanged => "see `access list`";
+    TooManyGranted: "the access list is full (1,000 entries)" unchanged "revoke an entry that is not used";
+    NoAcme: "no certificate is ordered by ACME, or not from this directory any more" unchanged
         => "see `cluster acme show`";
-    WouldStop:
-        "too few nodes would be left that are not drained: if the drained nodes stop, no mail can be accepted; \
-         nothing was changed"
-        => "undrain another node first, with `node undrain`";
-    ListChanged:
-        "the list of recipients has lost more names since you looked; nothing was changed; look at it again";
-    UnknownTarget:
-        "notices go to no such target; nothing was changed";
-    TargetExists:
-        "notices go to this address already; nothing was changed";
-    TooManyTargets:
-        "the list of targets is full (10); nothing was changed; remove one first";
+    WouldStop: "too few nodes would be left that are not drained: if the drained nodes stop, no mail can be accepted"
+        unchanged => "undrain another node first, with `node undrain`";
+    ListChanged: "the list of recipients has lost more names since you looked" unchanged "look at it again";
+    UnknownTarget: "notices go to no such target" unchanged;
+    TargetExists: "notices go to this address already" unchanged;
+    TooManyTargets: "the list of targets is full (10)" unchanged "remove one first";
     ReadingOff:
         "reading is turned off for this domain";
     ReadingForbidden:
         "the domain's plan does not include reading mail; ask your provider";
     MayNotRead:
         "your account has no right to read mail";
-    TooManyInboxes:
-        "a domain has at most 10,000 inboxes; nothing was changed; revoke the links of some";
+    TooManyInboxes: "a domain has at most 10,000 inboxes" unchanged "revoke the links of some";
     InboxKeyEnded:
         "the code is wrong, was used, or has expired; ask your administrator for a new link";
-    TooManyTests:
-        "30 tests and requests for confirmation were sent today; nothing was changed; try again tomorrow";
-    Erasing:
-        "the domain is being erased; nothing was changed; try again in some minutes";
-    KeyWaits:
-        "a new key waits for its DNS record already; nothing was changed; publish that record";
-    KeyNotReady:
-        "this key does not wait, or the DNS has not had it for long enough; nothing was changed";
-    WrongCode:
-        "this is not the code that was sent to the address; nothing was changed";
-    NotProven:
-        "the domain is ordered, and has not proven itself in the DNS yet; nothing was changed";
-    OperatorAccount:
-        "an operator's account has no domains and no tokens, and keeps its second factor; nothing was changed";
-    TokenExists:
-        "a token with this name exists already; nothing was changed";
-    UnknownToken:
-        "there is no token with this name; nothing was changed";
-    TooManyOperatorTokens:
-        "there are 100 operators' tokens; nothing was changed; remove one first";
+    TooManyTests: "30 tests and requests for confirmation were sent today" unchanged "try again tomorrow";
+    Erasing: "the domain is being erased" unchanged "try again in some minutes";
+    KeyWaits: "a new key waits for its DNS record already" unchanged "publish that record";
+    KeyNotReady: "this key does not wait, or the DNS has not had it for long enough" unchanged;
+    WrongCode: "this is not the code that was sent to the address" unchanged;
+    NotProven: "the domain is ordered, and has not proven itself in the DNS yet" unchanged;
+    OperatorAccount: "an operator's account has no domains and no tokens, and keeps its second factor" unchanged;
+    TokenExists: "a token with this name exists already" unchanged;
+    UnknownToken: "there is no token with this name" unchanged;
+    TooManyOperatorTokens: "there are 100 operators' tokens" unchanged "remove one first";
     Paused:
         "delivery for the domain is paused; its mail stays queued; end the pause first";
-    ServerIsFixed:
-        "only the provider can change the server of this domain; nothing was changed";
-    NoTrustedFactor:
-        "this needs a new code of a second factor that the account has had for seven days; nothing was changed; wait, or ask the provider";
-    NoServerChange:
-        "no change of the server waits: it has taken effect, or was cancelled; nothing was changed";
+    ServerIsFixed: "only the provider can change the server of this domain" unchanged;
+    NoTrustedFactor: "this needs a new code of a second factor that the account has had for seven days"
+        unchanged "wait, or ask the provider";
+    NoServerChange: "no change of the server waits: it has taken effect, or was cancelled" unchanged;
     NoWitness:
         "a confirmed mailbox must have had the domain's notices for seven days, and none may have been removed in \
-         that time; nothing was changed; wait, or ask the provider";
+         that time" unchanged "wait, or ask the provider";
     UnsoundServer:
-        "the server must be another one than now, with port 25, 587 or 2525, and none of the backup servers; nothing \
-         was changed";
-    ServerChangeUnderWay:
-        "another change of the server waits; nothing was changed; cancel it first";
-    BadInvitation:
-        "the invitation was used or withdrawn, or has expired; nothing was changed; ask for a new one";
-    TooManyColleagues:
-        "the domain has 20 colleagues and open invitations; nothing was changed; remove one first";
-    LacksRight:
-        "the account does not have the right for this; nothing was changed";
-    NotFinalized:
-        "not every node is known to understand this yet; nothing was changed"
+        "the server must be another one than now, with port 25, 587 or 2525, and none of the backup servers" unchanged;
+    ServerChangeUnderWay: "another change of the server waits" unchanged "cancel it first";
+    BadInvitation: "the invitation was used or withdrawn, or has expired" unchanged "ask for a new one";
+    TooManyColleagues: "the domain has 20 colleagues and open invitations" unchanged "remove one first";
+    LacksRight: "the account does not have the right for this" unchanged;
+    NotFinalized: "not every node is known to understand this yet" unchanged
         => "upgrade them all, and then finalize the upgrade first: holdfast cluster finalize-upgrade";
 }
 

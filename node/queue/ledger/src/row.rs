@@ -11,8 +11,45 @@ pub(crate) fn get<R: Message + Default>(kv: &dyn KvRead, key: &[u8]) -> Result<O
     }
 }
 
+/// Does [`KvRead::scan`], and converts the key and value of each row with `read`.
+pub(crate) fn list<T>(
+    kv: &dyn KvRead,
+    prefix: &[u8],
+    from: &[u8],
+    limit: usize,
+    read: impl Fn(&[u8], &[u8]) -> Result<T, KvError>,
+) -> Result<Vec<T>, KvError> {
+    let rows = kv.scan(prefix, from, limit)?;
+    rows.iter().map(|(key, value)| read(key, value)).collect()
+}
+
 pub(crate) fn put<R: Message>(kv: &mut dyn Kv, key: &[u8], row: &R) {
     kv.put(key, &row.encode_to_vec());
+}
+
+pub(crate) fn delete_all(kv: &mut dyn Kv, prefix: &[u8]) -> Result<(), KvError> {
+    for (key, _) in kv.scan(prefix, &[], usize::MAX)? {
+        kv.delete(&key);
+    }
+    Ok(())
+}
+
+/// Deletes the first rows of a scan, up to `limit`, while their keys are old. Returns whether there may be more.
+pub(crate) fn delete_while(
+    kv: &mut dyn Kv,
+    prefix: &[u8],
+    from: &[u8],
+    limit: usize,
+    is_old: impl Fn(&[u8]) -> Result<bool, KvError>,
+) -> Result<bool, KvError> {
+    let rows = kv.scan(prefix, from, limit)?;
+    for (key, _) in &rows {
+        if !is_old(key)? {
+            return Ok(false);
+        }
+        kv.delete(key);
+    }
+    Ok(rows.len() == limit)
 }
 
 pub(crate) fn exists(kv: &dyn KvRead, key: &[u8]) -> Result<bool, KvError> {
@@ -23,7 +60,6 @@ pub(crate) fn decode<R: Message + Default>(key: &[u8], value: &[u8]) -> Result<R
     R::decode(value).map_err(|error| unreadable(key, error))
 }
 
-/// The error for a damaged row.
 pub(crate) fn unreadable(key: &[u8], why: impl std::fmt::Display) -> KvError {
     KvError(format!("the row at {key:02x?} is damaged: {why}"))
 }

@@ -101,7 +101,9 @@ impl World {
     }
 
     fn by(&mut self, who: &str, command: Command) -> Reply {
-        let (who, from, says) = (who.to_owned(), String::new(), "a change".to_owned());
+        let who = who.to_owned();
+        let from = String::new();
+        let says = "a change".to_owned();
         self.enter(Command::Audited {
             who,
             from,
@@ -134,11 +136,9 @@ impl World {
     }
 
     fn dispose(&mut self, by: &str, how: Disposal, messages: &[MessageId]) -> Reply {
-        let (messages, by, queued) = (
-            messages.to_vec(),
-            by.to_owned(),
-            !how.is_for_finished_mail(),
-        );
+        let messages = messages.to_vec();
+        let by = by.to_owned();
+        let queued = !how.is_for_finished_mail();
         self.enter(Command::Dispose {
             domain: noisy(),
             how,
@@ -150,7 +150,8 @@ impl World {
     }
 
     fn invite(&mut self, mailbox: &str) -> Reply {
-        let (by, mailbox) = ("nick".to_owned(), mailbox.to_owned());
+        let by = "nick".to_owned();
+        let mailbox = mailbox.to_owned();
         self.enter(Command::InviteColleague {
             domain: noisy(),
             by,
@@ -173,7 +174,8 @@ fn colleagues_share_their_places_in_the_audit_and_the_loss_is_known() {
     let mut world = World::new();
     world.by("root", Command::Note);
     for number in 0..25 {
-        let (mailbox, name) = (format!("c{number}"), format!("c{number}@noisy.example"));
+        let mailbox = format!("c{number}");
+        let name = format!("c{number}@noisy.example");
         assert_eq!(world.invite(&mailbox), Reply::Done);
         let password = "hash".to_owned();
         world.by(
@@ -214,7 +216,8 @@ fn invitations_end_for_the_day() {
     let mut world = World::new();
     for _ in 0..ACTS_PER_DAY {
         assert_eq!(world.invite("c"), Reply::Done);
-        let (by, name) = ("nick".to_owned(), "c@noisy.example".to_owned());
+        let by = "nick".to_owned();
+        let name = "c@noisy.example".to_owned();
         assert_eq!(
             world.enter(Command::RemoveColleague {
                 domain: noisy(),
@@ -295,7 +298,8 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
     else {
         panic!("there is one node");
     };
-    let (mut messages, mut replies) = (Vec::new(), Vec::new());
+    let mut messages = Vec::new();
+    let mut replies = Vec::new();
     for number in 0..3 * BOUNCES_PER_HOUR {
         let victim = format!("v{number}@victims.example");
         let message = world.accept(ReversePath::Mailbox(address(&victim)), 10);
@@ -315,7 +319,9 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
         let pending = query::pending_dsns(&world.kv, None, 1).unwrap().remove(0);
         messages.push(message);
         replies.push(pending.recipients[0].reply.clone());
-        let (kind, version, envelope) = (pending.kind, pending.version, world.envelope(&victim, 7));
+        let kind = pending.kind;
+        let version = pending.version;
+        let envelope = world.envelope(&victim, 7);
         let report = Command::Report {
             node: NODE,
             epoch: of_sender,

@@ -44,7 +44,7 @@ fn every_accepted_recipient_is_accounted_for() {
         "delivered",
         "discarded",
         "forged",
-        "gave way",
+        "evicted",
         "merged",
         "redelivered",
         "spam",
@@ -90,7 +90,8 @@ impl World {
         };
         world.enter(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
         for name in &DOMAINS[..2] {
-            let (host, port) = ("mx.example".into(), 25);
+            let host = "mx.example".into();
+            let port = 25;
             world.enter(Command::SetDomain {
                 domain: domain(name),
                 primary: Primary { host, port },
@@ -249,12 +250,12 @@ impl World {
             };
             match (old.content, new.content) {
                 (Content::Kept { until }, Content::Removed) => assert!(until <= now),
-                (Content::Kept { .. }, Content::GaveWay) => {
+                (Content::Kept { .. }, Content::Evicted) => {
                     assert!(
-                        old.recipients.iter().all(|to| may_give_way(&to.fate)),
+                        old.recipients.iter().all(|to| may_be_evicted(&to.fate)),
                         "{old:?}"
                     );
-                    self.seen.insert("gave way");
+                    self.seen.insert("evicted");
                 }
                 _ => {}
             }
@@ -380,7 +381,7 @@ impl World {
         }
     }
 
-    /// So many that notifications are merged, which is rare by chance.
+    /// Enough messages from one sender that notifications are merged, which is rare by chance.
     fn bounce_many(&mut self) {
         for _ in 0..50 {
             let accept = self.accept();
@@ -426,7 +427,8 @@ impl World {
         rows: &[(State, QueueEntry)],
         finished: &[Finished],
     ) -> Command {
-        let (node, ttl_ms) = (NODE, 60_000);
+        let node = NODE;
+        let ttl_ms = 60_000;
         let Some(lease) = query::lease(&self.kv, &domain).unwrap() else {
             return Command::AcquireLease {
                 domain,
@@ -501,7 +503,8 @@ impl World {
 
     /// The next step of the node that writes and sends notifications.
     fn notify(&mut self) -> Command {
-        let (node, ttl_ms) = (NODE, 60_000);
+        let node = NODE;
+        let ttl_ms = 60_000;
         let Some(lease) = query::bounce_sender(&self.kv).unwrap() else {
             return Command::LeaseBounceSender {
                 node,
@@ -574,7 +577,8 @@ impl World {
         let to = to
             .iter()
             .map(|to| Recipient::new(Address::parse(to, false).unwrap()));
-        let (len, digest) = (1 + self.below(200), [0; 32]);
+        let len = 1 + self.below(200);
+        let digest = [0; 32];
         Envelope::new(BodyRef { id, len, digest }, to.collect())
     }
 
@@ -588,7 +592,7 @@ impl World {
     }
 }
 
-fn may_give_way(fate: &Fate) -> bool {
+fn may_be_evicted(fate: &Fate) -> bool {
     match fate {
         Fate::Delivered
         | Fate::Bounced {

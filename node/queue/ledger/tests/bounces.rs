@@ -343,7 +343,8 @@ impl World {
             seqs,
         });
         assert!(matches!(reply, Reply::Disposed { .. }), "{reply:?}");
-        let (refused, waiting) = (self.refused(domain), self.waiting(domain));
+        let refused = self.refused(domain);
+        let waiting = self.waiting(domain);
         let policy = query::policy(&self.kv, domain).unwrap();
         let now = query::now(&self.kv).unwrap();
         for row in before {
@@ -591,14 +592,7 @@ fn rows(rows: Vec<query::QueueEntry>) -> Vec<(MessageId, u32)> {
 }
 
 fn domains_of(envelope: &Envelope) -> Vec<Domain> {
-    let mut domains: Vec<_> = envelope
-        .recipients
-        .iter()
-        .filter_map(|recipient| recipient.address.domain().cloned())
-        .collect();
-    domains.sort_unstable();
-    domains.dedup();
-    domains
+    envelope.domains().into_iter().collect()
 }
 
 fn wants(envelope: &Envelope, recipient: u32, kind: Kind) -> bool {

@@ -183,7 +183,8 @@ fn domains_are_listed_page_by_page() {
         must_exist: false,
     });
     enter(&mut kv, 1, START, set.collect());
-    let (mut found, mut after) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut after = None;
     loop {
         let page = query::domains(&kv, after.as_ref(), 250).unwrap();
         let Some(last) = page.last() else { break };

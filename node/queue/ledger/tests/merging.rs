@@ -168,7 +168,7 @@ impl World {
         }
     }
 
-    /// One of a few, so that some are staged and come to their end.
+    /// One of a few ids, so that some imports are both staged and completed.
     fn import(&mut self) -> MessageId {
         MessageId::new(Timestamp(START), self.below(4).into())
     }

@@ -1,4 +1,5 @@
-//! Below level 6, `apply` does what the release e1697d0 did. Otherwise old and new nodes would differ during an upgrade.
+//! Below level 6, `apply` does what the release e1697d0 did. Otherwise old and new nodes would differ during an
+//! upgrade.
 //!
 //! `released/e1697d0.log` has random logs that the ledger of that release applied: mail, outcomes, reviews,
 //! notifications, manual changes, settings and merges. A line is an entry: its index, its bytes, and a digest of all

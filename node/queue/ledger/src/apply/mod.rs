@@ -1,37 +1,13 @@
-//! The commands, and how they change the state.
-//!
-//! `command/mod.rs` lists the commands. The other files have their rules, one for each verb or noun.
+//! Applies an entry of the log, one command after the other. `command/` says which function carries out each command.
 
 pub(crate) mod sweep;
 
-pub use crate::command::{Command, Repeat};
-pub use crate::customers::audit::apply::MAILBOX_OWNER;
-pub(crate) use crate::customers::cancellation::apply::begin_again as begin_cancellations_again;
-pub use crate::customers::submission::apply::SENT_PERIOD;
-pub use crate::customers::usage::apply::SWEEP_USAGE_MAX;
-pub(crate) use crate::customers::usage::apply::begin as begin_usage;
-pub(crate) use crate::mail::accept::tombstone::is_stale;
-pub use crate::mail::finished::apply::SWEEP_FINISHED_MAX;
-pub use crate::mail::message::damage::{DAMAGED_REPLY, MARK_MAX};
-pub use crate::mail::notification::pending_dsn::NOTIFICATIONS_PER_HOUR;
-pub use crate::mail::notification::report::{MERGED_MAX, REPORT_KEPT};
-pub use crate::mail::outage::observe::{Observation, SEEN_MAX};
-pub use crate::mail::pickup::receive_session::RECEIVE_SESSION_TTL_MAX;
-pub use crate::mail::queue::dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
-pub use crate::mail::queue::review::REVIEW_MAX;
-pub use crate::mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};
-pub use crate::mail::recipients::lost_names::{LONG_LIST, is_collapse};
-pub use crate::mail::verify_cache::apply::{CACHED_ANSWERS_MAX, SWEEP_ANSWERS_MAX};
-pub(crate) use crate::members::apply::remember_name;
-pub(crate) use crate::members::restore_cluster::lost::give_up;
-pub(crate) use crate::members::restore_cluster::survivor::{take_over, take_over_domain};
-
 use std::time::Duration;
 
-use holdfast_mail::{Timestamp, mutant};
+use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use crate::{Batch, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
+use crate::{Batch, Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
 
 /// The version of the stored rows. Rows of a newer version are not changed.
 pub const FORMAT: u32 = 1;
@@ -70,6 +46,10 @@ pub struct Logged {
 }
 
 impl Logged {
+    pub(crate) fn seq(self) -> Seq {
+        Seq::new(self.index, self.position.try_into().unwrap_or(u16::MAX))
+    }
+
     /// Moves to the next position. An entry has 2^16 positions, and after these the next entry begins. Two commands
     /// at one position would overwrite each other's rows.
     pub(crate) fn step(&mut self) {
@@ -113,19 +93,69 @@ pub fn apply(
 ) -> Result<Reply, KvError> {
     // After the last position, two commands would share a Seq. The proposer limits the length of entries. Here a
     // longer one must only do no harm.
-    let Ok(position) = u16::try_from(when.position) else {
-        return Ok(Reply::Refused(Refusal::TryAgain));
-    };
-    let seq = Seq::new(when.index, position);
-    // An Audited is checked when its inner command is applied. RaiseLevel is the command that raises the level.
-    let judged = !matches!(
-        command,
-        Command::Audited { .. } | Command::RaiseLevel { .. }
-    );
-    if judged && command.level() > level::FIRST && command.level() > query::level(kv)? {
-        return refuse(Refusal::NotFinalized);
+    if u16::try_from(when.position).is_err() {
+        return refuse(Refusal::TryAgain);
     }
-    command.carry_out(kv, when, seq, effects)
+    Tx::new(kv, when, effects).apply(command)
+}
+
+/// The transaction of one command: the rows that it changes, its place in the log, and the effects that it causes.
+pub(crate) struct Tx<'a> {
+    pub(crate) kv: &'a mut dyn Kv,
+    /// The logged time, which is the same on every replica.
+    pub(crate) now: Timestamp,
+    /// The Raft index of the command's entry.
+    pub(crate) index: u64,
+    pub(crate) seq: Seq,
+    pub(crate) effects: &'a mut Vec<Effect>,
+}
+
+impl<'a> Tx<'a> {
+    pub(crate) fn new(kv: &'a mut dyn Kv, when: Logged, effects: &'a mut Vec<Effect>) -> Self {
+        Self {
+            kv,
+            now: when.at,
+            index: when.index,
+            seq: when.seq(),
+            effects,
+        }
+    }
+
+    /// Applies the command, unless it is above the cluster's feature level.
+    pub(crate) fn apply(&mut self, command: &Command) -> Result<Reply, KvError> {
+        let needed = match command {
+            // An Audited is checked when its inner command is applied. RaiseLevel is what raises the level.
+            Command::Audited { .. } | Command::RaiseLevel { .. } => level::FIRST,
+            other => other.level(),
+        };
+        if needed > level::FIRST && needed > query::level(self.kv)? {
+            return refuse(Refusal::NotFinalized);
+        }
+        command.carry_out(self)
+    }
+
+    pub(crate) fn domain_changed(&mut self, domain: &Domain) {
+        let domain = domain.clone();
+        self.effects.push(Effect::DomainChanged { domain });
+    }
+
+    pub(crate) fn policy_changed(&mut self, domain: &Domain) {
+        let domain = domain.clone();
+        self.effects.push(Effect::PolicyChanged { domain });
+    }
+
+    pub(crate) fn lease_changed(&mut self, domain: &Domain) {
+        let domain = domain.clone();
+        self.effects.push(Effect::LeaseChanged { domain });
+    }
+
+    /// Runs `change`, and discards the effects that it causes.
+    pub(crate) fn without_effects<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        let before = self.effects.len();
+        let result = change(self);
+        self.effects.truncate(before);
+        result
+    }
 }
 
 /// Sets the logged time to `at`, unless it is later already.

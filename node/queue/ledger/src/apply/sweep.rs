@@ -2,62 +2,59 @@
 
 use holdfast_proto::ledger as proto;
 
-use super::{Logged, SWEEP_TOMBSTONES_MAX, TOKENS_MAX};
 use crate::customers::{plan, usage};
 use crate::mail::accept::tombstone;
 use crate::mail::notification::pending_dsn;
 use crate::mail::recipients::import;
 use crate::mail::{finished, lease, verify_cache};
-use crate::{Effect, Kv, KvError, Reply, query, row, tables};
+use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, query, row, tables};
 
-pub(crate) fn sweep(
-    kv: &mut dyn Kv,
-    when: Logged,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    if query::is_rehearsal(kv)? {
+pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
+    if query::is_rehearsal(tx.kv)? {
         return Ok(Reply::Swept { more: false });
     }
-    let more = tombstones(kv, when)?;
-    tokens(kv, when)?;
-    verify_cache::apply::sweep(kv, when)?;
-    let more = usage::apply::sweep(kv, when.at)? || more;
-    let more = import::sweep(kv, when.at)? || more;
-    let more = finished::apply::sweep(kv, when, effects)? || more;
-    let more = pending_dsn::sweep(kv, when.at)? || more;
-    plan::apply::sweep(kv, when.at)?;
+    let more = tombstones(tx)?;
+    tokens(tx)?;
+    verify_cache::apply::sweep(tx)?;
+    let more = usage::apply::sweep(tx.kv, tx.now)? || more;
+    let more = import::sweep(tx.kv, tx.now)? || more;
+    let more = finished::apply::sweep(tx)? || more;
+    let more = pending_dsn::sweep(tx.kv, tx.now)? || more;
+    plan::apply::sweep(tx.kv, tx.now)?;
     if !more {
-        lease::apply::sweep(kv, when.at)?;
+        lease::apply::sweep(tx.kv, tx.now)?;
     }
     Ok(Reply::Swept { more })
 }
 
-/// The oldest tombstones come first. The scan starts after the last removed one, because a store may have to step over
+/// The oldest tombstones come first. The scan starts after the last removed one, because RocksDB may have to step over
 /// every deleted row, and no new tombstone is written there.
-fn tombstones(kv: &mut dyn Kv, when: Logged) -> Result<bool, KvError> {
-    let swept: proto::SweptRow = row::get(kv, tables::SWEPT)?.unwrap_or_default();
-    let rows = kv.scan(tables::TOMBSTONES, &swept.last, SWEEP_TOMBSTONES_MAX)?;
+fn tombstones(tx: &mut Tx<'_>) -> Result<bool, KvError> {
+    let swept: proto::SweptRow = row::get(tx.kv, tables::SWEPT)?.unwrap_or_default();
+    let rows = tx
+        .kv
+        .scan(tables::TOMBSTONES, &swept.last, SWEEP_TOMBSTONES_MAX)?;
     let mut last = None;
     let mut gone = 0;
     for (key, _) in rows {
-        if !tombstone::is_stale(tables::tombstone_id(&key)?, when.at) {
+        if !tombstone::is_stale(tables::id_of(&key)?, tx.now) {
             break;
         }
-        kv.delete(&key);
+        tx.kv.delete(&key);
         gone += 1;
         last = Some(key);
     }
     if let Some(last) = last {
-        row::put(kv, tables::SWEPT, &proto::SweptRow { last: last.into() });
+        row::put(tx.kv, tables::SWEPT, &proto::SweptRow { last: last.into() });
     }
     Ok(gone == SWEEP_TOMBSTONES_MAX)
 }
 
-fn tokens(kv: &mut dyn Kv, when: Logged) -> Result<(), KvError> {
-    for (key, value) in kv.scan(tables::TOKENS, &[], TOKENS_MAX)? {
+fn tokens(tx: &mut Tx<'_>) -> Result<(), KvError> {
+    for (key, value) in tx.kv.scan(tables::TOKENS, &[], TOKENS_MAX)? {
         let token: proto::TokenRow = row::decode(&key, &value)?;
-        if token.expires_at_ms <= when.at.0 {
-            kv.delete(&key);
+        if token.expires_at_ms <= tx.now.0 {
+            tx.kv.delete(&key);
         }
     }
     Ok(())

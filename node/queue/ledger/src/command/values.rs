@@ -60,10 +60,11 @@ from_values! { values;
     Route => None;
 }
 
-/// A text, filled up with zeros.
+/// A text, padded with zeros.
 impl<const N: usize> FromValues for [u8; N] {
     fn from_values(values: &mut dyn Values) -> Option<Self> {
-        let (text, mut bytes) = (values.text(), [0; N]);
+        let text = values.text();
+        let mut bytes = [0; N];
         bytes
             .get_mut(..text.len())?
             .copy_from_slice(text.as_bytes());

@@ -11,16 +11,16 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::domain::policy::KEEP_FINISHED_DEFAULT;
-use super::fate;
-use super::finished::{self, redeliver};
-use super::notification::{pending_dsn, report};
-use super::queue::books::{self, Books};
-use crate::apply::{Logged, UNDELETE_TIME};
+use super::{fate, finished};
 use crate::customers::inbox::Reading;
 use crate::customers::submission::sent;
+use crate::mail::domain::policy::KEEP_FINISHED_DEFAULT;
+use crate::mail::finished::redeliver;
+use crate::mail::notification::{pending_dsn, report};
+use crate::mail::queue::books::{self, Books};
 use crate::{
-    Cause, Content, Effect, Ended, Fate, FateCounts, Finished, Kv, KvError, Seq, Silence, query,
+    Cause, Content, Effect, Ended, Fate, FateCounts, Finished, Kv, KvError, Seq, Silence, Tx,
+    UNDELETE_TIME, query,
 };
 
 /// Mail that has waited so long stays listed after its delivery, because a person may have seen it in the queue.
@@ -30,7 +30,8 @@ const SEEN_AFTER: Duration = Duration::from_secs(60);
 const DELIVERED_LISTED_FOR: Duration = Duration::from_secs(3 * 24 * 3600);
 const DELIVERED_LISTED_MAX: u64 = 100_000;
 
-/// While reading is on, other mail is listed too. It must leave room for that of an outage.
+/// While inboxes are on, mail that was delivered at once is listed too. This lower limit leaves room for the mail of an
+/// outage.
 const QUICK_LISTED_MAX: u64 = 10_000;
 
 /// A recipient that leaves its queue for good.
@@ -64,20 +65,20 @@ pub(crate) enum How {
 
 /// Ends recipients of the message at `seq`. Returns their fates.
 pub(crate) fn end(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &mut Books<'_>,
-    (seq, envelope): (Seq, &Envelope),
+    seq: Seq,
+    envelope: &Envelope,
     endings: &[Ending],
-    effects: &mut Vec<Effect>,
 ) -> Result<Vec<Fate>, KvError> {
     let fate_of = |ending| fate_of(envelope, ending, books.level);
     let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
-    notify(kv, books, envelope, endings, &fates, effects)?;
+    notify(tx, books, envelope, endings, &fates)?;
     if let [only] = endings {
-        report::has_left_queue(kv, books.when, envelope, &only.how, effects)?;
+        report::has_left_queue(tx, envelope, &only.how)?;
     }
     sent::ended(
-        kv,
+        tx.kv,
         envelope,
         endings.iter().map(|it| it.answer.recipient).zip(&fates),
     )?;
@@ -88,15 +89,16 @@ pub(crate) fn end(
     books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
     books.undelivered.expired += u64::from(has(Cause::Expired));
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
-    let is_sought = is_sought(kv, books, envelope)?;
-    let (mut listed, mut content_kept) = (Vec::new(), Duration::ZERO);
+    let is_sought = is_sought(tx.kv, books, envelope)?;
+    let mut listed = Vec::new();
+    let mut content_kept = Duration::ZERO;
     for (ending, fate) in endings.iter().zip(&fates) {
         fate::count(&mut books.fates, fate, books.level);
         let kept = match ending.how {
             How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
             How::Delivered if is_sought => books.policy.delivered_kept_for(),
             How::Delivered => books.policy.keep_delivered,
-            // The slip that shortened its lifetime may have shortened this time too.
+            // A mistaken change that shortened the lifetime may have shortened `keep_finished` too.
             How::Failed {
                 cause: Cause::Expired,
                 ..
@@ -112,7 +114,7 @@ pub(crate) fn end(
             recipient: ending.answer.recipient,
             address: to.map_or(String::new(), |to| to.address.to_string()),
             fate: fate.clone(),
-            at: books.when.at,
+            at: books.now,
             reply: ending.answer.reply.clone(),
             is_spam: ending.answer.spam,
             is_dismissed: fate.is_dismissed_at(books.level),
@@ -131,7 +133,7 @@ pub(crate) fn end(
     } else {
         (content_kept.max(books.policy.keep_finished)).max(KEEP_FINISHED_DEFAULT)
     };
-    let now = books.when.at;
+    let now = books.now;
     let is_kept = books.has_fates() && !mutant("finished-mail-is-not-kept");
     let new = Finished {
         seq,
@@ -155,9 +157,9 @@ pub(crate) fn end(
         },
         listed_until: now.plus(listed_for),
     };
-    announce(&books.owner, &new, undelivered, effects);
+    announce(&books.owner, &new, undelivered, tx.effects);
     if books.has_fates() {
-        finished::apply::add(kv, &books.owner, new)?;
+        finished::apply::add(tx.kv, &books.owner, new)?;
     }
     Ok(fates)
 }
@@ -165,11 +167,11 @@ pub(crate) fn end(
 /// Whether a customer may look for the message after its delivery.
 fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
     let most = match books.policy.reading {
-        _ if books.when.at.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
+        _ if books.now.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
         Reading::On => QUICK_LISTED_MAX,
         Reading::Off | Reading::Forbidden => return Ok(false),
     };
-    // People look for what the cluster has told them, too.
+    // The cluster's own notifications have no summary, but users of inboxes look for them too.
     let is_listable = envelope.summary.is_some() || !books.policy.readable_for.is_zero();
     Ok(is_listable
         && !query::is_external(kv, &books.owner)?
@@ -195,14 +197,15 @@ fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
 
 /// Adds the pending notification about the bounced recipients.
 fn notify(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &Books<'_>,
     envelope: &Envelope,
     endings: &[Ending],
     fates: &[Fate],
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
-    let (mut not_late, mut bounced, mut not_before) = (Vec::new(), Vec::new(), books.when.at);
+    let mut not_late = Vec::new();
+    let mut bounced = Vec::new();
+    let mut not_before = books.now;
     for (Ending { answer, how }, fate) in endings.iter().zip(fates) {
         match how {
             // Settle has withdrawn its delay notice.
@@ -223,29 +226,22 @@ fn notify(
             }
         }
     }
-    pending_dsn::withdraw(kv, envelope, Kind::Delayed, &not_late)?;
-    pending_dsn::add(
-        kv,
-        books,
-        envelope,
-        Kind::Failed,
-        bounced,
-        not_before,
-        effects,
-    )
+    pending_dsn::withdraw(tx.kv, envelope, Kind::Delayed, &not_late)?;
+    pending_dsn::add(tx, books, envelope, Kind::Failed, bounced, not_before)
 }
 
-/// Gives finished recipients of a message another fate, because more is known now. `revised` returns it.
+/// Gives finished recipients of a message another fate, because more is known now. `revised` returns the new fate, if
+/// any. Returns the changed recipients.
 pub(crate) fn revise(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     message: MessageId,
     revised: impl Fn(&Ended) -> Option<Fate>,
-    effects: &mut Vec<Effect>,
 ) -> Result<Vec<u32>, KvError> {
     let mut all = Vec::new();
-    for (owner, old) in query::finished_message(kv, message)? {
-        let (mut new, mut fates, mut changed) = (old.clone(), FateCounts::default(), Vec::new());
+    for (owner, old) in query::finished_message(tx.kv, message)? {
+        let mut new = old.clone();
+        let mut fates = FateCounts::default();
+        let mut changed = Vec::new();
         for to in &mut new.recipients {
             let Some(fate) = revised(to).filter(|fate| *fate != to.fate) else {
                 continue;
@@ -255,8 +251,8 @@ pub(crate) fn revise(
             all.push(to.recipient);
             if !is_same_state {
                 fates.reopened += 1;
-                fate::count(&mut fates, &to.fate, query::level(kv)?);
-                (to.at, to.is_dismissed) = (when.at, false);
+                fate::count(&mut fates, &to.fate, query::level(tx.kv)?);
+                (to.at, to.is_dismissed) = (tx.now, false);
                 changed.push(to.clone());
             }
         }
@@ -265,39 +261,38 @@ pub(crate) fn revise(
         }
         if changed.iter().any(Ended::is_missed) {
             // The notification may have been tried for days. The customer gets the full time to see the loss.
-            let keep = match query::retired(kv, &owner)? {
+            let keep = match query::retired(tx.kv, &owner)? {
                 Some(retired) if retired.owns(new.seq) => retired.keep_finished,
-                _ => query::policy(kv, &owner)?.keep_finished,
+                _ => query::policy(tx.kv, &owner)?.keep_finished,
             };
             if let Content::Kept { until } = &mut new.content {
-                *until = when.at.plus(keep).max(*until);
+                *until = tx.now.plus(keep).max(*until);
             }
-            let listed_until = when.at.plus(keep.max(KEEP_FINISHED_DEFAULT));
+            let listed_until = tx.now.plus(keep.max(KEEP_FINISHED_DEFAULT));
             new.listed_until = new.listed_until.max(listed_until);
         }
         sent::revised(
-            kv,
+            tx.kv,
             message,
             changed.iter().map(|to| (to.recipient, &to.fate)),
         )?;
-        announce(&owner, &new, changed, effects);
-        if query::policy(kv, &owner)?.delivered_kept_for().is_zero() {
+        announce(&owner, &new, changed, tx.effects);
+        if query::policy(tx.kv, &owner)?.delivered_kept_for().is_zero() {
             let is_late = |to: &Ended| to.fate == Fate::Delivered && all.contains(&to.recipient);
             new.recipients.retain(|to| !is_late(to));
         }
-        finished::apply::replace(kv, &owner, &old, &new)?;
-        books::count_fates(kv, when, &owner, fates)?;
+        finished::apply::replace(tx.kv, &owner, &old, &new)?;
+        books::count_fates(tx, &owner, fates)?;
     }
     Ok(all)
 }
 
-/// The notification about these recipients has arrived, or never will.
+/// Records that the bounce about these recipients was delivered, or never will be.
 pub(crate) fn settle_dsn(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (message, recipients): (MessageId, &[u32]),
+    tx: &mut Tx<'_>,
+    message: MessageId,
+    recipients: &[u32],
     has_arrived: bool,
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     let revised = |to: &Ended| match to.fate {
         Fate::Bounced { cause, .. } if recipients.contains(&to.recipient) => Some(if has_arrived {
@@ -311,8 +306,8 @@ pub(crate) fn settle_dsn(
         }),
         _ => None,
     };
-    redeliver::settle_bounce(kv, message, recipients, has_arrived)?;
-    revise(kv, when, message, revised, effects).map(drop)
+    redeliver::settle_bounce(tx.kv, message, recipients, has_arrived)?;
+    revise(tx, message, revised).map(drop)
 }
 
 fn announce(owner: &Domain, mail: &Finished, recipients: Vec<Ended>, effects: &mut Vec<Effect>) {

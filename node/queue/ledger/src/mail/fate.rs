@@ -6,8 +6,8 @@
 
 use std::fmt;
 
-use holdfast_mail::dsn::{self, Kind};
-use holdfast_mail::{Envelope, Proof, mutant};
+use holdfast_mail::dsn::Kind;
+use holdfast_mail::{Envelope, Proof, dsn, mutant};
 use holdfast_proto::ledger as proto;
 
 use crate::level;
@@ -47,7 +47,7 @@ impl State {
         Self::FINISHED.contains(&self)
     }
 
-    /// The word for programs.
+    /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -167,6 +167,21 @@ pub enum Silence {
 }
 
 impl Fate {
+    /// The text for people, without a leading "bounced: " or "dropped: ".
+    #[must_use]
+    pub fn reason(&self) -> String {
+        match self {
+            Self::Delivered => "delivered".to_owned(),
+            Self::Bounced { cause, is_notified } => {
+                let is = if *is_notified { "was" } else { "is being" };
+                format!("{cause}; the sender {is} notified")
+            }
+            Self::Dropped { cause, why } => format!("{cause}; the sender was not notified ({why})"),
+            Self::Discarded { by } if by.is_empty() => "deleted by a person".to_owned(),
+            Self::Discarded { by } => format!("deleted by {by}"),
+        }
+    }
+
     #[must_use]
     pub fn state(&self) -> State {
         match self {
@@ -177,15 +192,15 @@ impl Fate {
         }
     }
 
-    /// The mail expired, and its sender, who expects a notification, gets none. Or a person has asked for its
-    /// redelivery. So only the customer can learn of it.
+    /// Whether only the customer can learn of the loss: the mail expired and its sender gets no expected bounce, or a
+    /// redelivery expired.
     #[must_use]
     pub fn is_missed(&self) -> bool {
         matches!(self, Self::Dropped { cause: Cause::Expired, why } if why.is_unexpected())
             || self.is_expired_redelivery()
     }
 
-    /// Its bounce is pending, or on its way.
+    /// Whether the recipient's bounce is not delivered yet.
     pub(crate) fn awaits_bounce(&self) -> bool {
         matches!(
             self,
@@ -207,32 +222,25 @@ impl Fate {
         )
     }
 
-    /// Whether a cluster at this level takes the mail for seen at once, because older versions do not miss it.
+    /// Whether the fate is stored as dismissed, because versions at this level raise no alert for an expired
+    /// redelivery.
     pub(crate) fn is_dismissed_at(&self, level: u32) -> bool {
         self.is_expired_redelivery() && level < level::MISSED_REDELIVERIES
     }
 }
 
-/// For people: "dropped: its queue lifetime was over, and its sender is not notified: …".
+/// For people: "dropped: it expired; the sender was not notified (…)".
 impl fmt::Display for Fate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Delivered => f.write_str("delivered"),
-            Self::Bounced { cause, is_notified } => {
-                let is = if *is_notified { "was" } else { "is being" };
-                write!(f, "bounced: {cause}; the sender {is} notified")
-            }
-            Self::Dropped { cause, why } => {
-                write!(f, "dropped: {cause}; the sender was not notified ({why})")
-            }
-            Self::Discarded { by } if by.is_empty() => f.write_str("deleted by a person"),
-            Self::Discarded { by } => write!(f, "deleted by {by}"),
+        if matches!(self, Self::Bounced { .. } | Self::Dropped { .. }) {
+            write!(f, "{}: ", self.state().word())?;
         }
+        f.write_str(&self.reason())
     }
 }
 
 impl Cause {
-    /// The word for programs.
+    /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -281,7 +289,8 @@ impl Silence {
         }
     }
 
-    /// The same for a recipient with this last answer. A sender hears of a recipient once, also if a redelivery fails.
+    /// Like [`Self::of`], for a recipient with this last answer. A sender hears of a recipient once, also if a
+    /// redelivery fails.
     pub(crate) fn after(
         envelope: &Envelope,
         answer: &proto::Answer,
@@ -304,7 +313,7 @@ impl Silence {
         }
     }
 
-    /// The word for programs.
+    /// The keyword in JSON and in the API.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {

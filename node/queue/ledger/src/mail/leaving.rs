@@ -19,7 +19,7 @@ pub enum Leaving {
     Rehearsal,
 }
 
-/// One message may leave. It is asked for right before the message is sent, and cannot be copied.
+/// The permission to send one message. It is asked for right before the message is sent, and cannot be copied.
 #[derive(Debug)]
 pub struct Clearance(());
 

@@ -1,27 +1,28 @@
 //! Bootstrap, Invite, Redeem, ChangeMember and RemoveMember: the members of the cluster.
 //!
 //! A member's id is the index of the log entry that admitted it, and removed ids are stored. So a removed node can
-//! never connect, vote or hold a lease as another member.
+//! never connect, vote or have a lease as another member.
 
 use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::duty;
-use crate::apply::{Logged, TOKENS_MAX, refuse};
 use crate::customers::erasure;
 use crate::mail::lease::{self, bounce_sender};
-use crate::{Effect, Kv, KvError, Member, Refusal, Reply, level, query, row, tables};
+use crate::{
+    Effect, Kv, KvError, Member, Refusal, Reply, Seq, TOKENS_MAX, Tx, level, query, refuse, row,
+    tables,
+};
 
 pub(crate) fn bootstrap(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     cluster_id: &[u8; 16],
-    (ca_certificate, ca_key): (&[u8], &[u8]),
+    ca_certificate: &[u8],
+    ca_key: &[u8],
     first: &Member,
     level: u32,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if row::exists(kv, tables::CLUSTER)? {
+    if row::exists(tx.kv, tables::CLUSTER)? {
         return refuse(Refusal::AlreadyBootstrapped);
     }
     let cluster = proto::ClusterRow {
@@ -30,10 +31,10 @@ pub(crate) fn bootstrap(
         ca_key: ca_key.to_vec().into(),
         ..proto::ClusterRow::default()
     };
-    row::put(kv, tables::CLUSTER, &cluster);
-    duty::set_level(kv, when, level)?;
-    row::put(kv, &tables::member(first.id), &first.to_proto());
-    effects.push(Effect::MembersChanged);
+    row::put(tx.kv, tables::CLUSTER, &cluster);
+    duty::set_level(tx, level)?;
+    row::put(tx.kv, &tables::member(first.id), &first.to_proto());
+    tx.effects.push(Effect::MembersChanged);
     Ok(Reply::Done)
 }
 
@@ -62,53 +63,49 @@ pub(crate) fn invite(
 }
 
 pub(crate) fn redeem(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     token_id: &[u8; 16],
     secret_hash: &[u8; 32],
     member: &Member,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     let key = tables::token(token_id);
-    let token: Option<proto::TokenRow> = row::get(kv, &key)?;
+    let token: Option<proto::TokenRow> = row::get(tx.kv, &key)?;
     let good = token.is_some_and(|token| {
-        token.secret_hash[..] == secret_hash[..] && token.expires_at_ms > when.at.0
+        token.secret_hash[..] == secret_hash[..] && token.expires_at_ms > tx.now.0
     });
     if !good {
         return refuse(Refusal::BadToken);
     }
-    if query::members(kv)?.iter().any(|m| m.name == member.name) {
+    if query::members(tx.kv)?.iter().any(|m| m.name == member.name) {
         return refuse(Refusal::NameTaken);
     }
     // One entry can allocate only one id. The first member's id does not come from the log.
-    let mut id = NodeId(when.index);
+    let mut id = NodeId(tx.index);
     if mutant("node-id-reused") {
-        let last = query::members(kv)?.last().map_or(0, |member| member.id.0);
+        let last = query::members(tx.kv)?
+            .last()
+            .map_or(0, |member| member.id.0);
         id = NodeId(last + 1);
     }
-    if when.position != 0
-        || row::exists(kv, &tables::member(id))?
-        || (row::exists(kv, &tables::removed(id))? && !mutant("node-id-reused"))
+    if tx.seq != Seq::new(tx.index, 0)
+        || row::exists(tx.kv, &tables::member(id))?
+        || (row::exists(tx.kv, &tables::removed(id))? && !mutant("node-id-reused"))
     {
         return refuse(Refusal::TryAgain);
     }
-    kv.delete(&key);
-    erasure::admit(kv, when, id)?;
+    tx.kv.delete(&key);
+    erasure::admit(tx, id)?;
     let member = Member {
         id,
         ..member.clone()
     };
-    row::put(kv, &tables::member(id), &member.to_proto());
-    effects.push(Effect::MembersChanged);
+    row::put(tx.kv, &tables::member(id), &member.to_proto());
+    tx.effects.push(Effect::MembersChanged);
     Ok(Reply::Member(id))
 }
 
-pub(crate) fn change(
-    kv: &mut dyn Kv,
-    member: &Member,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let members = query::members(kv)?;
+pub(crate) fn change(tx: &mut Tx<'_>, member: &Member) -> Result<Reply, KvError> {
+    let members = query::members(tx.kv)?;
     let Some(known) = members.iter().find(|known| known.id == member.id) else {
         return refuse(Refusal::UnknownNode);
     };
@@ -117,49 +114,44 @@ pub(crate) fn change(
         return refuse(Refusal::NameTaken);
     }
     if known.smtp_name != member.smtp_name {
-        remember_name(kv, known)?;
+        remember_name(tx.kv, known)?;
     }
     if known != member {
-        row::put(kv, &tables::member(member.id), &member.to_proto());
-        effects.push(Effect::MembersChanged);
+        row::put(tx.kv, &tables::member(member.id), &member.to_proto());
+        tx.effects.push(Effect::MembersChanged);
     }
     Ok(Reply::Done)
 }
 
-pub(crate) fn remove(
-    kv: &mut dyn Kv,
-    when: Logged,
-    node: NodeId,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    if query::is_removed(kv, node)? {
+pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId) -> Result<Reply, KvError> {
+    if query::is_removed(tx.kv, node)? {
         return Ok(Reply::Done);
     }
-    let members = query::members(kv)?;
+    let members = query::members(tx.kv)?;
     let Some(member) = members.iter().find(|member| member.id == node) else {
         return refuse(Refusal::UnknownNode);
     };
     if members.len() == 1 {
         return refuse(Refusal::LastMember);
     }
-    lease::apply::end_all_of(kv, node, effects)?;
-    bounce_sender::end_of(kv, node)?;
-    remember_name(kv, member)?;
-    kv.delete(&tables::member(node));
-    kv.delete(&tables::trusting(node));
-    kv.delete(&tables::drained(node));
-    kv.delete(&tables::wiped(node));
+    lease::apply::end_all_of(tx, node)?;
+    bounce_sender::end_of(tx.kv, node)?;
+    remember_name(tx.kv, member)?;
+    tx.kv.delete(&tables::member(node));
+    tx.kv.delete(&tables::trusting(node));
+    tx.kv.delete(&tables::drained(node));
+    tx.kv.delete(&tables::wiped(node));
     let removed = proto::RemovedRow {
-        at_ms: when.at.0,
+        at_ms: tx.now.0,
         name: member.name.clone(),
     };
-    row::put(kv, &tables::removed(node), &removed);
-    effects.push(Effect::MembersChanged);
+    row::put(tx.kv, &tables::removed(node), &removed);
+    tx.effects.push(Effect::MembersChanged);
     Ok(Reply::Done)
 }
 
-/// Records the member's `smtp.name` as a former name. Customers' MX records may still have that name, and a stranger may
-/// get its address.
+/// Records the member's `smtp.name` as a former name. Customers' MX records may still have that name, and a stranger
+/// may get its address.
 pub(crate) fn remember_name(kv: &mut dyn Kv, member: &Member) -> Result<(), KvError> {
     if query::level(kv)? >= level::MX_NAMES && !member.smtp_name.is_empty() {
         kv.put(&tables::former_name(&member.smtp_name), &[]);

@@ -7,18 +7,13 @@
 use holdfast_mail::NodeId;
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, refuse};
-use crate::{Kv, KvError, Refusal, Reply, query, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Tx, query, refuse, row, tables};
 
-pub(crate) fn offer(
-    kv: &mut dyn Kv,
-    when: Logged,
-    offer: proto::OfferAuthority,
-) -> Result<Reply, KvError> {
-    if !row::exists(kv, tables::CLUSTER)? {
+pub(crate) fn offer(tx: &mut Tx<'_>, offer: proto::OfferAuthority) -> Result<Reply, KvError> {
+    if !row::exists(tx.kv, tables::CLUSTER)? {
         return refuse(Refusal::TryAgain);
     }
-    if let Some(rotation) = row::get::<proto::RotationRow>(kv, tables::ROTATION)? {
+    if let Some(rotation) = row::get::<proto::RotationRow>(tx.kv, tables::ROTATION)? {
         // The proposal was repeated.
         if rotation.offer.as_ref() == Some(&offer) {
             return Ok(Reply::Done);
@@ -27,9 +22,9 @@ pub(crate) fn offer(
     }
     let rotation = proto::RotationRow {
         offer: Some(offer),
-        since_ms: when.at.0,
+        since_ms: tx.now.0,
     };
-    row::put(kv, tables::ROTATION, &rotation);
+    row::put(tx.kv, tables::ROTATION, &rotation);
     Ok(Reply::Done)
 }
 
@@ -83,9 +78,7 @@ pub(crate) fn retire(kv: &mut dyn Kv, authority: &[u8; 32]) -> Result<Reply, KvE
     };
     row::put(kv, tables::CLUSTER, &cluster);
     kv.delete(tables::ROTATION);
-    for (key, _) in kv.scan(tables::TRUSTING, &[], usize::MAX)? {
-        kv.delete(&key);
-    }
+    row::delete_all(kv, tables::TRUSTING)?;
     Ok(Reply::Done)
 }
 

@@ -1,4 +1,4 @@
-//! The cluster, its members, and its operators.
+//! The cluster, its members, and its certificate authority.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Member, Role, tables, wire};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Member, level, row, tables, wire};
 
 #[derive(Clone, PartialEq, Eq)]
 pub struct ClusterRecord {
@@ -47,8 +47,8 @@ pub fn cluster(kv: &dyn KvRead) -> Result<Option<ClusterRecord>, KvError> {
 pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
     match row::get::<proto::LevelRow>(kv, tables::LEVEL)? {
         Some(row) => Ok(row.level),
-        None if row::exists(kv, tables::CLUSTER)? => Ok(crate::level::FIRST),
-        None => Ok(crate::level::NEWEST),
+        None if row::exists(kv, tables::CLUSTER)? => Ok(level::FIRST),
+        None => Ok(level::NEWEST),
     }
 }
 
@@ -56,7 +56,7 @@ pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub at: Timestamp,
-    /// It runs beside the real cluster, and has no contact with customers, senders or their servers.
+    /// A rehearsal runs beside the real cluster, and has no contact with customers, senders or their servers.
     pub is_rehearsal: bool,
 }
 
@@ -85,10 +85,9 @@ pub fn is_rehearsal(kv: &dyn KvRead) -> Result<bool, KvError> {
 
 /// All members by id.
 pub fn members(kv: &dyn KvRead) -> Result<Vec<Member>, KvError> {
-    kv.scan(tables::MEMBERS, &[], usize::MAX)?
-        .iter()
-        .map(|(key, value)| Ok(Member::from_proto(row::decode(key, value)?)))
-        .collect()
+    row::list(kv, tables::MEMBERS, &[], usize::MAX, |key, value| {
+        Ok(Member::from_proto(row::decode(key, value)?))
+    })
 }
 
 /// When a node was drained. `None` if it is not drained.
@@ -124,9 +123,10 @@ pub fn removed_as(kv: &dyn KvRead, name: &str) -> Result<Option<NodeId>, KvError
 
 /// The MX names that nodes have had, and that no member has now, in lower case.
 pub fn former_names(kv: &dyn KvRead) -> Result<Vec<String>, KvError> {
-    let (members, mut names) = (members(kv)?, Vec::new());
+    let members = members(kv)?;
+    let mut names = Vec::new();
     for (key, _) in kv.scan(tables::FORMER_NAMES, &[], usize::MAX)? {
-        let name = tables::former_name_of(&key)?;
+        let name = tables::name_of(&key)?;
         if !(members.iter()).any(|member| member.smtp_name.eq_ignore_ascii_case(name)) {
             names.push(name.to_owned());
         }
@@ -172,7 +172,8 @@ pub fn rotation(kv: &dyn KvRead) -> Result<Option<Rotation>, KvError> {
     let Some((offer, since_ms)) = row.and_then(|row| Some((row.offer?, row.since_ms))) else {
         return Ok(None);
     };
-    let (mut not_trusting, mut not_using) = (Vec::new(), Vec::new());
+    let mut not_trusting = Vec::new();
+    let mut not_using = Vec::new();
     for member in members(kv)? {
         let trust: Option<proto::TrustRow> = row::get(kv, &tables::trusting(member.id))?;
         if trust.is_none() {
@@ -202,47 +203,4 @@ pub(crate) fn all_trust(kv: &dyn KvRead) -> Result<bool, KvError> {
         }
     }
     Ok(true)
-}
-
-/// An operator with remote access to the API.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Granted {
-    pub name: String,
-    pub role: Role,
-    /// SHA-256 of the only valid certificate.
-    pub certificate: [u8; 32],
-    /// The authority that signed it.
-    pub authority: [u8; 32],
-    pub granted_at: Timestamp,
-    pub expires_at: Timestamp,
-}
-
-/// `None`: there is no access for this name.
-pub fn granted(kv: &dyn KvRead, name: &str) -> Result<Option<Granted>, KvError> {
-    let key = tables::grant(name);
-    match kv.get(&key)? {
-        Some(value) => grant_from(&key, &value).map(Some),
-        None => Ok(None),
-    }
-}
-
-/// All operators with access, by name.
-pub fn all_granted(kv: &dyn KvRead) -> Result<Vec<Granted>, KvError> {
-    kv.scan(tables::GRANTS, &[], usize::MAX)?
-        .iter()
-        .map(|(key, value)| grant_from(key, value))
-        .collect()
-}
-
-fn grant_from(key: &[u8], value: &[u8]) -> Result<Granted, KvError> {
-    let row: proto::GrantRow = row::decode(key, value)?;
-    let damaged = |e| unreadable(key, e);
-    Ok(Granted {
-        name: tables::grant_of(key)?.to_owned(),
-        role: Role::from_proto(row.role).map_err(damaged)?,
-        certificate: wire::exactly("certificate", &row.certificate).map_err(damaged)?,
-        authority: wire::exactly("authority", &row.authority).map_err(damaged)?,
-        granted_at: Timestamp(row.granted_at_ms),
-        expires_at: Timestamp(row.expires_at_ms),
-    })
 }

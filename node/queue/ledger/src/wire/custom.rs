@@ -1,4 +1,4 @@
-//! Commands whose fields do not lie one by one in a message of their name.
+//! The encoding of commands whose fields differ from those of their protobuf message.
 
 pub(crate) mod receive {
     use holdfast_proto::ledger as proto;
@@ -37,7 +37,7 @@ pub(crate) mod bootstrap {
             ca_certificate: ca_certificate.to_wire(),
             ca_key: ca_key.to_wire(),
             first: first.to_wire(),
-            // Level 1 is no field.
+            // Level 1 is encoded by leaving the field out.
             level: if *level > 1 { *level } else { 0 },
         })
     }
@@ -53,7 +53,7 @@ pub(crate) mod bootstrap {
     }
 }
 
-/// A route that takes mail for hosts below the domain has a verb of its own: a node that passed over the field would
+/// A route that takes mail for hosts below the domain has a verb of its own: an older node that ignored the field would
 /// refuse mail that others accepted.
 pub(crate) mod set_route {
     use holdfast_mail::Domain;

@@ -1,19 +1,19 @@
-//! How a field of a command lies in the command's message.
+//! Converts each type of field between a command and its protobuf message.
 
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 use holdfast_proto::ledger as proto;
 use prost::bytes::Bytes;
 
+use super::{envelope_from, envelope_to, exactly, present};
 use crate::customers::account::AccountChange;
 use crate::customers::notice::{Announcement, Target, known_target};
 use crate::members::acme::AcmeChange;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, known_kind};
-use crate::wire::{self, envelope_from, envelope_to, exactly, present};
 use crate::{
     Brand, Cause, Command, Disposal, Member, Observation, OperatorToken, Outcome, PickupAcl,
-    PlanChange, PolicyChange, Primary, ReportOutcome, Role, Route, Seq, Silence, Source, State,
-    Terms, Undecodable, ZoneCheck,
+    PlanChange, PolicyChange, Primary, ReportFate, ReportOutcome, Role, Route, Seq, Silence,
+    Source, State, Terms, Undecodable, ZoneCheck, wire,
 };
 
 pub(crate) trait Field: Sized {
@@ -21,11 +21,11 @@ pub(crate) trait Field: Sized {
 
     fn to_wire(&self) -> Self::Wire;
 
-    /// `name` is the field's, for the error.
+    /// `name` names the field in the error.
     fn from_wire(name: &'static str, wire: Self::Wire) -> Result<Self, Undecodable>;
 }
 
-/// Fields that lie there as they are.
+/// Fields that have the same type in both.
 macro_rules! as_it_is {
     ($($type:ty),* $(,)?) => {
         $(impl Field for $type {
@@ -88,7 +88,7 @@ message! {
     DrillReport => Self: Clone::clone, Ok;
 }
 
-/// Fields that have a value of their own on the wire.
+/// Fields that are converted to another type.
 macro_rules! value {
     ($($type:ty => $wire:ty: $to:expr, $from:expr;)*) => {
         $(impl Field for $type {
@@ -122,6 +122,7 @@ value! {
     Kind => i32: |kind: &Kind| kind_to(*kind).into(), kind_from;
     Disposal => i32: |how: &Disposal| disposal_to(*how).into(), disposal_from;
     State => i32: |state: &State| state_to(*state).into(), state_from;
+    ReportFate => i32: |fate: &ReportFate| fate_to(*fate).into(), fate_from;
     Cause => i32: |cause: &Cause| cause_to(*cause).into(), cause_from;
     Silence => i32: |why: &Silence| silence_to(*why).into(), silence_from;
     Proof => i32: |proof: &Proof| proof_to(*proof).into(), proof_from;
@@ -249,6 +250,7 @@ same_names!(
     State, State, state_to, state_from, "state":
     Queued, Refused, OnHold, Deleted, Delivered, Bounced, Dropped, Discarded
 );
+same_names!(ReportFate, ReportFate, fate_to, fate_from, "fate of a report": Delivered, Deferred, Dropped);
 same_names!(Cause, Cause, cause_to, cause_from, "cause": Refused, Expired, ByHand);
 same_names!(
     Silence, Silence, silence_to, silence_from, "silence":

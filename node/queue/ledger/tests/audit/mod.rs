@@ -1,4 +1,4 @@
-//! Checks that must hold in every state.
+//! Checks that must pass in every state.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -218,7 +218,9 @@ fn notices(kv: &dyn KvRead) {
 /// Counts the finished mail again. Returns the messages whose content it keeps.
 fn finished(kv: &dyn KvRead, recipients: &mut BTreeSet<(MessageId, u32)>) -> Vec<MessageId> {
     let all = usize::MAX;
-    let (mut total, mut rows, mut ids) = (FinishedCounts::default(), 0, BTreeSet::new());
+    let mut total = FinishedCounts::default();
+    let mut rows = 0;
+    let mut ids = BTreeSet::new();
     let mut with_content = Vec::new();
     for (domain, stored) in query::domains_with_finished_mail(kv, None, all).unwrap() {
         let mut counts = FinishedCounts::default();

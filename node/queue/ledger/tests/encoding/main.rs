@@ -3,6 +3,8 @@
 mod accounts;
 mod cluster;
 mod domains;
+#[path = "../scenarios/files.rs"]
+mod files;
 mod mail;
 
 use std::collections::BTreeSet;
@@ -131,7 +133,7 @@ fn a_level_of_a_later_version_is_not_understood() {
     assert!(Command::decode(&raise(level::NEWEST + 1).encode()).is_err());
 }
 
-/// Else a version between would be sent what it does not know.
+/// Otherwise a node of an intermediate version would get a command that it does not know.
 #[test]
 fn no_command_is_of_a_level_that_is_still_to_come() {
     for command in commands() {
@@ -165,10 +167,9 @@ fn commands() -> Vec<Command> {
 
 /// The commands whose bytes stand in a scenario. The scenario checks that they stay the same.
 fn of_scenarios() -> Vec<Command> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
     let mut commands = Vec::new();
-    for file in fs::read_dir(folder).unwrap() {
-        let text = fs::read_to_string(file.unwrap().path()).unwrap();
+    for file in files::scenarios() {
+        let text = fs::read_to_string(file).unwrap();
         for line in text.lines().filter_map(|line| line.strip_prefix("bytes ")) {
             let (hex, _) = line.split_once(' ').expect(line);
             let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).expect(line);

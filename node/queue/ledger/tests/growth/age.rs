@@ -16,7 +16,7 @@ use crate::{DAY, HOME, HOUR, NODE, World, domain};
 /// Why a table does not grow with the age of a cluster.
 #[derive(Clone, Copy)]
 enum Bound {
-    /// Only people add rows, or members.
+    /// Only a person's command, or a new member, adds a row.
     ByPeople,
     /// The month has to use the table, and its rows are gone twenty days later.
     Empties,
@@ -28,7 +28,7 @@ enum Bound {
 
 use Bound::{AfterYears, AtMost, ByPeople, Empties};
 
-/// Every table of `tables.rs`.
+/// Every table of `src/tables/mod.rs`.
 const BOUNDS: &[(Bound, &[&str])] = &[
     (
         Empties,
@@ -111,7 +111,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "PICKUP_ACL",
             "LISTED",
             "LOST",
-            // It waits for a person, and goes with its message.
+            // A damaged message waits for a person, and its row is deleted with it.
             "DAMAGED",
             "PLANS",
             "TARGETS",
@@ -124,7 +124,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "SOURCES",
             "INBOXES",
             "MARKS",
-            // Those of the last day on which the domain has mailed.
+            // Only the rows of the last day on which the domain has mailed a link.
             "MAILED",
             "SIGNING_KEYS",
             "WAITING_KEYS",
@@ -227,7 +227,8 @@ impl World {
     fn mail_of_a_day(&mut self, day: u8) {
         for number in 0..100 {
             let envelope = self.envelope("ann@sender.example", &format!("joe@{HOME}"));
-            let (message, mut fingerprint) = (envelope.id, [number; 16]);
+            let message = envelope.id;
+            let mut fingerprint = [number; 16];
             fingerprint[0] = day;
             let origin = Origin {
                 fingerprint,
@@ -254,12 +255,14 @@ impl World {
         let message = self.new_id();
         self.enter(Command::Cancel { message });
         // Strangers choose the names of hosts, and customers those of external domains. The last mail of each expires.
-        let (host, external) = (format!("pc{day}.{HOME}"), format!("far{day}.example"));
+        let host = format!("pc{day}.{HOME}");
+        let external = format!("far{day}.example");
         let [delivered, _] = [(); 2].map(|()| self.accept(&host));
         self.settle(&host, delivered, Verdict::Delivered);
         let [delivered, _] = [(); 2].map(|()| {
             let envelope = self.envelope(&format!("ann@{HOME}"), &format!("bob@{external}"));
-            let (id, account) = (envelope.id, "ann".into());
+            let id = envelope.id;
+            let account = "ann".into();
             self.enter(Command::Submit { account, envelope });
             id
         });
@@ -323,7 +326,9 @@ impl World {
     }
 
     fn notify(&mut self) {
-        let (node, ttl_ms, epoch) = (NODE, 60_000, 0);
+        let node = NODE;
+        let ttl_ms = 60_000;
+        let epoch = 0;
         let Reply::Lease { epoch, .. } = self.enter(Command::LeaseBounceSender {
             node,
             ttl_ms,

@@ -13,7 +13,7 @@ fn first(world: &World) -> Option<MessageId> {
 }
 
 #[test]
-fn nobody_steps_over_the_delivered_mail_to_find_the_first_queued_message() {
+fn no_reader_steps_over_the_delivered_mail_to_find_the_first_queued_message() {
     const MESSAGES: usize = 1_000;
     let mut world = World::at_level(level::NEWEST);
     let messages: Vec<_> = (0..MESSAGES).map(|_| world.accept(HOME)).collect();
@@ -36,7 +36,8 @@ fn mail_that_returns_to_its_old_place_is_first_again_also_across_an_upgrade() {
     let mut world = World::at_level(level::FIRST);
     let [a, b, c] = [(); 3].map(|()| world.accept(HOME));
     world.dispose(HOME, Disposal::Hold, a);
-    let (level, members) = (level::NEWEST, vec![NODE]);
+    let level = level::NEWEST;
+    let members = vec![NODE];
     world.enter(Command::RaiseLevel { level, members });
     world.accept(HOME);
     assert_eq!(first(&world), Some(b));

@@ -8,7 +8,8 @@ use crate::{HOME, World, domain};
 fn an_erasure_takes_small_steps_and_leaves_no_row_with_an_address() {
     const OTHER: &str = "other.example";
     let mut world = World::at_level(level::NEWEST);
-    let (host, port) = ("mx.example".into(), 25);
+    let host = "mx.example".into();
+    let port = 25;
     world.enter(Command::SetDomain {
         domain: domain(OTHER),
         primary: Primary { host, port },

@@ -79,7 +79,8 @@ impl World {
             used: BTreeSet::new(),
         };
         world.enter(holdfast_fixtures::ledger::bootstrap(level));
-        let (host, port) = ("mx.example".into(), 25);
+        let host = "mx.example".into();
+        let port = 25;
         world.enter(Command::SetDomain {
             domain: domain(HOME),
             primary: Primary { host, port },
@@ -114,7 +115,9 @@ impl World {
 
     fn envelope(&self, from: &str, to: &str) -> Envelope {
         let address = |text| Address::parse(text, false).unwrap();
-        let (id, len, digest) = (self.new_id(), 100, [0; 32]);
+        let id = self.new_id();
+        let len = 100;
+        let digest = [0; 32];
         let mut envelope = Envelope::new(
             BodyRef { id, len, digest },
             vec![Recipient::new(address(to))],

@@ -137,14 +137,13 @@ impl Stage {
                 })
                 .collect(),
             ["bounds", name] => {
-                let (name, now) = (domain(name), query::now(kv).unwrap());
+                let name = domain(name);
+                let now = query::now(kv).unwrap();
                 let reached = Allowance::of(kv, &name)
                     .unwrap()
                     .reached(&query::policy(kv, &name).unwrap(), now);
-                let (stored, used) = (
-                    allowance::stored(kv, &name).unwrap(),
-                    query::quota_used(kv, &name).unwrap(),
-                );
+                let stored = allowance::stored(kv, &name).unwrap();
+                let used = query::quota_used(kv, &name).unwrap();
                 vec![format!(
                     "stores {stored}, {} of the quota, reached {reached:?}",
                     used.bytes
@@ -457,7 +456,7 @@ impl Stage {
                         next.map(|it| format!("next key {} at {}", it.key, since(it.use_at))),
                     );
                 }
-                // No query lists them, so this reads the table (see tables.rs).
+                // No query lists them, so this reads the table (see `src/tables/mod.rs`).
                 for (key, _) in kv.scan(&[0x5a], &[], all).unwrap() {
                     let token = String::from_utf8_lossy(&key[1..]).into_owned();
                     let answer = query::acme_answer(kv, &token).unwrap().unwrap();
@@ -474,7 +473,7 @@ impl Stage {
                 lines
             }
             ["now"] => vec![since(query::now(kv).unwrap())],
-            // No query lists tombstones and tokens, so this reads the tables (see tables.rs).
+            // No query lists tombstones and tokens, so this reads the tables (see `src/tables/mod.rs`).
             ["tombstones"] => vec![kv.scan(&[0x33], &[], all).unwrap().len().to_string()],
             ["staged"] => vec![kv.scan(&[0x2d], &[], all).unwrap().len().to_string()],
             ["invitations"] => vec![kv.scan(&[0x12], &[], all).unwrap().len().to_string()],
@@ -566,11 +565,14 @@ pub(crate) fn usage_line(usage: &Usage) -> String {
             write!(line, " {word} {messages}/{bytes},").unwrap();
         }
     }
-    let (peak, days) = (usage.peak_bytes, usage.byte_days);
+    let peak = usage.peak_bytes;
+    let days = usage.byte_days;
     write!(line, " peak {peak}, {days} byte-days").unwrap();
     if let Some(bill) = &usage.bill {
-        let (plan, steps) = (&bill.plan, bill.extra_steps);
-        let (currency, amount) = (&bill.currency, bill.amount);
+        let plan = &bill.plan;
+        let steps = bill.extra_steps;
+        let currency = &bill.currency;
+        let amount = bill.amount;
         write!(line, "; {plan} and {steps} steps: {currency} {amount}").unwrap();
     }
     line

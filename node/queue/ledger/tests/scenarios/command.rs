@@ -136,7 +136,8 @@ impl Stage {
                 epoch: epoch(number),
             },
             ("settle", [name, "by", id, "epoch", number, ..]) => {
-                let (domain, node) = (domain(name), node(id));
+                let domain = domain(name);
+                let node = node(id);
                 let epoch = epoch(number.trim_end_matches(':'));
                 let outcomes = listed(rest).map(|text| self.outcome(text)).collect();
                 Command::Settle {
@@ -482,8 +483,11 @@ impl Stage {
 
     fn accept(&mut self, name: &str, to: &str, options: &[&str]) -> Command {
         let id = self.name(name, self.clock);
-        let (mut len, mut from, mut notify) = (100, ReversePath::Null, None);
-        let (mut authentication, mut summary) = (None, None);
+        let mut len = 100;
+        let mut from = ReversePath::Null;
+        let mut notify = None;
+        let mut authentication = None;
+        let mut summary = None;
         for option in options.chunks(2) {
             match *option {
                 ["subject", subject] => {
@@ -558,7 +562,7 @@ impl Stage {
     }
 }
 
-/// With what SPF says about such a sender.
+/// The authentication results for a sender with this proof.
 fn proof(word: &str) -> (Proof, &'static str) {
     match word {
         "proven" => (Proof::Proven, "pass"),

@@ -8,7 +8,8 @@ use crate::words::{domain, since};
 
 impl Stage {
     pub(crate) fn about_ends(&self, question: &[&str]) -> Option<Vec<String>> {
-        let (kv, all) = (&self.kv, usize::MAX);
+        let kv = &self.kv;
+        let all = usize::MAX;
         let now = query::now(kv).unwrap();
         Some(match question {
             ["finished", name] => {
@@ -71,7 +72,8 @@ impl Stage {
                 let grace = query::grace(kv, &domain(name), now).unwrap();
                 let hosts = &mut query::Hosts::default();
                 let mail = query::shortened(kv, &domain(name), hosts, now, u64::MAX).unwrap();
-                let (messages, kept) = (mail.messages, mail.in_grace);
+                let messages = mail.messages;
+                let kept = mail.in_grace;
                 let until = grace.map(|grace| since(grace.until()));
                 Vec::from_iter(
                     until.map(|at| format!("until {at}: keeps {kept} of {messages} messages")),
@@ -93,7 +95,7 @@ impl Stage {
         let content = match mail.content {
             Content::Kept { until } => format!("content until {}", since(until)),
             Content::Removed => "no content".to_owned(),
-            Content::GaveWay => "gave way".to_owned(),
+            Content::Evicted => "gave way".to_owned(),
         };
         let listed = since(mail.listed_until);
         format!("{} ({content}, listed until {listed})", self.ended(mail))

@@ -1,4 +1,4 @@
-//! Plays `scenarios/*.txt` and compares the results with the files.
+//! Plays the files below `scenarios/` and compares the results with the files.
 //!
 //! A scenario is a transcript. Lines that begin with `->` (replies), `=>` (effects) or `|` (answers to queries) are
 //! expected results. Every other line is a command:
@@ -82,6 +82,7 @@ mod audit;
 mod changes;
 mod command;
 mod ends;
+mod files;
 mod notices;
 mod plain;
 mod provider;
@@ -91,7 +92,6 @@ mod words;
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::path::Path;
 use std::{env, fs};
 
 use holdfast_ledger::{Batch, Command, Effect, MemoryKv, Reply, Seq, apply_batch};
@@ -101,16 +101,9 @@ use words::{START, at, since, yes_no};
 
 #[test]
 fn every_scenario_goes_as_it_is_written() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-    let mut paths: Vec<_> = fs::read_dir(folder)
-        .unwrap()
-        .map(|entry| entry.unwrap().path())
-        .collect();
-    paths.sort();
-    assert!(paths.len() >= 10, "the scenarios are missing");
     let bless = env::var_os("BLESS").is_some();
     let mut wrong = String::new();
-    for path in paths {
+    for path in files::scenarios() {
         let written = fs::read_to_string(&path).unwrap();
         let happened = play(&written);
         if bless {
@@ -123,14 +116,16 @@ fn every_scenario_goes_as_it_is_written() {
 }
 
 fn first_difference(written: &str, happened: &str) -> Option<String> {
-    let (mut written, mut happened) = (written.lines(), happened.lines());
+    let mut written = written.lines();
+    let mut happened = happened.lines();
     for number in 1.. {
         let pair = (written.next(), happened.next());
         match pair {
             (None, None) => return None,
             (a, b) if a == b => {}
             (a, b) => {
-                let (a, b) = (a.unwrap_or("the end"), b.unwrap_or("the end"));
+                let a = a.unwrap_or("the end");
+                let b = b.unwrap_or("the end");
                 return Some(format!("{number}\n  written:  {a}\n  happened: {b}"));
             }
         }

@@ -94,14 +94,16 @@ impl Stage {
     }
 
     pub(crate) fn notice_answers(&self, words: &[&str]) -> Option<Vec<String>> {
-        let (kv, mut lines) = (&self.kv, Vec::new());
+        let kv = &self.kv;
+        let mut lines = Vec::new();
         match words {
-            ["zone", name] => lines.extend(query::zone(kv, &domain(name)).unwrap().map(|it| {
-                let (nodes, was) = (it.zone.map(|zone| zone.nodes), yes_no(it.was_protected));
+            ["zone", name] => lines.extend(query::zone(kv, &domain(name)).unwrap().map(|record| {
+                let nodes = record.zone.map(|zone| zone.nodes);
+                let was = yes_no(record.was_protected);
                 format!(
                     "{nodes:?} since {}, was protected: {was}, error: {:?}",
-                    since(it.since),
-                    it.error
+                    since(record.since),
+                    record.error
                 )
             })),
             ["outages", name] => {
@@ -127,7 +129,8 @@ impl Stage {
                     let whose = first.owner.as_ref();
                     for it in query::notices(kv, whose, first.target, usize::MAX).unwrap() {
                         let whose = whose.map_or("operator", Domain::as_str);
-                        let (kind, at) = (it.event.kind(), since(it.next_at));
+                        let kind = it.event.kind();
+                        let at = since(it.next_at);
                         lines.push(format!(
                             "{} to {whose} {}: {kind:?} at {at}",
                             it.number.0, it.target

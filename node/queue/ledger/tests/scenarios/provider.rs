@@ -81,30 +81,33 @@ impl Stage {
         let kv = &self.kv;
         Some(match words {
             ["orders"] => (query::orders(kv, None, usize::MAX).unwrap().iter())
-                .map(|it| {
+                .map(|order| {
                     format!(
                         "{} as {}, code {}, plan [{}]",
-                        it.name, it.reference, it.code, it.terms.plan
+                        order.name, order.reference, order.code, order.terms.plan
                     )
                 })
                 .collect(),
             ["rights", name] => (query::account(kv, name).unwrap().iter())
-                .map(|it| {
-                    let [has, ordered] = [&it.domains, &it.ordered]
+                .map(|account| {
+                    let [has, ordered] = [&account.domains, &account.ordered]
                         .map(|all| Vec::from_iter(all.iter().map(|it| it.as_str())));
-                    format!("has {has:?}, has ordered {ordered:?}, role {:?}", it.role)
+                    format!(
+                        "has {has:?}, has ordered {ordered:?}, role {:?}",
+                        account.role
+                    )
                 })
                 .collect(),
             ["source", name] => (query::source(kv, &domain(name)).unwrap().iter())
-                .map(|it| {
-                    let fault = it
+                .map(|record| {
+                    let fault = record
                         .fault(self.clock)
                         .map(|(at, why)| format!(", since {}: {why}", since(at)));
                     format!(
                         "{} version {}, due {}{}",
-                        it.source.url,
-                        it.version,
-                        since(it.due_at()),
+                        record.source.url,
+                        record.version,
+                        since(record.due_at()),
                         fault.unwrap_or_default()
                     )
                 })
@@ -180,14 +183,17 @@ impl Stage {
                     .collect()
             }
             ["bills", name, month] => {
-                let line = |it: Usage| {
-                    let days = it.days.iter().map(|it| {
-                        format!(", {} from {} for {}", it.bill.plan, it.first_day, it.days)
+                let line = |usage: Usage| {
+                    let days = usage.days.iter().map(|stay| {
+                        format!(
+                            ", {} from {} for {}",
+                            stay.bill.plan, stay.first_day, stay.days
+                        )
                     });
                     format!(
                         "{:?} pays {}{}",
-                        it.reference,
-                        it.bill.map_or(0, |it| it.amount),
+                        usage.reference,
+                        usage.bill.map_or(0, |it| it.amount),
                         String::from_iter(days)
                     )
                 };

@@ -8,13 +8,18 @@ use crate::words::{domain, since, yes_no};
 
 impl Stage {
     pub(crate) fn self_service_answers(&self, words: &[&str]) -> Option<Vec<String>> {
-        let (kv, mut lines) = (&self.kv, Vec::new());
+        let kv = &self.kv;
+        let mut lines = Vec::new();
         match words {
             ["pause", name] => {
                 let policy = query::policy(kv, &domain(name)).unwrap();
-                lines.extend(policy.pause().map(|it| {
-                    let [from, until, review] =
-                        [it.since, it.until, it.review_at(policy.notify_after)].map(since);
+                lines.extend(policy.pause().map(|pause| {
+                    let [from, until, review] = [
+                        pause.since,
+                        pause.until,
+                        pause.review_at(policy.notify_after),
+                    ]
+                    .map(since);
                     format!("from {from} until {until}, review at {review}")
                 }));
             }
@@ -22,9 +27,13 @@ impl Stage {
                 lines.extend(
                     server_change::waiting(kv, &domain(name))
                         .unwrap()
-                        .map(|it| {
-                            let (at, notified) = (since(it.due_at), yes_no(it.is_notified));
-                            format!("to {}:{} at {at}, told: {notified}", it.to.host, it.to.port)
+                        .map(|change| {
+                            let at = since(change.due_at);
+                            let notified = yes_no(change.is_notified);
+                            format!(
+                                "to {}:{} at {at}, told: {notified}",
+                                change.to.host, change.to.port
+                            )
                         }),
                 );
             }

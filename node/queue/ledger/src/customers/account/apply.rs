@@ -9,16 +9,16 @@ use super::sign_in::{Tried, sign_in, unlock};
 use super::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
 };
-use crate::apply::{Logged, refuse};
 use crate::customers::order;
-use crate::{Kv, KvError, KvRead, Order, Refusal, Reply, Role, level, query, row, tables};
+use crate::{
+    Kv, KvError, KvRead, Order, Refusal, Reply, Role, Tx, level, query, refuse, row, tables,
+};
 
 /// Octets of a password's hash, of a second factor's secret and of a client's address.
 pub(crate) const TEXT_OCTETS_MAX: usize = 512;
 
 pub(crate) fn change(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     name: &str,
     change: &AccountChange,
 ) -> Result<Reply, KvError> {
@@ -26,7 +26,7 @@ pub(crate) fn change(
         return refuse(Refusal::Malformed);
     }
     let key = tables::account(name);
-    let row: Option<proto::AccountRow> = row::get(kv, &key)?;
+    let row: Option<proto::AccountRow> = row::get(tx.kv, &key)?;
     if let AccountChange::Add { password, domains } = change {
         if row.is_some() {
             return refuse(Refusal::AccountExists);
@@ -34,27 +34,27 @@ pub(crate) fn change(
         if password.len() > TEXT_OCTETS_MAX {
             return refuse(Refusal::Malformed);
         }
-        let Some((domains, ordered)) = names(kv, domains)? else {
+        let Some((domains, ordered)) = names(tx.kv, domains)? else {
             return refuse(Refusal::UnknownDomain);
         };
-        order::apply::give_to(kv, &ordered, name)?;
+        order::apply::give_to(tx.kv, &ordered, name)?;
         let row = proto::AccountRow {
             password: password.clone(),
             domains,
             ordered,
-            created_at_ms: when.at.0,
-            epoch: when.index,
+            created_at_ms: tx.now.0,
+            epoch: tx.index,
             ..proto::AccountRow::default()
         };
-        row::put(kv, &key, &row);
+        row::put(tx.kv, &key, &row);
         return Ok(Reply::Done);
     }
     let Some(mut row) = row else {
         return refuse(Refusal::UnknownAccount);
     };
     // An older version would not store these times.
-    let now_ms = if query::level(kv)? >= level::SELF_SERVICE {
-        when.at.0
+    let now_ms = if query::level(tx.kv)? >= level::SELF_SERVICE {
+        tx.now.0
     } else {
         0
     };
@@ -66,11 +66,11 @@ pub(crate) fn change(
             return refuse(Refusal::OperatorAccount);
         }
         AccountChange::Remove => {
-            kv.delete(&tables::sent(name));
+            tx.kv.delete(&tables::sent(name));
             for token in &row.tokens {
-                forget_token(kv, &token.id);
+                forget_token(tx.kv, &token.id);
             }
-            kv.delete(&key);
+            tx.kv.delete(&key);
             return Ok(Reply::Done);
         }
         AccountChange::Password(hash) => {
@@ -79,7 +79,7 @@ pub(crate) fn change(
             }
             row.password.clone_from(hash);
             row.password_set_ms = now_ms;
-            row.epoch = when.index;
+            row.epoch = tx.index;
         }
         AccountChange::SecondFactor(secret) => {
             let secret = secret.as_deref().unwrap_or_default();
@@ -88,10 +88,10 @@ pub(crate) fn change(
             }
             row.second_factor = secret.to_vec().into();
             row.second_factor_set_ms = now_ms;
-            row.epoch = when.index;
+            row.epoch = tx.index;
         }
         AccountChange::Domains(domains) => {
-            let Some(names) = names(kv, domains)? else {
+            let Some(names) = names(tx.kv, domains)? else {
                 return refuse(Refusal::UnknownDomain);
             };
             // With other domains, a colleague becomes an account of the provider.
@@ -104,15 +104,15 @@ pub(crate) fn change(
                 .filter(|it| !names.0.contains(it) && !names.1.contains(it));
             for domain in lost.filter_map(|it| Domain::from_stored(it).ok()) {
                 remember(
-                    kv,
+                    tx.kv,
                     &mut row,
-                    &query::reference(kv, &domain)?.unwrap_or_default(),
+                    &query::reference(tx.kv, &domain)?.unwrap_or_default(),
                 )?;
             }
             (row.domains, row.ordered) = names;
-            order::apply::give_to(kv, &row.ordered, name)?;
+            order::apply::give_to(tx.kv, &row.ordered, name)?;
         }
-        AccountChange::SignOut => row.epoch = when.index,
+        AccountChange::SignOut => row.epoch = tx.index,
         AccountChange::Unlock => unlock(&mut row),
         AccountChange::MayRead(may) => row.may_not_read = !may,
         AccountChange::SignIn { good, step, from } => {
@@ -121,7 +121,7 @@ pub(crate) fn change(
                 step: *step,
                 from,
             };
-            if let Some(refusal) = sign_in(&mut row, when, &tried) {
+            if let Some(refusal) = sign_in(&mut row, tx.now, &tried) {
                 return refuse(refusal);
             }
             if *good && *step != 0 {
@@ -134,24 +134,24 @@ pub(crate) fn change(
                 bytes: *bytes,
             });
         }
-        AccountChange::AddToken(token) => return add_token(kv, name, row, token),
+        AccountChange::AddToken(token) => return add_token(tx.kv, name, row, token),
         AccountChange::RemoveToken(id) => {
             let tokens = row.tokens.len();
             row.tokens.retain(|token| token.id[..] != id[..]);
             // An account cannot remove the token of another one.
             if row.tokens.len() < tokens {
-                kv.delete(&tables::token_id(id));
+                tx.kv.delete(&tables::token_id(id));
             }
         }
     }
-    row::put(kv, &key, &row);
+    row::put(tx.kv, &key, &row);
     Ok(Reply::Done)
 }
 
 pub(crate) fn add_operator(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (name, role): (&str, Role),
+    tx: &mut Tx<'_>,
+    name: &str,
+    role: Role,
     password: &str,
     second_factor: &[u8],
 ) -> Result<Reply, KvError> {
@@ -162,30 +162,25 @@ pub(crate) fn add_operator(
         return refuse(Refusal::Malformed);
     }
     let key = tables::account(name);
-    if row::exists(kv, &key)? {
+    if row::exists(tx.kv, &key)? {
         return refuse(Refusal::AccountExists);
     }
     let row = proto::AccountRow {
         password: password.to_owned(),
         second_factor: second_factor.to_vec().into(),
         role: role.to_proto().into(),
-        created_at_ms: when.at.0,
-        epoch: when.index,
+        created_at_ms: tx.now.0,
+        epoch: tx.index,
         ..proto::AccountRow::default()
     };
-    row::put(kv, &key, &row);
+    row::put(tx.kv, &key, &row);
     Ok(Reply::Done)
 }
 
-/// A link counts once. It also ends the links that were made before it.
-pub(crate) fn use_link(
-    kv: &mut dyn Kv,
-    when: Logged,
-    name: &str,
-    made_at: Timestamp,
-) -> Result<Reply, KvError> {
+/// A sign-in link works once. Its use also invalidates all older links.
+pub(crate) fn use_link(tx: &mut Tx<'_>, name: &str, made_at: Timestamp) -> Result<Reply, KvError> {
     let key = tables::account(name);
-    let Some(mut row) = row::get::<proto::AccountRow>(kv, &key)? else {
+    let Some(mut row) = row::get::<proto::AccountRow>(tx.kv, &key)? else {
         return refuse(Refusal::UnknownAccount);
     };
     if row.role != 0 {
@@ -194,9 +189,9 @@ pub(crate) fn use_link(
     if made_at.0 <= row.last_link_ms {
         return refuse(Refusal::CodeUsed);
     }
-    (row.last_link_ms, row.signed_in_at_ms) = (made_at.0, when.at.0);
+    (row.last_link_ms, row.signed_in_at_ms) = (made_at.0, tx.now.0);
     "a sign-in link".clone_into(&mut row.signed_in_from);
-    row::put(kv, &key, &row);
+    row::put(tx.kv, &key, &row);
     Ok(Reply::Done)
 }
 
@@ -228,8 +223,8 @@ pub(crate) fn with_domain(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<String
     Ok(theirs.map(|account| account.name).collect())
 }
 
-/// Gives a retired domain back to its accounts. A younger account of the same name may be another customer's.
-pub(crate) fn give_back(kv: &mut dyn Kv, retired: &query::Retired) -> Result<(), KvError> {
+/// Restores a retired domain to its former accounts. A younger account of the same name may be another customer's.
+pub(crate) fn restore_domain(kv: &mut dyn Kv, retired: &query::Retired) -> Result<(), KvError> {
     for name in &retired.accounts {
         let key = tables::account(name);
         let account: Option<proto::AccountRow> = row::get(kv, &key)?;
@@ -259,7 +254,8 @@ pub(crate) fn forget_domain(
     Ok(())
 }
 
-/// So a billing system that cancels one of several orders is not taken for another customer's.
+/// Records the reference of an order that the account has lost, so that the billing system can still show that the
+/// account belongs to that order's customer.
 fn remember(kv: &dyn KvRead, row: &mut proto::AccountRow, reference: &str) -> Result<(), KvError> {
     const REMEMBERED_MAX: usize = 100;
     if !reference.is_empty() && query::level(kv)? >= level::CUSTOMER_LIFE {
@@ -291,7 +287,6 @@ pub(crate) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Resu
     Ok(())
 }
 
-/// Renames a domain in all accounts.
 pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
     for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
         let mut row: proto::AccountRow = row::decode(&key, &value)?;
@@ -315,7 +310,8 @@ type Names = Vec<String>;
 
 /// The domains with a record, and those with an order. `None`: one has neither.
 fn names(kv: &dyn KvRead, domains: &[Domain]) -> Result<Option<(Names, Names)>, KvError> {
-    let (mut proven, mut ordered) = (BTreeSet::new(), BTreeSet::new());
+    let mut proven = BTreeSet::new();
+    let mut ordered = BTreeSet::new();
     for domain in domains {
         if row::exists(kv, &tables::domain(domain))? {
             proven.insert(domain.to_string());

@@ -90,9 +90,9 @@ pub struct Account {
     /// The secret for codes (RFC 6238), if the account uses them.
     pub second_factor: Option<Vec<u8>>,
     pub domains: Vec<Domain>,
-    /// Its domains that have not proven themselves yet. They give it no right.
+    /// Domains that are ordered, and whose ownership is not proven yet. They give the account no rights.
     pub ordered: Vec<Domain>,
-    /// Of the last orders that it has lost.
+    /// The billing references of the domains and orders that the account has lost most recently.
     pub former_references: Vec<String>,
     /// An operator's role at the console. `None`: the account is a customer's.
     pub role: Option<Role>,
@@ -106,7 +106,7 @@ pub struct Account {
     pub signed_in_from: String,
     pub tokens: Vec<AccessToken>,
     pub send_limits: SendLimits,
-    /// It may read the mail of its domains, and make links to their inboxes.
+    /// The account may read the mail of its domains, and make links to their inboxes.
     pub may_read: bool,
 }
 
@@ -118,7 +118,7 @@ pub struct SignInNetwork {
     pub signed_in_at: Option<Timestamp>,
 }
 
-/// A key for programs.
+/// An API token of a customer's account.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessToken {
     pub id: [u8; 16],
@@ -180,7 +180,7 @@ pub enum AccountChange {
         recipients: u64,
         bytes: u64,
     },
-    /// Whether it may read mail. Without the right, its links to inboxes are not valid.
+    /// Whether the account may read mail. Without the right, its links to inboxes are not valid.
     MayRead(bool),
 }
 
@@ -297,7 +297,6 @@ impl Scopes {
         self.bits() & other.bits() == other.bits()
     }
 
-    /// The names of the scopes.
     pub fn names(self) -> impl Iterator<Item = &'static str> {
         [
             (self.read, "read"),

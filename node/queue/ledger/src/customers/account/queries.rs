@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use super::{AccessToken, Account};
 use crate::customers::allowance::Allowance;
-use crate::{KvError, KvRead, Refusal, level, row, tables};
+use crate::{KvError, KvRead, Refusal, level, query, row, tables};
 
 pub fn account(kv: &dyn KvRead, name: &str) -> Result<Option<Account>, KvError> {
     let key = tables::account(name);
@@ -22,15 +22,11 @@ pub fn accounts(
     limit: usize,
 ) -> Result<Vec<Account>, KvError> {
     let from = after.map_or_else(Vec::new, |name| tables::after(tables::account(name)));
-    kv.scan(tables::ACCOUNTS, &from, limit)?
-        .iter()
-        .map(|(key, value)| {
-            Account::from_row(tables::account_of(key)?, key, row::decode(key, value)?)
-        })
-        .collect()
+    row::list(kv, tables::ACCOUNTS, &from, limit, |key, value| {
+        Account::from_row(tables::name_of(key)?, key, row::decode(key, value)?)
+    })
 }
 
-/// A token and its account.
 pub fn access_token(
     kv: &dyn KvRead,
     id: &[u8; 16],
@@ -53,7 +49,8 @@ pub(crate) fn account_row_in(
     Ok(row.filter(|row| row.domains.iter().any(|it| it == domain.as_str())))
 }
 
-/// A new password ends what a thief has begun with the old one.
+/// Whether the account has had its password since `at`. A new password invalidates what an attacker began with the old
+/// one.
 pub(crate) fn is_unchanged_since(account: &proto::AccountRow, at: Timestamp) -> bool {
     account.created_at_ms.max(account.password_set_ms) <= at.0
 }
@@ -67,14 +64,14 @@ pub fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvErro
     }))
 }
 
-/// The domain that answers for a message of the account: that of the sender, or the account's first one for `<>`.
+/// The domain that a message of the account counts against: that of the sender, or the account's first one for `<>`.
 /// `None` below level 7, where sent mail has no owner.
 pub fn sending_domain(
     kv: &dyn KvRead,
     account: &Account,
     from: &ReversePath,
 ) -> Result<Option<Domain>, KvError> {
-    if crate::query::level(kv)? < level::ALLOWANCES {
+    if query::level(kv)? < level::ALLOWANCES {
         return Ok(None);
     }
     let mut own = account.domains.iter();
@@ -87,6 +84,6 @@ pub fn sending_domain(
 
 /// Why the domain may send no mail now, whatever its size and its recipients.
 pub fn sending_refusal(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Refusal>, KvError> {
-    let is_full = Allowance::of(kv, domain)?.has_too_much_sent(&crate::query::policy(kv, domain)?);
+    let is_full = Allowance::of(kv, domain)?.has_too_much_sent(&query::policy(kv, domain)?);
     Ok(is_full.then_some(Refusal::TooMuchWaits))
 }

@@ -16,7 +16,6 @@ use super::{
     network_of,
 };
 use crate::Refusal;
-use crate::apply::Logged;
 
 pub(crate) struct Tried<'a> {
     pub(crate) good: bool,
@@ -28,7 +27,7 @@ pub(crate) struct Tried<'a> {
 /// Records the attempt, or returns why it is refused. A refused attempt changes nothing.
 pub(crate) fn sign_in(
     row: &mut proto::AccountRow,
-    when: Logged,
+    now: Timestamp,
     tried: &Tried<'_>,
 ) -> Option<Refusal> {
     let network = network_of(tried.from);
@@ -37,8 +36,8 @@ pub(crate) fn sign_in(
         network,
         ..proto::SignInPlace::default()
     });
-    let was_familiar = is_familiar(&place, when.at);
-    if when.at.0 < place.locked_until_ms || when.at.0 < row.locked_until_ms && !was_familiar {
+    let was_familiar = is_familiar(&place, now);
+    if now.0 < place.locked_until_ms || now.0 < row.locked_until_ms && !was_familiar {
         return Some(Refusal::AccountLocked);
     }
     if tried.from.len() > TEXT_OCTETS_MAX {
@@ -49,32 +48,31 @@ pub(crate) fn sign_in(
             return Some(Refusal::CodeUsed);
         }
         row.last_step = tried.step.max(row.last_step);
-        row.signed_in_at_ms = when.at.0;
+        row.signed_in_at_ms = now.0;
         tried.from.clone_into(&mut row.signed_in_from);
-        // What other networks failed at still counts: a program that signs in each minute must not give them
-        // five tries each minute.
-        (place.failures, place.signed_in_at_ms) = (0, when.at.0);
+        // Failures from other networks still count. Otherwise a program that signs in each minute would give an
+        // attacker new tries each minute.
+        (place.failures, place.signed_in_at_ms) = (0, now.0);
     } else {
         let mut failed = Failed {
             failures: &mut place.failures,
             since_ms: &mut place.failing_since_ms,
             locked_until_ms: &mut place.locked_until_ms,
         };
-        failed.once_more(when.at, FAILURES_MAX);
+        failed.once_more(now, FAILURES_MAX);
         if !was_familiar {
             let mut failed = Failed {
                 failures: &mut row.failures,
                 since_ms: &mut row.failing_since_ms,
                 locked_until_ms: &mut row.locked_until_ms,
             };
-            failed.once_more(when.at, FAILURES_EVERYWHERE_MAX);
+            failed.once_more(now, FAILURES_EVERYWHERE_MAX);
         }
     }
-    remember(&mut row.places, place, when.at);
+    remember(&mut row.places, place, now);
     None
 }
 
-/// Removes all failures.
 pub(crate) fn unlock(row: &mut proto::AccountRow) {
     (row.failures, row.locked_until_ms) = (0, 0);
     for place in &mut row.places {

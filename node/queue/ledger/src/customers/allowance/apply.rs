@@ -32,7 +32,7 @@ pub(crate) fn change<T>(
     Ok(Some(result))
 }
 
-/// A message has become open, or is open no longer.
+/// Adds a message that the domain has sent or bounced to its counts, or subtracts it when `is_open` is false.
 pub(crate) fn count_open(
     kv: &mut dyn Kv,
     message: &MessageRow,
@@ -53,7 +53,7 @@ pub(crate) fn count_open(
         change(kv, &domain, |row| {
             count(&mut row.bounce_bytes);
             if row.bounce_bytes == 0 {
-                // The next bounce does not wait for the turns of withdrawn ones.
+                // No bounce waits any more, so the send times that withdrawn bounces had reserved are free again.
                 row.last_bounce_ms = 0;
             }
         })?;
@@ -61,7 +61,7 @@ pub(crate) fn count_open(
     Ok(())
 }
 
-/// Counts an act that makes notices. Returns whether it is within the bound. Only then anything has changed.
+/// Counts an action that causes notices. Returns false, and changes nothing, if the daily limit is reached.
 pub(crate) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
     if Allowance::of(kv, domain)?.has_acted_too_often(now) {
         return Ok(false);
@@ -74,7 +74,7 @@ pub(crate) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bo
     Ok(true)
 }
 
-/// Counts mails that are about to be sent, unless one of them may not be. Then it says why, and nothing has changed.
+/// Counts one message to each address. If one of them may not be sent, returns the reason and changes nothing.
 pub(crate) fn mail(
     kv: &mut dyn Kv,
     domain: &Domain,
@@ -113,12 +113,9 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     forget_mailboxes(kv, domain)
 }
 
-/// The bounds of one day limit these rows.
+/// The daily limits keep the number of these rows small.
 fn forget_mailboxes(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for (key, _) in kv.scan(&tables::of_domain(tables::MAILED, domain), &[], usize::MAX)? {
-        kv.delete(&key);
-    }
-    Ok(())
+    row::delete_all(kv, &tables::of_domain(tables::MAILED, domain))
 }
 
 /// Counts a notification to an unproven sender. Returns whether it is within the bound.
@@ -136,8 +133,8 @@ pub(crate) fn bounce(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result
     Ok(is_within.unwrap_or(true))
 }
 
-/// When the next notification beyond the bound may go out.
-pub(crate) fn turn_of_bounce(
+/// Reserves the next send time for a notification that is over the hourly limit.
+pub(crate) fn reserve_bounce_time(
     kv: &mut dyn Kv,
     domain: &Domain,
     now: Timestamp,

@@ -12,7 +12,7 @@ use holdfast_proto::ledger::{AllowanceRow, MailedRow};
 use super::{Allowance, DAY_MS};
 use crate::{KvError, KvRead, Refusal, query, row, tables};
 
-/// Links that are mailed for a domain's accounts in a day. As many again are mailed on request.
+/// Links that are mailed for a domain's accounts in a day. Links that users request have a separate limit of this size.
 pub const LINKS_PER_DAY: u32 = 5_000;
 
 /// Mails of one purpose that a domain has sent to one mailbox in a day.
@@ -28,7 +28,8 @@ pub enum Purpose {
     Confirmation,
 }
 
-/// The same for all spellings of an address. The counts have only this, because they outlive the address.
+/// A digest that is equal for all spellings of an address. The counts store no address, because they outlive its
+/// removal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Mailbox(pub(crate) u64);
 
@@ -50,7 +51,8 @@ impl Mailbox {
     }
 }
 
-/// Mails that are about to be sent for a domain. A node chooses with it what to propose, and the ledger counts with it.
+/// Mails that are about to be sent for a domain. The proposer and `apply` both use this type, so they check the same
+/// limits.
 pub struct Mailing {
     pub(crate) domain: Domain,
     purpose: Purpose,
@@ -69,7 +71,8 @@ impl Mailing {
         purpose: Purpose,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let (Allowance(mut row), today) = (Allowance::of(kv, domain)?, now.0 / DAY_MS);
+        let Allowance(mut row) = Allowance::of(kv, domain)?;
+        let today = now.0 / DAY_MS;
         let is_new_day = row.link_day != today;
         if is_new_day {
             (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);

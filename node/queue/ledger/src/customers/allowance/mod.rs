@@ -1,7 +1,7 @@
-//! The bounds of a domain beside its quota, for all that its own people make the cluster store or send.
+//! Allowances: limits on what a domain's own users make the cluster store or send. The quota limits only incoming mail.
 //!
-//! They count by domain, because a customer can make accounts. None of them rejects mail that comes for the domain.
-//! `apply.rs` keeps the counts. What was stored before level 7 is in none of them.
+//! The limits are per domain, because a customer can add accounts. None of them rejects incoming mail. `apply.rs` keeps
+//! the counts. What was stored before level 7 is not counted.
 
 pub(crate) mod apply;
 pub mod mailing;
@@ -13,10 +13,11 @@ use holdfast_proto::ledger::AllowanceRow;
 
 use crate::{KvError, KvRead, Policy, query, row, tables};
 
-/// Notifications to unproven senders that a domain causes in an hour. As many again go out of those that wait.
+/// A domain's notifications to unproven senders that are sent at once, per hour. Further ones wait, and are sent at the
+/// same rate.
 pub const BOUNCES_PER_HOUR: u32 = 100;
 
-/// Invitations, announced pauses and requests for another server in a day. Each makes notices.
+/// The daily limit for actions that cause notices: invitations, announced pauses and requests for another primary.
 pub const ACTS_PER_DAY: u32 = 30;
 
 pub(crate) const HOUR_MS: u64 = 3_600_000;
@@ -29,7 +30,7 @@ pub enum Bound {
     SentInHour,
     /// Sent mail that is still open, with the copies in inboxes, is as large as the quota.
     SentMail,
-    /// Finished mail that cannot give way is as large as the quota.
+    /// Finished mail that cannot be evicted is as large as the quota.
     FinishedMail,
     /// Notifications to unproven senders wait for so long.
     Bounces(Duration),
@@ -84,7 +85,7 @@ impl Allowance {
     }
 }
 
-/// The bytes of all mail that the domain answers for, and that does not give way to new mail.
+/// The bytes of all mail that is stored for the domain and cannot be evicted.
 pub fn stored(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     let Allowance(row) = Allowance::of(kv, domain)?;
     let queued = query::quota_used(kv, domain)?.bytes;

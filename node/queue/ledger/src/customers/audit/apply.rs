@@ -1,32 +1,33 @@
-//! The audit: who did what, when and from where. `Audited` adds the actions of operators and customers.
+//! Audited: applies a command of an operator or a customer, and adds an entry to the audit.
 //!
-//! Sign-ins have their own part, and each customer has a limited share of each part, with all its colleagues. So if a customer's program
-//! signs in every minute or makes many changes, it does not push out the entries of others.
+//! Sign-ins have their own part, and each customer has a limited share of each part, with all its colleagues. So if a
+//! customer's program signs in every minute or makes many changes, it does not push out the entries of others.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, apply, refuse};
 use crate::customers::account::AccountChange;
 use crate::customers::allowance;
 use crate::{
-    Command, Effect, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, row, tables,
+    Act, Command, FETCHER, Kv, KvError, KvRead, Refusal, Reply, Seq, Tx, level, query, refuse, row,
+    tables,
 };
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
 const KEPT: u64 = 10_000;
 
-/// Who confirms a mailbox by its link, and who acts where no person did. No account can have such a name.
+/// The audit's names for a person who follows a confirmation link, and for automatic actions. They are part of the
+/// stored format, and no account can have them.
 pub const MAILBOX_OWNER: &str = "the owner of the mailbox";
 const CLUSTER: &str = "the cluster";
 
-/// Entries of one customer, and of all fetched lists, in each part. Operators are few, and their entries must stay longest.
+/// Entries of one customer, and of all fetched lists, in each part. Operators are few, and their entries must stay
+/// longest.
 const KEPT_OF_ACCOUNT: usize = 500;
 
 /// Octets of each text: who, from and says.
 const TEXT_OCTETS_MAX: usize = 1_000;
 
-/// The user who gave a command.
 pub(crate) struct Person<'a> {
     pub(crate) who: &'a str,
     pub(crate) from: &'a str,
@@ -34,35 +35,32 @@ pub(crate) struct Person<'a> {
     pub(crate) says: &'a str,
 }
 
-pub(crate) fn by(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+pub(crate) fn audited(
+    tx: &mut Tx<'_>,
     person: &Person<'_>,
     command: &Command,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     let texts = [person.who, person.from, person.says];
     let fits = texts.iter().all(|text| text.len() <= TEXT_OCTETS_MAX);
-    // The gate looks for bodies only in commands that bring mail, not inside an Audited. So no such command is for people.
+    // The gate looks for bodies only in commands that bring mail, not inside an Audited. So `about` allows none of
+    // these.
     let Some(about) = command.about().filter(|_| fits) else {
         return refuse(Refusal::Malformed);
     };
     // The command may remove the account.
-    let customer = customer(kv, person.who)?;
-    let reply = apply(kv, when, command, effects)?;
+    let customer = customer(tx.kv, person.who)?;
+    let reply = tx.apply(command)?;
     if matches!(reply, Reply::Refused(_)) {
         return Ok(reply);
     }
-    let key = tables::audit(seq);
+    let key = tables::audit(tx.seq);
     // Dispose has already added an entry for each message.
-    if let Some(noted) = row::get::<proto::AuditRow>(kv, &key)? {
+    if let Some(noted) = row::get::<proto::AuditRow>(tx.kv, &key)? {
         let from = person.from.to_owned();
-        row::put(kv, &key, &proto::AuditRow { from, ..noted });
+        row::put(tx.kv, &key, &proto::AuditRow { from, ..noted });
         return Ok(reply);
     }
     let entry = proto::AuditRow {
-        at_ms: when.at.0,
         by: person.who.to_owned(),
         from: person.from.to_owned(),
         what: person.says.to_owned(),
@@ -70,11 +68,11 @@ pub(crate) fn by(
         share: customer.unwrap_or_default(),
         ..proto::AuditRow::default()
     };
-    note(kv, part_of(command), seq, entry)?;
+    note(tx, part_of(command), &Act::of(command), entry)?;
     Ok(reply)
 }
 
-/// A part of the audit.
+/// One of the audit's two tables, with the row that counts its entries.
 #[derive(Clone, Copy)]
 pub(crate) struct Part {
     table: &'static [u8],
@@ -103,65 +101,67 @@ fn part_of(command: &Command) -> Part {
     }
 }
 
-/// An entry about what no person did.
+/// Adds an entry about an automatic action.
 pub(crate) fn note_of_cluster(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     domain: &Domain,
+    act: &Act,
     what: String,
 ) -> Result<(), KvError> {
     let entry = proto::AuditRow {
-        at_ms: when.at.0,
         by: CLUSTER.to_owned(),
         what,
         domain: domain.to_string(),
         ..proto::AuditRow::default()
     };
-    note(kv, DECISIONS, seq, entry)
+    note(tx, DECISIONS, act, entry)
 }
 
 pub(crate) fn note(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     part: Part,
-    seq: Seq,
+    act: &Act,
     mut entry: proto::AuditRow,
 ) -> Result<(), KvError> {
-    let has_share = !entry.share.is_empty() || find_share(kv, &mut entry)?;
+    entry.at_ms = tx.now.0;
+    if query::level(tx.kv)? >= level::TYPED_AUDIT {
+        entry.act = Some(act.to_row());
+    }
+    let has_share = !entry.share.is_empty() || find_share(tx.kv, &mut entry)?;
     if entry.share == entry.by {
         entry.share.clear();
     }
-    row::put(kv, &tables::audited(part.table, seq), &entry);
-    let counted: Option<proto::AuditCountRow> = row::get(kv, part.count)?;
+    row::put(tx.kv, &tables::audited(part.table, tx.seq), &entry);
+    let counted: Option<proto::AuditCountRow> = row::get(tx.kv, part.count)?;
     let mut rows = match counted {
         Some(counted) => counted.rows + 1,
         // The first entry after the counters were introduced.
-        None => kv.scan(part.table, &[], usize::MAX)?.len() as u64,
+        None => tx.kv.scan(part.table, &[], usize::MAX)?.len() as u64,
     };
     if has_share {
         let of = tables::audit_of(part.table, share_of(&entry));
-        row::put(kv, &of_account(&of, seq), &proto::AuditOfRow {});
-        let theirs = kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;
+        row::put(tx.kv, &of_account(&of, tx.seq), &proto::AuditOfRow {});
+        let theirs = tx.kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;
         if theirs.len() > KEPT_OF_ACCOUNT {
             let (oldest, _) = &theirs[0];
-            give_up(kv, part, tables::seq_of(oldest)?)?;
-            kv.delete(oldest);
+            evict(tx.kv, part, tables::seq_of(oldest)?)?;
+            tx.kv.delete(oldest);
             rows -= 1;
         }
     }
-    // A store steps over every deleted row, so the search for the oldest entry begins after them.
-    let mut first = counted.map_or(0, |counted| counted.first).min(seq.0);
+    // A RocksDB scan steps over every deleted row, so the search for the oldest entry begins after them.
+    let mut first = counted.map_or(0, |counted| counted.first).min(tx.seq.0);
     while rows > KEPT {
         let from = tables::audited(part.table, Seq(first));
-        for (oldest, _) in kv.scan(part.table, &from, 1)? {
-            if query::level(kv)? >= level::AUDIT_BEGINS {
+        for (oldest, _) in tx.kv.scan(part.table, &from, 1)? {
+            if query::level(tx.kv)? >= level::AUDIT_BEGINS {
                 first = tables::seq_of(&oldest)?.0;
             }
-            give_up(kv, part, tables::seq_of(&oldest)?)?;
+            evict(tx.kv, part, tables::seq_of(&oldest)?)?;
         }
         rows -= 1;
     }
-    row::put(kv, part.count, &proto::AuditCountRow { rows, first });
+    row::put(tx.kv, part.count, &proto::AuditCountRow { rows, first });
     Ok(())
 }
 
@@ -173,7 +173,7 @@ fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
     query::customer(kv, account)
 }
 
-/// Returns whether the entry counts for a share. Those of operators do not.
+/// Sets whose limit ([`KEPT_OF_ACCOUNT`]) the entry counts against. Returns false if there is none, as for operators.
 fn find_share(kv: &dyn KvRead, entry: &mut proto::AuditRow) -> Result<bool, KvError> {
     let is_caused = [CLUSTER, MAILBOX_OWNER].contains(&entry.by.as_str());
     entry.share = if is_caused && query::level(kv)? >= level::ALLOWANCES {
@@ -196,7 +196,7 @@ pub(crate) fn share_of(entry: &proto::AuditRow) -> &str {
 }
 
 /// Deletes an entry. Its domain's page of the log then says that entries are missing.
-fn give_up(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
+fn evict(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
     let key = tables::audited(part.table, seq);
     let gone: proto::AuditRow = row::get(kv, &key)?.unwrap_or_default();
     kv.delete(&of_account(

@@ -3,8 +3,8 @@
 use holdfast_mail::{MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Seq, tables, wire};
+use crate::row::unreadable;
+use crate::{Act, KvError, KvRead, Seq, row, tables, wire};
 
 /// An entry of the audit: a change to mail, a domain or an account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -13,7 +13,9 @@ pub struct Audited {
     pub by: String,
     /// The user's address, if it is known.
     pub from: String,
+    /// The sentence, for display only.
     pub what: String,
+    pub act: Act,
     pub domain: String,
     pub messages: Vec<MessageId>,
 }
@@ -44,6 +46,7 @@ pub fn audit_after(
             let row: proto::AuditRow = row::decode(key, value)?;
             let audited = Audited {
                 at: Timestamp(row.at_ms),
+                act: Act::of_row(&row),
                 by: row.by,
                 from: row.from,
                 what: row.what,

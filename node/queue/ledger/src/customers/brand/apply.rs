@@ -1,7 +1,8 @@
 //! SetBrand: the provider's name, colour, contact and logo.
 
-use crate::apply::refuse;
-use crate::{BRAND_OCTETS_MAX, Brand, Kv, KvError, LOGO_OCTETS_MAX, Refusal, Reply, row, tables};
+use crate::{
+    BRAND_OCTETS_MAX, Brand, Kv, KvError, LOGO_OCTETS_MAX, Refusal, Reply, refuse, row, tables,
+};
 
 pub(crate) fn set(kv: &mut dyn Kv, brand: &Brand, logo: &[u8]) -> Result<Reply, KvError> {
     let texts = [

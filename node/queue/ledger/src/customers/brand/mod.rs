@@ -1,6 +1,7 @@
 //! The provider, as customers see it.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 pub use holdfast_proto::ledger::Brand;
 

@@ -1,8 +1,8 @@
-//! Mail can outlive the customer who has sent it. A notification names its recipients and its subject, so the next owner
-//! of the sender's domain must get none.
+//! Mail can outlive the customer who has sent it. A notification names its recipients and its subject, so the next
+//! owner of the sender's domain must get none.
 //!
-//! Nothing proves that a name which is added again has the same owner. A name's first owner does get notifications about
-//! older mail.
+//! Nothing proves that a name which is added again has the same owner. A name's first owner does get notifications
+//! about older mail.
 
 use holdfast_mail::{Address, Envelope, ReversePath};
 use holdfast_proto::ledger as proto;
@@ -18,7 +18,7 @@ pub fn is_from_former_owner(kv: &dyn KvRead, message: &Envelope) -> Result<bool,
     }
 }
 
-/// The same for a notification that was written while that domain had no owner.
+/// Whether a queued notification, written while its recipient's domain had no owner, would reach a later owner.
 pub fn is_for_former_owner(kv: &dyn KvRead, notification: &Envelope) -> Result<bool, KvError> {
     let to = notification.recipients.first();
     to.map_or(Ok(false), |to| has_new_owner(kv, &to.address, notification))

@@ -10,8 +10,9 @@ use crate::{CANCELLATION_TIME, KvError, KvRead, Seq, State, query, row, tables};
 
 /// The domains that are cancelled and not yet removed.
 pub fn cancelled(kv: &dyn KvRead) -> Result<Vec<Domain>, KvError> {
-    let rows = kv.scan(tables::CANCELLED, &[], usize::MAX)?;
-    rows.iter().map(|(key, _)| tables::domain_of(key)).collect()
+    row::list(kv, tables::CANCELLED, &[], usize::MAX, |key, _| {
+        tables::domain_of(key)
+    })
 }
 
 /// Whether the domain is cancelled, and its mail has had its time. For a host, the parent domain decides.
@@ -50,24 +51,26 @@ pub fn cancellations_with_damage(
 pub struct Retired {
     pub name: Domain,
     pub since: Timestamp,
-    /// Empty: it had none.
+    /// Empty if the domain had no plan.
     pub plan: String,
     /// The position of the command that retired it.
     pub(crate) seq: Seq,
-    /// Those that had the domain.
+    /// The accounts that had the domain.
     pub(crate) accounts: Vec<String>,
     pub(crate) keep_finished: Duration,
-    /// It does not end by itself before this time.
+    /// The domain is not deleted automatically before this time.
     pub(crate) kept_until: Timestamp,
 }
 
 impl Retired {
-    /// Whether the name's finished mail at this position is its own. Other customers have sent the later mail.
+    /// Whether the finished mail at this position belongs to the retired domain. Other customers have sent the later
+    /// mail.
     pub(crate) fn owns(&self, mail: Seq) -> bool {
         mail < self.seq
     }
 
-    /// Its finished messages. A message counts in each of these states that it has a recipient in.
+    /// Counts the retired domain's finished messages. A message counts in each of these states that it has a recipient
+    /// in.
     pub fn messages(&self, kv: &dyn KvRead, states: &[State]) -> Result<u64, KvError> {
         let count = |counts| {
             states
@@ -95,8 +98,9 @@ pub fn retired(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Retired>, KvEr
 }
 
 pub fn retired_domains(kv: &dyn KvRead) -> Result<Vec<Domain>, KvError> {
-    let rows = kv.scan(tables::RETIRED, &[], usize::MAX)?;
-    rows.iter().map(|(key, _)| tables::domain_of(key)).collect()
+    row::list(kv, tables::RETIRED, &[], usize::MAX, |key, _| {
+        tables::domain_of(key)
+    })
 }
 
 /// Whether the domain is retired, and nothing keeps it any more.

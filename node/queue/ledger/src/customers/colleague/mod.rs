@@ -1,7 +1,8 @@
 //! Colleagues: accounts for one domain that another account of the domain has invited.
 //!
-//! The name of a colleague is an address in the domain, so it takes no name that another customer may want. A
-//! colleague shares the limits for sending with a *sponsor*: the provider's account at the beginning of the invitations.
+//! The name of a colleague is an address in the domain, so it takes no name that another customer may want. A colleague
+//! shares the limits for sending with a *sponsor*: the account that began the chain of invitations, and that the
+//! provider has created.
 
 pub(crate) mod apply;
 
@@ -48,7 +49,7 @@ pub fn colleagues(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Colleague>, Kv
     Ok(all)
 }
 
-/// Those that can be used now.
+/// The invitations that can be used now.
 pub fn invitations(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -65,7 +66,8 @@ pub fn invitations(
     Ok(open.map(invitation).collect())
 }
 
-/// Whether `by` may remove a colleague or an invitation of `inviter`. A colleague removes only its own.
+/// Whether `by` may remove a colleague or an invitation of `inviter`. A colleague may remove only those that it has
+/// invited.
 pub fn may_remove(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -76,7 +78,7 @@ pub fn may_remove(
     Ok(account.is_some_and(|it| it.invited_by.is_empty() || by == inviter))
 }
 
-/// The row without what has ended.
+/// The domain's row, without invalid invitations and former colleagues.
 pub(crate) fn current(
     kv: &dyn KvRead,
     domain: &Domain,

@@ -13,13 +13,13 @@ use holdfast_proto::ledger as proto;
 use super::Step;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
-use crate::mail::exit::{self, How};
+use crate::mail::exit::How;
 use crate::mail::notification::pending_dsn;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, domains, keys};
-use crate::mail::{finished, message};
-use crate::row::{self, unreadable};
-use crate::{Finished, Kv, KvError, KvRead, Seq, State, query, tables, wire};
+use crate::mail::{exit, finished, message};
+use crate::row::unreadable;
+use crate::{Finished, KvError, KvRead, Seq, State, Tx, query, row, tables, wire};
 
 /// Takes the place of an erased recipient in an envelope, so that the other recipients keep their indices.
 const ERASED_ADDRESS: &str = "erased@erased.invalid";
@@ -34,38 +34,38 @@ struct Message {
 
 /// Ends the customer's open recipients of a message. No sender is notified.
 pub(super) fn end(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
-    let Some(mail) = read(kv, step, key, value)? else {
+    let Some(mail) = read(tx.kv, step, key, value)? else {
         return Ok(false);
     };
-    end_recipients(kv, step, &mail)?;
-    message::release(kv, step.when, mail.envelope.id, step.effects)?;
+    end_recipients(tx, step, &mail)?;
+    message::release(tx, mail.envelope.id)?;
     Ok(true)
 }
 
 /// Takes the customer's addresses out of a message that other recipients keep.
 pub(super) fn forget_addresses(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
-    let Some(mail) = read(kv, step, key, value)? else {
+    let Some(mail) = read(tx.kv, step, key, value)? else {
         return Ok(false);
     };
     // A person may have redelivered the message since the first pass.
-    let gone = end_recipients(kv, step, &mail)?;
-    for (owner, old) in query::finished_message(kv, mail.envelope.id)? {
-        if has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
-            finished::apply::remove(kv, &owner, &old)?;
+    let gone = end_recipients(tx, step, &mail)?;
+    for (owner, old) in query::finished_message(tx.kv, mail.envelope.id)? {
+        if has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
+            finished::apply::remove(tx.kv, &owner, &old)?;
         }
     }
-    message::release(kv, step.when, mail.envelope.id, step.effects)?;
-    if let Some(mut kept) = row::get::<proto::MessageRow>(kv, key)? {
+    message::release(tx, mail.envelope.id)?;
+    if let Some(mut kept) = row::get::<proto::MessageRow>(tx.kv, key)? {
         let recipients = kept.envelope.iter_mut().flat_map(|it| &mut it.recipients);
         for (_, to) in (0..).zip(recipients).filter(|(at, _)| gone.contains(at)) {
             *to = proto::Recipient {
@@ -76,15 +76,15 @@ pub(super) fn forget_addresses(
         for summary in kept.envelope.iter_mut().flat_map(|it| &mut it.summary) {
             summary.to.clear();
         }
-        row::put(kv, key, &kept);
+        row::put(tx.kv, key, &kept);
     }
     Ok(true)
 }
 
 /// Drops a queued notification that is for the customer, or only about the customer's recipients.
 pub(super) fn drop_notification(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
@@ -93,44 +93,47 @@ pub(super) fn drop_notification(
     let mut is_theirs = !report.about.is_empty();
     for about in &report.about {
         let mut theirs = Vec::new();
-        for (owner, mail) in query::finished_message(kv, id(&about.message)?)? {
-            if has_finished(kv, step, &owner, &mail)? {
+        for (owner, mail) in query::finished_message(tx.kv, id(&about.message)?)? {
+            if has_finished(tx.kv, step, &owner, &mail)? {
                 theirs.extend(mail.recipients.iter().map(|to| to.recipient));
             }
         }
         is_theirs &= about.recipients.iter().all(|to| theirs.contains(to));
     }
     let notification = id(&report.message)?;
-    for domain in query::envelope(kv, notification)?.iter().flat_map(domains) {
-        is_theirs |= step.has_addresses_in(kv, domain)?;
+    for domain in query::envelope(tx.kv, notification)?
+        .iter()
+        .flat_map(domains)
+    {
+        is_theirs |= step.has_addresses_in(tx.kv, domain)?;
     }
     if !is_theirs {
         return Ok(false);
     }
-    kv.delete(key);
+    tx.kv.delete(key);
     for about in &report.about {
         // These effects would write the addresses into the history again.
-        let about = (id(&about.message)?, &about.recipients[..]);
-        exit::settle_dsn(kv, step.when, about, false, &mut Vec::new())?;
+        let message = id(&about.message)?;
+        tx.without_effects(|tx| exit::settle_dsn(tx, message, &about.recipients, false))?;
     }
-    message::release(kv, step.when, notification, step.effects)?;
+    message::release(tx, notification)?;
     Ok(true)
 }
 
 pub(super) fn forget_finished(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
     let owner = tables::domain_of(&key[..key.len().saturating_sub(size_of::<Seq>())])?;
     let mail = Finished::from_row(tables::seq_of(key)?, row::decode(key, value)?);
     let mail = mail.map_err(|error| unreadable(key, error))?;
-    if !has_finished(kv, step, &owner, &mail)? {
+    if !has_finished(tx.kv, step, &owner, &mail)? {
         return Ok(false);
     }
-    finished::apply::remove(kv, &owner, &mail)?;
-    message::release(kv, step.when, mail.message, step.effects)?;
+    finished::apply::remove(tx.kv, &owner, &mail)?;
+    message::release(tx, mail.message)?;
     Ok(true)
 }
 
@@ -142,7 +145,8 @@ fn read(
     value: &[u8],
 ) -> Result<Option<Message>, KvError> {
     let stored: proto::MessageRow = row::decode(key, value)?;
-    let (seq, envelope) = (Seq(stored.seq), query::envelope_of(key, stored)?);
+    let seq = Seq(stored.seq);
+    let envelope = query::envelope_of(key, stored)?;
     let is_sent = match envelope.reverse_path.as_str() {
         "" => (envelope.account.as_ref()).is_some_and(|name| step.has_account(name)),
         sender => is_sender(step, sender),
@@ -163,45 +167,41 @@ fn read(
 
 /// Ends the customer's open recipients, and withdraws the pending notifications about all of the customer's recipients.
 /// Returns their indices. The caller releases the message.
-fn end_recipients(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
-    mail: &Message,
-) -> Result<Vec<u32>, KvError> {
+fn end_recipients(tx: &mut Tx<'_>, step: &Step<'_>, mail: &Message) -> Result<Vec<u32>, KvError> {
     let envelope = &mail.envelope;
     let mut spared = BTreeSet::new();
     for domain in domains(envelope) {
-        let owner = host::parent_domain(kv, domain)?.unwrap_or_else(|| domain.clone());
-        if !has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
+        let owner = host::parent_domain(tx.kv, domain)?.unwrap_or_else(|| domain.clone());
+        if !has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
             for key in keys(domain, mail.seq) {
-                let open: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
+                let open: proto::QueueRow = row::get(tx.kv, &key)?.unwrap_or_default();
                 spared.extend(open.recipients);
             }
-        } else if let Some(mut rows) = MessageRows::find(kv, domain, envelope.id)? {
+        } else if let Some(mut rows) = MessageRows::find(tx.kv, domain, envelope.id)? {
             for state in State::OPEN {
                 rows.end_all(state, &How::Erased);
             }
-            let mut books = Books::open(kv, step.when, step.seq, domain)?;
-            rows.put(kv, &mut books, Movement::Discarded, step.effects)?;
-            books.close(kv)?;
+            let mut books = Books::open(tx, domain)?;
+            rows.put(tx, &mut books, Movement::Discarded)?;
+            books.close(tx)?;
         }
     }
-    for (owner, listed) in query::finished_message(kv, envelope.id)? {
-        if !has_mail_of(kv, step, &owner, mail.seq, mail.is_sent)? {
+    for (owner, listed) in query::finished_message(tx.kv, envelope.id)? {
+        if !has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
             spared.extend(listed.recipients.iter().map(|to| to.recipient));
         }
     }
     let mut gone = Vec::new();
     for (index, to) in (0..).zip(&envelope.recipients) {
         if let Some(domain) = to.address.domain().filter(|_| !spared.contains(&index))
-            && (step.has_addresses_in(kv, domain)?
-                || mail.is_sent && query::is_external(kv, domain)?)
+            && (step.has_addresses_in(tx.kv, domain)?
+                || mail.is_sent && query::is_external(tx.kv, domain)?)
         {
             gone.push(index);
         }
     }
     for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
-        pending_dsn::withdraw(kv, envelope, kind, &gone)?;
+        pending_dsn::withdraw(tx.kv, envelope, kind, &gone)?;
     }
     Ok(gone)
 }

@@ -1,4 +1,4 @@
-//! EraseDomain, ContinueErasure and RecordWipe: all that the state has of a customer goes, apart from the usage.
+//! EraseDomain, ContinueErasure and RecordWipe: delete all of a customer's data, except the usage for billing.
 //!
 //! EraseDomain removes the accounts, and from then on no mail for the domain is accepted. No index leads to all rows
 //! that name a customer, so ContinueErasure reads whole tables, a limited part in each entry. The last step removes the
@@ -14,15 +14,10 @@ use holdfast_mail::{Domain, NodeId};
 use holdfast_proto::ledger as proto;
 
 use super::account;
-use super::account::AccountChange;
-use super::cancellation::retirement;
-use crate::apply::{Logged, refuse};
-use crate::mail::domain;
-use crate::mail::domain::host;
-use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, row, tables};
-
-/// What the audit says of an erasure. A later erasure keeps this entry.
-pub(crate) const SENTENCE: &str = "domain erased";
+use crate::customers::account::AccountChange;
+use crate::customers::cancellation::retirement;
+use crate::mail::domain::{self, host};
+use crate::{KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// The work of one entry, so that it does not delay the commands after it. A row that is read counts one, and one more
 /// for each [`OCTETS_PER_WORK`]. A row that is changed counts [`CHANGE_WORK`] times as much.
@@ -33,8 +28,8 @@ const CHANGE_WORK: usize = 8;
 /// Rows that are read at a time.
 const PAGE: usize = 64;
 
-/// Erases what one row has of the customer. Returns whether it has anything.
-type Visit = fn(&mut dyn Kv, &mut Step<'_>, &[u8], &[u8]) -> Result<bool, KvError>;
+/// Erases the customer's data from one row, given as key and value. Returns whether the row had any.
+type Visit = fn(&mut Tx<'_>, &Step<'_>, &[u8], &[u8]) -> Result<bool, KvError>;
 
 /// The prefixes that an erasure reads, in this order. An `ErasingRow` has an index in this list.
 const PASSES: [(&[u8], Visit); 10] = [
@@ -59,9 +54,6 @@ const AUDIT_PASSES: usize = 2;
 struct Step<'a> {
     domain: &'a Domain,
     erasing: &'a proto::ErasingRow,
-    when: Logged,
-    seq: Seq,
-    effects: &'a mut Vec<Effect>,
 }
 
 impl Step<'_> {
@@ -76,30 +68,25 @@ impl Step<'_> {
     }
 }
 
-pub(crate) fn begin(
-    kv: &mut dyn Kv,
-    when: Logged,
-    name: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    if query::is_erasing(kv, name)? {
+pub(crate) fn begin(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
+    if query::is_erasing(tx.kv, name)? {
         return Ok(Reply::Done);
     }
-    let Some(traces) = query::traces(kv, name)? else {
-        return domain::apply::remove(kv, when, name, effects);
+    let Some(traces) = query::traces(tx.kv, name)? else {
+        return domain::apply::remove(tx, name);
     };
     for account in &traces.accounts {
-        account::apply::change(kv, when, account, &AccountChange::Remove)?;
+        account::apply::change(tx, account, &AccountChange::Remove)?;
     }
-    let order = query::order(kv, name)?;
+    let order = query::order(tx.kv, name)?;
     if order.is_none() {
-        let reference = query::domain(kv, name)?.map(|it| it.reference);
-        account::apply::forget_domain(kv, name, &reference.unwrap_or_default())?;
+        let reference = query::domain(tx.kv, name)?.map(|it| it.reference);
+        account::apply::forget_domain(tx.kv, name, &reference.unwrap_or_default())?;
     }
-    let spares_older = query::level(kv)? >= level::ALLOWANCES;
+    let spares_older = query::level(tx.kv)? >= level::ALLOWANCES;
     let erasing = proto::ErasingRow {
-        began_at_ms: when.at.0,
-        has_record: row::exists(kv, &tables::domain(name))?,
+        began_at_ms: tx.now.0,
+        has_record: row::exists(tx.kv, &tables::domain(name))?,
         was_protected: traces.was_protected,
         accounts: traces.accounts.into_iter().collect(),
         ordered_at_ms: order
@@ -107,7 +94,7 @@ pub(crate) fn begin(
             .map_or(0, |it| it.ordered_at.0),
         ..proto::ErasingRow::default()
     };
-    row::put(kv, &tables::erasing(name), &erasing);
+    row::put(tx.kv, &tables::erasing(name), &erasing);
     Ok(Reply::Done)
 }
 
@@ -127,27 +114,18 @@ pub(crate) fn refusal<'a>(
 }
 
 /// Does nothing unless an erasure has begun.
-pub(crate) fn go_on(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    domain: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
+pub(crate) fn next_step(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     let key = tables::erasing(domain);
-    let Some(erasing) = row::get::<proto::ErasingRow>(kv, &key)? else {
+    let Some(erasing) = row::get::<proto::ErasingRow>(tx.kv, &key)? else {
         return Ok(Reply::Swept { more: false });
     };
-    let mut step = Step {
+    let step = Step {
         domain,
         erasing: &erasing,
-        when,
-        seq,
-        effects,
     };
-    let (pass, from) = match walk(kv, &mut step)? {
+    let (pass, from) = match walk(tx, &step)? {
         Some(next) => next,
-        None if end(kv, &mut step)? => return Ok(Reply::Swept { more: false }),
+        None if end(tx, &step)? => return Ok(Reply::Swept { more: false }),
         // A notification for the customer was queued meanwhile.
         None => (0, Vec::new()),
     };
@@ -157,28 +135,29 @@ pub(crate) fn go_on(
         from,
         ..erasing
     };
-    row::put(kv, &key, &next);
+    row::put(tx.kv, &key, &next);
     Ok(Reply::Swept { more: true })
 }
 
 /// Visits the next rows. Returns the pass and the key at which the next step begins, unless all are visited.
-fn walk(kv: &mut dyn Kv, step: &mut Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvError> {
-    let (mut pass, mut from) = (step.erasing.pass, step.erasing.from.to_vec());
+fn walk(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvError> {
+    let mut pass = step.erasing.pass;
+    let mut from = step.erasing.from.to_vec();
     let mut work = 0;
-    // An order had no mail.
+    // A domain that was only ordered had no mail, so only the audit can name it.
     let passes = if step.erasing.was_protected {
         &PASSES[..]
     } else {
         &PASSES[..AUDIT_PASSES]
     };
     while let Some((prefix, visit)) = passes.get(pass as usize) {
-        let page = kv.scan(prefix, &from, PAGE)?;
+        let page = tx.kv.scan(prefix, &from, PAGE)?;
         let is_last = page.len() < PAGE;
         for (key, value) in page {
             if work >= WORK_MAX {
                 return Ok(Some((pass, key)));
             }
-            let is_changed = visit(kv, step, &key, &value)?;
+            let is_changed = visit(tx, step, &key, &value)?;
             work += (1 + value.len() / OCTETS_PER_WORK) * if is_changed { CHANGE_WORK } else { 1 };
             from = tables::after(key);
         }
@@ -190,68 +169,63 @@ fn walk(kv: &mut dyn Kv, step: &mut Step<'_>) -> Result<Option<(u32, Vec<u8>)>, 
 }
 
 /// Returns false if the domain has mail again.
-fn end(kv: &mut dyn Kv, step: &mut Step<'_>) -> Result<bool, KvError> {
-    let Step { when, erasing, .. } = *step;
-    // A record that was made after the beginning is the next customer's.
-    if erasing.has_record || !row::exists(kv, &tables::domain(step.domain))? {
-        let reply = domain::apply::remove(kv, when, step.domain, step.effects)?;
+fn end(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<bool, KvError> {
+    let erasing = step.erasing;
+    // A record that was added after the erasure began belongs to the next customer.
+    if erasing.has_record || !row::exists(tx.kv, &tables::domain(step.domain))? {
+        let reply = domain::apply::remove(tx, step.domain)?;
         if erasing.has_record && reply == Reply::Refused(Refusal::DomainHasMail) {
             return Ok(false);
         }
     }
     if erasing.was_protected {
-        retirement::forget(kv, step.domain)?;
+        retirement::forget(tx.kv, step.domain)?;
     }
-    kv.delete(&tables::erasing(step.domain));
-    if let Some(mut former) = query::former_owner(kv, step.domain)? {
+    tx.kv.delete(&tables::erasing(step.domain));
+    if let Some(mut former) = query::former_owner(tx.kv, step.domain)? {
         former.is_erased |= erasing.was_protected;
-        row::put(kv, &tables::former_owner(step.domain), &former);
+        row::put(tx.kv, &tables::former_owner(step.domain), &former);
     }
     // A node that is away may still have the history of an earlier erasure.
-    let earlier = query::erasure(kv, step.domain)?;
+    let earlier = query::erasure(tx.kv, step.domain)?;
     let erased = proto::ErasedRow {
         began_at_ms: erasing.began_at_ms,
-        ended_at_ms: when.at.0,
-        index: when.index,
+        ended_at_ms: tx.now.0,
+        index: tx.index,
         was_protected: erasing.was_protected || earlier.is_some_and(|it| it.was_protected),
     };
-    row::put(kv, &tables::erased(step.domain), &erased);
-    put_point(kv, tables::LAST_ERASURE, when.index, when);
+    row::put(tx.kv, &tables::erased(step.domain), &erased);
+    put_point(tx, tables::LAST_ERASURE, tx.index);
     Ok(true)
 }
 
-pub(crate) fn record_wipe(
-    kv: &mut dyn Kv,
-    when: Logged,
-    node: NodeId,
-    index: u64,
-) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::member(node))? {
+pub(crate) fn record_wipe(tx: &mut Tx<'_>, node: NodeId, index: u64) -> Result<Reply, KvError> {
+    if !row::exists(tx.kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    if query::last_erasure(kv)?.is_none_or(|last| last.index < index) {
+    if query::last_erasure(tx.kv)?.is_none_or(|last| last.index < index) {
         return refuse(Refusal::Malformed);
     }
-    if query::wiped(kv, node)?.is_none_or(|wiped| wiped.index < index) {
-        put_point(kv, &tables::wiped(node), index, when);
+    if query::wiped(tx.kv, node)?.is_none_or(|wiped| wiped.index < index) {
+        put_point(tx, &tables::wiped(node), index);
     }
     Ok(Reply::Done)
 }
 
 /// A node that joins gets its data from the members, so its disk is as clean as all of theirs. Call this before it is
 /// a member.
-pub(crate) fn admit(kv: &mut dyn Kv, when: Logged, node: NodeId) -> Result<(), KvError> {
+pub(crate) fn admit(tx: &mut Tx<'_>, node: NodeId) -> Result<(), KvError> {
     let mut indexes = Vec::new();
-    for member in query::members(kv)? {
-        indexes.push(query::wiped(kv, member.id)?.map(|wiped| wiped.index));
+    for member in query::members(tx.kv)? {
+        indexes.push(query::wiped(tx.kv, member.id)?.map(|wiped| wiped.index));
     }
     if let Some(index) = indexes.into_iter().min().flatten() {
-        put_point(kv, &tables::wiped(node), index, when);
+        put_point(tx, &tables::wiped(node), index);
     }
     Ok(())
 }
 
-fn put_point(kv: &mut dyn Kv, key: &[u8], index: u64, when: Logged) {
-    let at_ms = when.at.0;
-    row::put(kv, key, &proto::LogPointRow { index, at_ms });
+fn put_point(tx: &mut Tx<'_>, key: &[u8], index: u64) {
+    let at_ms = tx.now.0;
+    row::put(tx.kv, key, &proto::LogPointRow { index, at_ms });
 }

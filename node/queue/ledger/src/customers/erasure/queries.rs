@@ -6,8 +6,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::customers::account::Account;
-use crate::customers::usage::{Month, USAGE_MONTHS};
-use crate::{KvError, KvRead, query, row, tables};
+use crate::{AccountAct, Act, KvError, KvRead, Month, USAGE_MONTHS, query, row, tables};
 
 /// The last erasure of a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +72,7 @@ pub fn last_erasure(kv: &dyn KvRead) -> Result<Option<LogPoint>, KvError> {
     log_point(kv, tables::LAST_ERASURE)
 }
 
-/// The node's disk has nothing of the erasures up to this entry, since this time.
+/// The log entry up to which the node has wiped erased data from its disk, and when the node reported that.
 pub fn wiped(kv: &dyn KvRead, node: NodeId) -> Result<Option<LogPoint>, KvError> {
     log_point(kv, &tables::wiped(node))
 }
@@ -107,7 +106,7 @@ pub fn domains_in(text: &str) -> impl Iterator<Item = Domain> {
 
 /// `None`: nothing shows that the domain ever was a customer's. This reads the whole audit and all accounts.
 pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvError> {
-    // Any person can order the name of a former customer, and have the order erased.
+    // Any person can order a former customer's name. Erasing that order must not erase the former customer's data.
     if let Some(order) = query::order(kv, domain)? {
         let mut accounts = BTreeSet::new();
         for name in order.accounts {
@@ -134,22 +133,26 @@ pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvErro
     let mut last_given = BTreeMap::new();
     for (key, value) in kv.scan(tables::AUDIT, &[], usize::MAX)? {
         let entry: proto::AuditRow = row::decode(&key, &value)?;
+        let act = Act::of_row(&entry);
         if entry.domain == domain.as_str() {
             is_known = true;
-            was_protected |= entry.what.starts_with("primary set to ");
+            was_protected |= act == Act::PrimarySet;
         }
-        match domains_given(&entry.what) {
-            Some((name, only)) if only == domain.as_str() => {
-                last_given.insert(name.to_owned(), entry.at_ms)
+        let Act::Account { name, change } = act else {
+            continue;
+        };
+        match change {
+            AccountAct::GotOnlyDomain(only) if only == domain.as_str() => {
+                last_given.insert(name, entry.at_ms)
             }
-            Some((name, _)) => last_given.remove(name),
-            None => None,
+            AccountAct::GotOnlyDomain(_) | AccountAct::GotDomains => last_given.remove(&name),
+            AccountAct::SignedIn | AccountAct::SignInFailed | AccountAct::Other => None,
         };
     }
     let mut accounts: BTreeSet<String> = last_given.keys().cloned().collect();
     for (key, value) in kv.scan(tables::ACCOUNTS, &[], usize::MAX)? {
         let account: proto::AccountRow = row::decode(&key, &value)?;
-        let name = tables::account_of(&key)?;
+        let name = tables::name_of(&key)?;
         let is_theirs = match &[account.domains, account.ordered].concat()[..] {
             [] => (last_given.get(name)).is_some_and(|at| *at >= account.created_at_ms),
             [only] => only == domain.as_str(),
@@ -165,14 +168,6 @@ pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvErro
         was_protected,
         accounts,
     }))
-}
-
-/// The account and its list of domains, if an entry of the audit says that it got them.
-fn domains_given(what: &str) -> Option<(&str, &str)> {
-    let (name, change) = what.strip_prefix("account ")?.split_once(": ")?;
-    let list =
-        (change.strip_prefix("added for [")).or_else(|| change.strip_prefix("domains set to ["))?;
-    Some((name, list.strip_suffix(']')?))
 }
 
 fn log_point(kv: &dyn KvRead, key: &[u8]) -> Result<Option<LogPoint>, KvError> {

@@ -1,83 +1,89 @@
-//! The rows beside mail that have addresses or texts of a customer who is erased, and that RemoveDomain leaves.
+//! Erases a customer's addresses and texts from the rows that are not mail, and that RemoveDomain keeps.
 
 use holdfast_proto::ledger as proto;
 
-use super::{SENTENCE, Step};
-use crate::customers::audit::apply::{MAILBOX_OWNER, share_of};
+use super::Step;
+use crate::customers::audit::apply::share_of;
 use crate::customers::notice::Event;
-use crate::{Kv, KvError, KvRead, level, query, row, tables};
+use crate::{Act, KvError, KvRead, MAILBOX_OWNER, Tx, level, query, row, tables};
 
 /// Takes the place of a name or a text in the audit. No account can have this name.
 const ERASED: &str = "(erased)";
 
-/// An entry stays with its time, its domain and the name of an operator, so that an erasure hides nobody who acted.
+/// An entry keeps its time, its domain and an operator's name, so that an erasure cannot hide an operator's actions.
 pub(super) fn audit(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
     let old: proto::AuditRow = row::decode(key, value)?;
     let mut new = old.clone();
-    let account = old.what.strip_prefix("account ");
-    let account = account.and_then(|rest| rest.split_once(": "));
+    let act = Act::of_row(&old);
     let is_by_them = step.has_account(&old.by) || step.has_account(&old.share);
-    // What is older than an order is a former customer's.
+    // Entries that are older than the order belong to a former customer.
     let is_of_domain =
         old.domain == step.domain.as_str() && old.at_ms >= step.erasing.ordered_at_ms;
-    let is_about_them = is_of_domain && !old.what.starts_with(SENTENCE)
-        || account.is_some_and(|(name, _)| step.has_account(name))
+    let is_about_them = match &act {
+        _ if is_of_domain && act != Act::DomainErased => true,
+        Act::Account { name, .. } if step.has_account(name) => true,
         // The name of an account that stays may be an address in the domain.
-        || has_address(kv, step, account.map_or(&old.what[..], |(_, change)| change))?;
+        Act::Account { name, .. } if name.contains('@') => {
+            has_address(tx.kv, step, &old.what.replacen(name, "", 1))?
+        }
+        _ => has_address(tx.kv, step, &old.what)?,
+    };
     if is_by_them {
         let of = tables::audit_of(&key[..1], share_of(&old));
-        kv.delete(&[&of[..], &key[1..]].concat());
+        tx.kv.delete(&[&of[..], &key[1..]].concat());
         (new.by, new.from, new.share) = (ERASED.to_owned(), String::new(), String::new());
     }
-    if is_of_domain && old.by == MAILBOX_OWNER && query::level(kv)? >= level::ALLOWANCES {
+    if is_of_domain && old.by == MAILBOX_OWNER && query::level(tx.kv)? >= level::ALLOWANCES {
         new.from.clear();
     }
     if is_by_them || is_about_them {
-        (new.what, new.ids) = (ERASED.to_owned(), Vec::new());
+        new.what = ERASED.to_owned();
+        new.ids.clear();
+        new.act = new.act.map(|_| proto::AuditAct::default());
     }
     if new != old {
-        row::put(kv, key, &new);
+        row::put(tx.kv, key, &new);
     }
     Ok(new != old)
 }
 
 pub(super) fn notified(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     _: &[u8],
 ) -> Result<bool, KvError> {
     let address = key.get(tables::notified(0, "").len()..).unwrap_or_default();
-    let is_theirs = has_address(kv, step, &String::from_utf8_lossy(address))?;
+    let is_theirs = has_address(tx.kv, step, &String::from_utf8_lossy(address))?;
     if is_theirs {
-        kv.delete(key);
+        tx.kv.delete(key);
     }
     Ok(is_theirs)
 }
 
 /// A part of an import of recipients that has not ended.
 pub(super) fn staged(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
     let is_theirs = row::decode::<proto::StagedRow>(key, value)?.domain == step.domain.as_str();
     if is_theirs {
-        kv.delete(key);
+        tx.kv.delete(key);
     }
     Ok(is_theirs)
 }
 
 /// The operator still gets the notice, without the words of the customer's server.
 pub(super) fn queued_notice(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
@@ -87,19 +93,19 @@ pub(super) fn queued_notice(
     };
     (event.reason, event.fix) = (String::new(), String::new());
     (event.server, event.account) = (None, String::new());
-    row::put(kv, key, &notice);
+    row::put(tx.kv, key, &notice);
     Ok(true)
 }
 
 pub(super) fn sent_notices(
-    kv: &mut dyn Kv,
-    step: &mut Step<'_>,
+    tx: &mut Tx<'_>,
+    step: &Step<'_>,
     key: &[u8],
     value: &[u8],
 ) -> Result<bool, KvError> {
     let proto::SentNoticesRow { mut sent } = row::decode(key, value)?;
     sent.retain(|it| !it.event.as_ref().is_some_and(|it| is_about(step, it)));
-    row::put(kv, key, &proto::SentNoticesRow { sent });
+    row::put(tx.kv, key, &proto::SentNoticesRow { sent });
     Ok(true)
 }
 

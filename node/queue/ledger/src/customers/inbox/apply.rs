@@ -1,52 +1,40 @@
 //! The rows of inboxes: SetReading, their names, private addresses and marks. `keys.rs` has the keys.
 //!
-//! An inbox that has nothing has no row, unless its name has a plus: the row of `team+hr` keeps its mail from the
-//! inbox of `team`.
+//! An inbox without keys and settings has no row, unless its name has a plus: the row of `team+hr` keeps its mail from
+//! the inbox of `team`.
 
 use holdfast_mail::{Address, Domain};
 use holdfast_proto::ledger as proto;
 use holdfast_proto::ledger::allowance_row::Inboxes;
 
-pub(crate) use super::keys::{
-    NewKeys, add_keys, add_mailed_keys, follow_primary, prolong_keys, revoke_keys, use_key,
-};
 use super::{
     ALIASES_MAX, ALL_ALIASES_MAX, CATCH_ALL, INBOXES_MAX, MARKS_MAX, Marks, NEW_KEYS_MAX,
     PrivateAddress, Reading, is_alias, is_name,
 };
-use crate::apply::{Logged, refuse};
-use crate::customers::allowance;
-use crate::customers::allowance::Allowance;
-use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
+use crate::customers::allowance::{self, Allowance};
+use crate::{Kv, KvError, Refusal, Reply, Seq, Tx, level, query, refuse, row, tables};
 
-/// Turning it off ends all keys for good. The private addresses go too, because a thief may have set them.
-pub(crate) fn set_reading(
-    kv: &mut dyn Kv,
-    domain: &Domain,
-    on: bool,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+/// Turning inboxes off revokes all keys. It also deletes the private addresses, because an attacker may have set them.
+pub(crate) fn set_reading(tx: &mut Tx<'_>, domain: &Domain, on: bool) -> Result<Reply, KvError> {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    if on && query::policy(kv, domain)?.reading == Reading::Forbidden {
+    if on && query::policy(tx.kv, domain)?.reading == Reading::Forbidden {
         return refuse(Refusal::ReadingForbidden);
     }
     let key = tables::policy(domain);
-    let mut policy: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+    let mut policy: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
     policy.reading = on;
     policy.away.take_if(|_| !on);
-    row::put(kv, &key, &policy);
+    row::put(tx.kv, &key, &policy);
     if !on {
-        for inbox in query::inboxes(kv, domain)? {
-            change(kv, domain, &inbox.name, |row| {
+        for inbox in query::inboxes(tx.kv, domain)? {
+            change(tx.kv, domain, &inbox.name, |row| {
                 (row.keys, row.private) = (Vec::new(), None)
             })?;
         }
     }
-    effects.push(Effect::PolicyChanged {
-        domain: domain.clone(),
-    });
+    tx.policy_changed(domain);
     Ok(Reply::Done)
 }
 
@@ -79,12 +67,13 @@ pub(crate) fn set_aliases(
     Ok(Reply::Done)
 }
 
-/// An alias in another domain has mail only while the maker of a key may read there, so any domain can be named.
+/// An alias may name any domain. It shows mail only while the account that made the key may read that domain.
 pub(crate) fn set_names(
     kv: &mut dyn Kv,
     domain: &Domain,
     names: &[String],
-    (aliases, writes_as): (&[String], &[String]),
+    aliases: &[String],
+    writes_as: &[String],
 ) -> Result<Reply, KvError> {
     let words = |list: &String| Vec::from_iter(list.split_whitespace().map(str::to_owned));
     let lists = Vec::from_iter(aliases.iter().map(words).zip(writes_as.iter().map(words)));
@@ -123,27 +112,28 @@ pub(crate) fn set_names(
 }
 
 pub(crate) fn set_private_addresses(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (domain, account): (&Domain, &str),
-    (names, addresses): (&[String], &[String]),
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    account: &str,
+    names: &[String],
+    addresses: &[String],
 ) -> Result<Reply, KvError> {
-    let is_sound = |it: &String| {
-        it.is_empty() || Address::from_stored(it).is_ok_and(|it| it.domain().is_some())
+    let is_sound = |address: &String| {
+        address.is_empty() || Address::from_stored(address).is_ok_and(|it| it.domain().is_some())
     };
     if !are_names(names) || names.len() != addresses.len() || !addresses.iter().all(is_sound) {
         return refuse(Refusal::Malformed);
     }
-    if let Some(refusal) = refusal_of_maker(kv, domain, account, names)? {
+    if let Some(refusal) = refusal_of_maker(tx.kv, domain, account, names)? {
         return refuse(refusal);
     }
     for (name, address) in names.iter().zip(addresses) {
         let private = (!address.is_empty()).then(|| PrivateAddress {
             address: address.clone(),
             account: account.to_owned(),
-            since_ms: when.at.0,
+            since_ms: tx.now.0,
         });
-        change(kv, domain, name, |row| row.private = private)?;
+        change(tx.kv, domain, name, |row| row.private = private)?;
     }
     Ok(Reply::Done)
 }
@@ -200,9 +190,7 @@ pub(crate) fn refusal_of_maker(
 /// Removes all inboxes of a domain.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     for prefix in [tables::inbox(domain, ""), tables::marks(domain, "")] {
-        for (key, _) in kv.scan(&prefix, &[], usize::MAX)? {
-            kv.delete(&key);
-        }
+        row::delete_all(kv, &prefix)?;
     }
     Ok(())
 }

@@ -5,10 +5,9 @@ use holdfast_proto::ledger as proto;
 
 use super::apply::{are_names, change, refusal_of_maker};
 use super::{AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END};
-use crate::apply::{Logged, refuse};
 use crate::customers::allowance;
 use crate::customers::allowance::mailing::Purpose;
-use crate::{Kv, KvError, Refusal, Reply, level, query, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// A key for each of `names`.
 #[derive(Clone, Copy)]
@@ -20,32 +19,30 @@ pub(crate) struct NewKeys<'a> {
     pub(crate) expires_at: Timestamp,
 }
 
-pub(crate) fn add_keys(kv: &mut dyn Kv, when: Logged, new: NewKeys<'_>) -> Result<Reply, KvError> {
-    match refusal(kv, new)? {
+pub(crate) fn add_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply, KvError> {
+    match refusal(tx.kv, new)? {
         Some(refusal) => refuse(refusal),
-        None => add(kv, when, new, false),
+        None => add(tx, new, false),
     }
 }
 
-/// Without an account, somebody has asked for one key at the entrance.
-pub(crate) fn add_mailed_keys(
-    kv: &mut dyn Kv,
-    when: Logged,
-    new: NewKeys<'_>,
-) -> Result<Reply, KvError> {
-    let (domain, is_requested) = (new.domain, new.account.is_empty());
+/// An empty `account` means that a user has requested one link at the inbox sign-in.
+pub(crate) fn add_mailed_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply, KvError> {
+    let domain = new.domain;
+    let is_requested = new.account.is_empty();
     if !are_names(new.names) || new.names.is_empty() || is_requested && new.names.len() > 1 {
         return refuse(Refusal::Malformed);
     }
-    let (mut account, mut addresses) = (new.account.to_owned(), Vec::new());
+    let mut account = new.account.to_owned();
+    let mut addresses = Vec::new();
     for name in new.names {
-        let Some(inbox) = query::inbox(kv, domain, name)? else {
+        let Some(inbox) = query::inbox(tx.kv, domain, name)? else {
             return refuse(Refusal::NoLinkByMail);
         };
         let sender = if is_requested {
-            query::link_sender_on_request(kv, domain, &inbox, when.at)?
+            query::link_sender_on_request(tx.kv, domain, &inbox, tx.now)?
         } else {
-            query::link_sender(kv, domain, &inbox)?
+            query::link_sender(tx.kv, domain, &inbox)?
         };
         addresses.extend(inbox.private.map(|private| private.address));
         match sender {
@@ -58,7 +55,7 @@ pub(crate) fn add_mailed_keys(
         account: &account,
         ..new
     };
-    if let Some(refusal) = refusal(kv, new)? {
+    if let Some(refusal) = refusal(tx.kv, new)? {
         return refuse(refusal);
     }
     let purpose = if is_requested {
@@ -66,10 +63,10 @@ pub(crate) fn add_mailed_keys(
     } else {
         Purpose::Link
     };
-    if let Some(refusal) = allowance::apply::mail(kv, domain, when.at, purpose, &addresses)? {
+    if let Some(refusal) = allowance::apply::mail(tx.kv, domain, tx.now, purpose, &addresses)? {
         return refuse(refusal);
     }
-    add(kv, when, new, is_requested)
+    add(tx, new, is_requested)
 }
 
 fn refusal(kv: &dyn Kv, new: NewKeys<'_>) -> Result<Option<Refusal>, KvError> {
@@ -79,24 +76,20 @@ fn refusal(kv: &dyn Kv, new: NewKeys<'_>) -> Result<Option<Refusal>, KvError> {
     refusal_of_maker(kv, new.domain, new.account, new.names)
 }
 
-fn add(
-    kv: &mut dyn Kv,
-    when: Logged,
-    new: NewKeys<'_>,
-    is_requested: bool,
-) -> Result<Reply, KvError> {
-    // Reading may have been turned on in the middle of the outage.
-    follow_primary(kv, when.at, new.domain)?;
-    let (away, is_usual) = (query::away(kv, new.domain)?, new.expires_at == USUAL_END);
+fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, KvError> {
+    // Inboxes may have been turned on in the middle of the outage.
+    follow_primary(tx.kv, tx.now, new.domain)?;
+    let away = query::away(tx.kv, new.domain)?;
+    let is_usual = new.expires_at == USUAL_END;
     let expires_at = match (is_requested, is_usual) {
-        (true, _) => when.at.plus(REQUEST_TIME),
-        (false, true) => when.at.plus(KEY_TIME_USUAL),
-        (false, false) => new.expires_at.min(when.at.plus(KEY_TIME_MAX)),
+        (true, _) => tx.now.plus(REQUEST_TIME),
+        (false, true) => tx.now.plus(KEY_TIME_USUAL),
+        (false, false) => new.expires_at.min(tx.now.plus(KEY_TIME_MAX)),
     };
     for (name, hash) in new.names.iter().zip(new.hashes) {
-        change(kv, new.domain, name, |row| {
+        change(tx.kv, new.domain, name, |row| {
             row.is_revoked = false;
-            row.keys.retain(|key| is_in_time(key, away, when.at));
+            row.keys.retain(|key| is_in_time(key, away, tx.now));
             let made = || {
                 row.keys
                     .iter()
@@ -114,7 +107,7 @@ fn add(
             row.keys.push(proto::InboxKey {
                 hash: hash.to_vec().into(),
                 account: new.account.to_owned(),
-                made_at_ms: when.at.0,
+                made_at_ms: tx.now.0,
                 expires_at_ms: expires_at.0,
                 is_prolonged: is_usual && !is_requested,
                 is_requested,
@@ -129,59 +122,56 @@ fn is_in_time(key: &proto::InboxKey, away: Option<proto::Away>, now: Timestamp) 
     Key::from_row(key).is_ok_and(|key| now < key.ends_at(away))
 }
 
-/// A key is for the first browser that uses it. That one may repeat the command, because its answer may be lost.
+/// A key is for the first browser that uses it. That browser may repeat the command, because its answer may be lost.
 pub(crate) fn use_key(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (domain, name): (&Domain, &str),
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    name: &str,
     hash: &[u8; 32],
     browser: &[u8; 16],
 ) -> Result<Reply, KvError> {
-    let inbox = query::inbox(kv, domain, name)?;
+    let inbox = query::inbox(tx.kv, domain, name)?;
     let Some(key) = inbox.as_ref().and_then(|it| it.key(hash)) else {
         return refuse(Refusal::InboxKeyEnded);
     };
-    if query::key_maker(kv, domain, key, when.at)?.is_none() {
+    if query::key_maker(tx.kv, domain, key, tx.now)?.is_none() {
         return refuse(Refusal::InboxKeyEnded);
     }
-    let mut is_its = false;
-    change(kv, domain, name, |row| {
+    let mut is_same_browser = false;
+    change(tx.kv, domain, name, |row| {
         for key in row.keys.iter_mut().filter(|key| key.hash[..] == hash[..]) {
             if key.used_at_ms == 0 {
-                (key.used_at_ms, key.browser) = (when.at.0, browser.to_vec().into());
+                (key.used_at_ms, key.browser) = (tx.now.0, browser.to_vec().into());
                 if key.is_requested {
-                    key.expires_at_ms = key.expires_at_ms.max(when.at.plus(KEY_TIME_USUAL).0);
+                    key.expires_at_ms = key.expires_at_ms.max(tx.now.plus(KEY_TIME_USUAL).0);
                     key.is_prolonged = true;
                 }
             }
-            is_its |= key.browser[..] == browser[..];
+            is_same_browser |= key.browser[..] == browser[..];
         }
     })?;
-    if is_its {
+    if is_same_browser {
         Ok(Reply::Done)
     } else {
         refuse(Refusal::InboxKeyEnded)
     }
 }
 
-/// No key ends before `until`. One that has ended stays so.
+/// Extends the domain's valid keys to `until`. Expired keys stay expired.
 pub(crate) fn prolong_keys(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     until: Timestamp,
 ) -> Result<Reply, KvError> {
-    let (away, until) = (
-        query::away(kv, domain)?,
-        until.min(when.at.plus(KEY_TIME_MAX)),
-    );
-    for inbox in query::inboxes(kv, domain)? {
-        change(kv, domain, &inbox.name, |row| {
+    let away = query::away(tx.kv, domain)?;
+    let until = until.min(tx.now.plus(KEY_TIME_MAX));
+    for inbox in query::inboxes(tx.kv, domain)? {
+        change(tx.kv, domain, &inbox.name, |row| {
             let is_unused_request = |key: &proto::InboxKey| key.is_requested && key.used_at_ms == 0;
             for key in row
                 .keys
                 .iter_mut()
-                .filter(|key| is_in_time(key, away, when.at) && !is_unused_request(key))
+                .filter(|key| is_in_time(key, away, tx.now) && !is_unused_request(key))
             {
                 key.expires_at_ms = key.expires_at_ms.max(until.0);
             }
@@ -190,7 +180,7 @@ pub(crate) fn prolong_keys(
     Ok(Reply::Done)
 }
 
-/// Without hashes, all keys of the inbox go, and no new one is mailed.
+/// Without hashes, revokes all keys of the inbox, and stops new ones from being mailed.
 pub(crate) fn revoke_keys(
     kv: &mut dyn Kv,
     domain: &Domain,
@@ -209,7 +199,8 @@ pub(crate) fn revoke_keys(
     Ok(Reply::Done)
 }
 
-/// An outage or a pause may have begun or ended. One row says so for all keys of the domain.
+/// Records whether the primary is *away* (down, or paused), which prolongs keys. The policy row stores this once for
+/// all keys of the domain.
 pub(crate) fn follow_primary(
     kv: &mut dyn Kv,
     now: Timestamp,

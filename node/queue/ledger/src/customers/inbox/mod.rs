@@ -15,7 +15,7 @@ use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::wire::exactly;
-use crate::{Seq, Undecodable};
+use crate::{Seq, Undecodable, query};
 
 /// Inboxes of one domain. One command reads or removes them all.
 pub const INBOXES_MAX: usize = 10_000;
@@ -37,15 +37,16 @@ pub const NAME_OCTETS_MAX: usize = 64;
 /// The longest life of a key.
 pub const KEY_TIME_MAX: Duration = Duration::from_secs(30 * 24 * 3600);
 
-/// As the end of a new key: it lasts for [`KEY_TIME_USUAL`], and is prolonged while the primary is away.
+/// A special `expires_at`: the key lasts for [`KEY_TIME_USUAL`], and is prolonged while the primary is down or paused.
 pub const USUAL_END: Timestamp = Timestamp(0);
 pub const KEY_TIME_USUAL: Duration = Duration::from_secs(3 * 24 * 3600);
 
-/// A primary that has come back may fail again. And SMTP is often back before people can sign in.
+/// How long keys stay valid after an outage. The primary may fail again, and SMTP is often back before users can sign
+/// in there.
 pub const AWAY_LINGERS: Duration = Duration::from_secs(24 * 3600);
 
-/// Anybody can ask for a key to be mailed to an inbox's private address. So few of those wait unused, and not for long.
-/// They never take the place of another key.
+/// Requesting a link by mail needs no authentication. So an inbox has few unused ones, they expire soon, and they never
+/// evict another key.
 pub const UNUSED_REQUESTS_MAX: usize = 3;
 pub const REQUEST_TIME: Duration = Duration::from_secs(24 * 3600);
 
@@ -74,7 +75,7 @@ pub struct Inbox {
     pub name: String,
     /// See [`is_alias`].
     pub aliases: Vec<String>,
-    /// The aliases under which its person may write.
+    /// The aliases that the user may send as.
     pub writes_as: Vec<String>,
     pub private: Option<PrivateAddress>,
     /// No key is mailed until an account makes one.
@@ -82,10 +83,10 @@ pub struct Inbox {
     /// The oldest first. Some may have ended.
     pub keys: Vec<Key>,
     /// The aliases of all inboxes of the domain. Read when first needed.
-    pub(crate) given_away: OnceLock<BTreeSet<String>>,
+    pub(crate) all_aliases: OnceLock<BTreeSet<String>>,
 }
 
-/// Where a person gets links while the company's mail is down, and the account that has said so.
+/// An outside address at which a user gets links during an outage, and the account that has set it.
 pub use proto::PrivateAddress;
 
 /// Which messages an inbox has read and answered, by their positions.
@@ -93,7 +94,7 @@ pub use proto::PrivateAddress;
 pub struct Marks(pub(crate) proto::MarksRow);
 
 impl Marks {
-    /// What is older than all marks that are kept counts as read.
+    /// If the list of marks is full, mail that is older than all of them counts as read.
     #[must_use]
     pub fn is_read(&self, at: Seq) -> bool {
         let found = self.0.read.binary_search(&at.0);
@@ -109,7 +110,7 @@ impl Marks {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Key {
     pub hash: [u8; 32],
-    /// Who made it. The person writes within the limits of this account.
+    /// The account that made the key. The user's mail counts against this account's limits.
     pub account: String,
     pub made_at: Timestamp,
     /// The earliest end. `query::key_end` has the one in force.
@@ -120,7 +121,6 @@ pub struct Key {
 }
 
 impl Inbox {
-    /// One without keys.
     #[must_use]
     pub fn new(name: &str, aliases: Vec<String>) -> Self {
         Self {
@@ -130,7 +130,7 @@ impl Inbox {
             private: None,
             is_revoked: false,
             keys: Vec::new(),
-            given_away: OnceLock::new(),
+            all_aliases: OnceLock::new(),
         }
     }
 
@@ -160,7 +160,7 @@ impl Inbox {
         all.map(String::as_str).filter(|it| !it.contains('@'))
     }
 
-    /// For each other domain in which it has aliases, an inbox with those.
+    /// For each other domain in which this inbox has aliases, an inbox with those aliases.
     #[must_use]
     pub fn elsewhere(&self) -> Vec<(Domain, Self)> {
         let mut all: Vec<(Domain, Self)> = Vec::new();
@@ -196,7 +196,7 @@ impl Key {
             return self.expires_at;
         };
         let latest = self.made_at.plus(KEY_TIME_MAX);
-        let back = crate::query::time(away.until_ms).map_or(latest, |at| at.plus(AWAY_LINGERS));
+        let back = query::time(away.until_ms).map_or(latest, |at| at.plus(AWAY_LINGERS));
         self.expires_at.max(back.min(latest))
     }
 }

@@ -8,8 +8,8 @@ use holdfast_proto::ledger as proto;
 use super::{CATCH_ALL, Inbox, KEYS_MAX, Key, Marks, Reading, UNUSED_REQUESTS_MAX};
 use crate::customers::account::Account;
 use crate::mail::recipients::queries::listed_name;
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Refusal, tables};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Refusal, query, row, tables};
 
 pub fn inbox(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<Option<Inbox>, KvError> {
     let key = tables::inbox(domain, name);
@@ -36,7 +36,7 @@ pub fn reading_refusal(
     domain: &Domain,
     account: &Account,
 ) -> Result<Option<Refusal>, KvError> {
-    Ok(match crate::query::policy(kv, domain)?.reading {
+    Ok(match query::policy(kv, domain)?.reading {
         _ if !account.may_read || !account.domains.contains(domain) => Some(Refusal::MayNotRead),
         Reading::Off => Some(Refusal::ReadingOff),
         Reading::Forbidden => Some(Refusal::ReadingForbidden),
@@ -44,7 +44,7 @@ pub fn reading_refusal(
     })
 }
 
-/// The account that made a key, if the key is still valid. A key is never worth more than its maker's own right.
+/// The account that made a key, if the key is still valid. A key is valid only while that account may read the mail.
 pub fn key_maker(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -57,7 +57,7 @@ pub fn key_maker(
     reader_since(kv, domain, &key.account, key.made_at)
 }
 
-/// When the key ends, unless the primary comes or goes.
+/// When the key ends, unless an outage or a pause begins or ends.
 pub fn key_end(kv: &dyn KvRead, domain: &Domain, key: &Key) -> Result<Timestamp, KvError> {
     Ok(key.ends_at(if key.is_prolonged {
         away(kv, domain)?
@@ -73,13 +73,13 @@ pub(crate) fn away(kv: &dyn KvRead, domain: &Domain) -> Result<Option<proto::Awa
 
 /// Whether the domain's primary is down, or its delivery is paused.
 pub fn is_away(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    let is_down = crate::query::outages(kv, domain)?
+    let is_down = query::outages(kv, domain)?
         .last()
         .is_some_and(|it| it.until.is_none());
-    Ok(is_down || crate::query::policy(kv, domain)?.stop.is_some())
+    Ok(is_down || query::policy(kv, domain)?.stop.is_some())
 }
 
-/// The account, if it may read the domain's mail. One that is younger than `since` only has the same name.
+/// The account, if it may read the domain's mail. An account created after `since` is another one with the same name.
 fn reader_since(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -87,7 +87,7 @@ fn reader_since(
     since: Timestamp,
 ) -> Result<Option<Account>, KvError> {
     Ok(
-        match crate::query::account(kv, name)?.filter(|it| it.created_at <= since) {
+        match query::account(kv, name)?.filter(|it| it.created_at <= since) {
             Some(account) if reading_refusal(kv, domain, &account)?.is_none() => Some(account),
             _ => None,
         },
@@ -106,7 +106,8 @@ pub fn link_sender(
     }
 }
 
-/// The same for a key that somebody asks for at the entrance.
+/// Like [`link_sender`], for a link that a user requests at the inbox sign-in. That works only during an outage or a
+/// pause.
 pub fn link_sender_on_request(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -146,13 +147,13 @@ pub fn is_in_inbox(
     let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
     let names = Vec::from_iter([whole.as_str()].into_iter().chain(shorter));
     let is_own = |name: &&str| *name != CATCH_ALL && inbox.names().any(|it| it == *name);
-    let has_plus = || Ok::<_, KvError>(crate::query::policy(kv, domain)?.delimiter == Some('+'));
+    let has_plus = || Ok::<_, KvError>(query::policy(kv, domain)?.delimiter == Some('+'));
     match names.iter().position(is_own) {
         Some(0) => Ok(true),
         Some(own) => Ok(has_plus()? && are_unknown(kv, domain, inbox, &names[..own])?),
-        // Without a list, it would have the mail of every person who has no inbox yet.
+        // Without a recipient list, a catch-all inbox would have the mail of every person who has no inbox yet.
         None if inbox.names().any(|it| it == CATCH_ALL) && has_named_recipients(kv, domain)? => {
-            let delimiter = crate::query::policy(kv, domain)?.delimiter;
+            let delimiter = query::policy(kv, domain)?.delimiter;
             let base = delimiter.and_then(|it| Some(whole.split_once(it)?.0));
             let names = Vec::from_iter(names.into_iter().chain(base).filter(|it| !it.is_empty()));
             are_unknown(kv, domain, inbox, &names)
@@ -163,9 +164,9 @@ pub fn is_in_inbox(
 
 /// Whether the domain's list has more than the entry for everyone.
 pub fn has_named_recipients(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    Ok(crate::query::recipients(kv, domain, None, 2)?
+    Ok(query::recipients(kv, domain, None, 2)?
         .iter()
-        .any(|it| it != crate::query::EVERYONE))
+        .any(|it| it != query::EVERYONE))
 }
 
 /// Whether none of the names is listed, an inbox or an alias.
@@ -181,22 +182,22 @@ fn are_unknown(
                 return Ok(false);
             }
         }
-        if given_away(kv, domain, inbox)?.contains(*name) {
+        if all_aliases(kv, domain, inbox)?.contains(*name) {
             return Ok(false);
         }
     }
     Ok(true)
 }
 
-fn given_away<'i>(
+fn all_aliases<'i>(
     kv: &dyn KvRead,
     domain: &Domain,
     inbox: &'i Inbox,
 ) -> Result<&'i BTreeSet<String>, KvError> {
-    if let Some(known) = inbox.given_away.get() {
+    if let Some(known) = inbox.all_aliases.get() {
         return Ok(known);
     }
     let aliases = inboxes(kv, domain)?.into_iter().flat_map(|it| it.aliases);
     let found = aliases.collect();
-    Ok(inbox.given_away.get_or_init(|| found))
+    Ok(inbox.all_aliases.get_or_init(|| found))
 }

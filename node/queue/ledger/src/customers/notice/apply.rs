@@ -5,11 +5,12 @@ use holdfast_mail::{Domain, NodeId};
 use holdfast_proto::ledger as proto;
 
 use super::{Event, SENT_KEPT, SentNotice};
-use crate::apply::{Logged, refuse};
 use crate::customers::server_change;
 use crate::mail::lease::bounce_sender;
 use crate::mail::queue::message_rows::shortened;
-use crate::{Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, query, row, tables};
+use crate::{
+    Kv, KvError, Refusal, Reply, ReportFate, ReportOutcome, Seq, Tx, query, refuse, row, tables,
+};
 
 /// Notices that one command deletes. An operator's target may have some for each domain.
 const FORGOTTEN_MAX: usize = 1_000;
@@ -17,92 +18,88 @@ const FORGOTTEN_MAX: usize = 1_000;
 /// The owner of a target, and its id.
 pub(crate) type To<'a> = (Option<&'a Domain>, u32);
 
-pub(crate) fn queue(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (owner, target): To<'_>,
-    event: Event,
-) -> Result<(), KvError> {
-    let mut count: proto::NoticeCountRow = row::get(kv, tables::NOTICE_COUNT)?.unwrap_or_default();
+pub(crate) fn queue(tx: &mut Tx<'_>, (owner, target): To<'_>, event: Event) -> Result<(), KvError> {
+    let mut count: proto::NoticeCountRow =
+        row::get(tx.kv, tables::NOTICE_COUNT)?.unwrap_or_default();
     count.made += 1;
     count.queued += 1;
-    row::put(kv, tables::NOTICE_COUNT, &count);
+    row::put(tx.kv, tables::NOTICE_COUNT, &count);
     let notice = proto::NoticeRow {
         event: Some(event),
-        next_at_ms: when.at.0,
+        next_at_ms: tx.now.0,
         ..proto::NoticeRow::default()
     };
-    row::put(kv, &tables::notice(owner, target, Seq(count.made)), &notice);
+    row::put(
+        tx.kv,
+        &tables::notice(owner, target, Seq(count.made)),
+        &notice,
+    );
     Ok(())
 }
 
 pub(crate) fn settle(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (node, epoch): (NodeId, u64),
+    tx: &mut Tx<'_>,
+    node: NodeId,
+    epoch: u64,
     (owner, target): To<'_>,
     outcomes: &[ReportOutcome],
 ) -> Result<Reply, KvError> {
-    if !bounce_sender::is_held_by(kv, node, epoch)? {
+    if !bounce_sender::is_held_by(tx.kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
-    let known = query::targets(kv, owner)?
+    let known = query::targets(tx.kv, owner)?
         .into_iter()
         .find(|it| it.id == target);
     let mut ended = Vec::new();
     for outcome in outcomes {
         let key = tables::notice(owner, target, outcome.seq);
-        let Some(mut notice) = row::get::<proto::NoticeRow>(kv, &key)? else {
+        let Some(mut notice) = row::get::<proto::NoticeRow>(tx.kv, &key)? else {
             continue;
         };
         if outcome.fate == ReportFate::Deferred {
             notice.attempts = notice.attempts.saturating_add(1);
             notice.last_reply = shortened(&outcome.reply);
-            let next_at = when.at.plus(retry::notice_delay(notice.attempts));
+            let next_at = tx.now.plus(retry::notice_delay(notice.attempts));
             notice.next_at_ms = next_at
                 .0
                 .max(known.as_ref().map_or(0, |it| it.not_before_ms));
-            row::put(kv, &key, &notice);
+            row::put(tx.kv, &key, &notice);
             continue;
         }
-        kv.delete(&key);
+        tx.kv.delete(&key);
         if let (Some(domain), Some(event), ReportFate::Delivered) =
             (owner, &notice.event, outcome.fate)
         {
-            server_change::apply::note_delivered(kv, when, (domain, target), event)?;
+            server_change::apply::note_delivered(tx, domain, target, event)?;
         }
         ended.push(SentNotice {
             event: notice.event,
             target,
             delivered: outcome.fate == ReportFate::Delivered,
             reply: shortened(&outcome.reply),
-            at_ms: when.at.0,
+            at_ms: tx.now.0,
         });
     }
     if ended.is_empty() {
         return Ok(Reply::Done);
     }
-    uncount(kv, ended.len())?;
+    uncount(tx.kv, ended.len())?;
     if known.is_some() {
         let key = tables::sent_notices(owner);
-        let proto::SentNoticesRow { mut sent } = row::get(kv, &key)?.unwrap_or_default();
+        let proto::SentNoticesRow { mut sent } = row::get(tx.kv, &key)?.unwrap_or_default();
         sent.append(&mut ended);
         sent.drain(..sent.len().saturating_sub(SENT_KEPT));
-        row::put(kv, &key, &proto::SentNoticesRow { sent });
+        row::put(tx.kv, &key, &proto::SentNoticesRow { sent });
     }
     Ok(Reply::Done)
 }
 
 /// The target's first notice is tried at once.
-pub(crate) fn retry_now(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (owner, target): To<'_>,
-) -> Result<(), KvError> {
-    for (key, value) in kv.scan(&tables::notices(owner, target), &[], 1)? {
+pub(crate) fn retry_now(tx: &mut Tx<'_>, (owner, target): To<'_>) -> Result<(), KvError> {
+    for (key, value) in tx.kv.scan(&tables::notices(owner, target), &[], 1)? {
         let mut notice: proto::NoticeRow = row::decode(&key, &value)?;
-        notice.next_at_ms = when.at.0;
-        row::put(kv, &key, &notice);
+        notice.next_at_ms = tx.now.0;
+        row::put(tx.kv, &key, &notice);
     }
     Ok(())
 }

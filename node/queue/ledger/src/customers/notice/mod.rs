@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
-pub use proto::{AnnouncedRow as Announced, Event, EventKind, SentNotice, Target, TargetKind};
 
 use crate::{Undecodable, wire};
+
+pub use proto::{AnnouncedRow as Announced, Event, EventKind, SentNotice, Target, TargetKind};
 
 /// Targets of one domain, or of the operator.
 pub const TARGETS_MAX: usize = 10;
@@ -39,7 +40,7 @@ pub struct Announcement {
     pub domain: Domain,
     /// The version of [`Announced`] that the node has read.
     pub version: u64,
-    /// From now on.
+    /// The conditions that are announced and not over, after this command.
     pub raised: Vec<EventKind>,
     pub events: Vec<Event>,
 }

@@ -1,11 +1,10 @@
-//! Zones, outages, and the events and notices about them.
+//! Targets, and their queued and sent notices.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Announced, Event, SentNotice, Target};
-use crate::query::counts;
-use crate::{KvError, KvRead, Outage, Seq, ZoneRecord, row, tables};
+use crate::{KvError, KvRead, Seq, row, tables};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedNotice {
@@ -16,22 +15,6 @@ pub struct QueuedNotice {
     pub attempts: u32,
     pub last_reply: String,
     pub next_at: Timestamp,
-}
-
-/// `None`: the zone was not checked yet.
-pub fn zone(kv: &dyn KvRead, domain: &Domain) -> Result<Option<ZoneRecord>, KvError> {
-    let row: Option<proto::ZoneRow> = row::get(kv, &tables::zone(domain))?;
-    Ok(row.map(ZoneRecord::from))
-}
-
-/// The oldest first.
-pub fn outages(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Outage>, KvError> {
-    let row: proto::OutagesRow = row::get(kv, &tables::outages(domain))?.unwrap_or_default();
-    let mut all: Vec<Outage> = row.outages.iter().map(Outage::from).collect();
-    if let Some(running) = all.last_mut().filter(|it| it.until.is_none()) {
-        running.waiting = counts(kv, domain)?.messages;
-    }
-    Ok(all)
 }
 
 pub fn announced(kv: &dyn KvRead, domain: &Domain) -> Result<Announced, KvError> {
@@ -62,8 +45,7 @@ pub fn notices(
     target: u32,
     limit: usize,
 ) -> Result<Vec<QueuedNotice>, KvError> {
-    let rows = kv.scan(&tables::notices(owner, target), &[], limit)?;
-    rows.iter().map(|(key, value)| notice(key, value)).collect()
+    row::list(kv, &tables::notices(owner, target), &[], limit, notice)
 }
 
 /// The first notice of the next target that has one.

@@ -1,36 +1,34 @@
-//! AddTarget, ConfirmTarget, TestTarget, HeedTarget and RemoveTarget: the mailboxes and webhooks that are told of events.
+//! AddTarget, ConfirmTarget, TestTarget, HeedTarget and RemoveTarget: the mailboxes and webhooks that are told of
+//! events.
 
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger::TargetsRow;
 
-use super::apply::{self, To};
-use super::{Event, EventKind, TARGET_OCTETS_MAX, TARGETS_MAX, TESTS_PER_DAY, Target, TargetKind};
-use crate::apply::{Logged, refuse};
-use crate::customers::allowance;
+use super::apply::To;
+use super::{
+    Event, EventKind, TARGET_OCTETS_MAX, TARGETS_MAX, TESTS_PER_DAY, Target, TargetKind, apply,
+};
 use crate::customers::allowance::mailing::Purpose;
+use crate::customers::allowance::{self, DAY_MS};
 use crate::wire::field::Field;
-use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, query, row, tables};
-
-const DAY_MS: u64 = 86_400_000;
+use crate::{Effect, Kv, KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// A mailbox gets a request for confirmation, and nothing else until it is confirmed.
 pub(crate) fn add(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     owner: Option<&Domain>,
     new: &Target,
     event: MessageId,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     if let Some(domain) = owner
-        && !row::exists(kv, &tables::domain(domain))?
+        && !row::exists(tx.kv, &tables::domain(domain))?
     {
         return refuse(Refusal::UnknownDomain);
     }
     if new.address.len().max(new.secret.len()) > TARGET_OCTETS_MAX {
         return refuse(Refusal::Malformed);
     }
-    let mut all = read(kv, owner)?;
+    let mut all = read(tx.kv, owner)?;
     let is_taken = |it: &&Target| it.id == new.id || it.address == new.address;
     match all.targets.iter().find(is_taken) {
         Some(old) if old.secret == new.secret => return Ok(Reply::Done),
@@ -41,21 +39,21 @@ pub(crate) fn add(
     let confirmed = new.kind() != TargetKind::Mail;
     all.targets.push(Target {
         confirmed,
-        added_at_ms: when.at.0,
+        added_at_ms: tx.now.0,
         ..new.clone()
     });
     if confirmed {
-        row::put(kv, &tables::targets(owner), &all);
+        row::put(tx.kv, &tables::targets(owner), &all);
         return Ok(Reply::Done);
     }
-    let event = (EventKind::Confirm, event);
-    send(kv, when, all, (owner, new.id), event, effects)
+
+    send(tx, all, (owner, new.id), EventKind::Confirm, event)
 }
 
 pub(crate) fn confirm(kv: &mut dyn Kv, (owner, id): To<'_>, code: &str) -> Result<Reply, KvError> {
     let mut all = read(kv, owner)?;
-    let is_it = |it: &&mut Target| it.id == id && it.kind() == TargetKind::Mail;
-    match all.targets.iter_mut().find(is_it) {
+    let is_wanted = |it: &&mut Target| it.id == id && it.kind() == TargetKind::Mail;
+    match all.targets.iter_mut().find(is_wanted) {
         Some(target) if target.secret == code => target.confirmed = true,
         Some(_) => return refuse(Refusal::WrongCode),
         None => return refuse(Refusal::UnknownTarget),
@@ -66,13 +64,11 @@ pub(crate) fn confirm(kv: &mut dyn Kv, (owner, id): To<'_>, code: &str) -> Resul
 
 /// A mailbox that is not confirmed gets the request again. A webhook that was gone gets notices again.
 pub(crate) fn test(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     (owner, id): To<'_>,
     event: MessageId,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    let mut all = read(kv, owner)?;
+    let mut all = read(tx.kv, owner)?;
     let kind = match all.targets.iter_mut().find(|it| it.id == id) {
         Some(target) if target.confirmed => {
             (target.not_before_ms, target.gone_at_ms) = (0, 0);
@@ -81,38 +77,37 @@ pub(crate) fn test(
         Some(_) => EventKind::Confirm,
         None => return refuse(Refusal::UnknownTarget),
     };
-    send(kv, when, all, (owner, id), (kind, event), effects)
+    send(tx, all, (owner, id), kind, event)
 }
 
 pub(crate) fn heed(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     (owner, id): To<'_>,
     not_before: Timestamp,
     is_gone: bool,
 ) -> Result<Reply, KvError> {
-    let mut all = read(kv, owner)?;
+    let mut all = read(tx.kv, owner)?;
     let Some(target) = all.targets.iter_mut().find(|it| it.id == id) else {
         return refuse(Refusal::UnknownTarget);
     };
-    target.not_before_ms = not_before.0.min(when.at.0.saturating_add(DAY_MS));
+    target.not_before_ms = not_before.0.min(tx.now.0.saturating_add(DAY_MS));
     if is_gone && target.gone_at_ms == 0 {
-        target.gone_at_ms = when.at.0;
+        target.gone_at_ms = tx.now.0;
     }
-    row::put(kv, &tables::targets(owner), &all);
+    row::put(tx.kv, &tables::targets(owner), &all);
     Ok(Reply::Done)
 }
 
 /// Stores the targets, and queues a notice that a person has asked for.
 fn send(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     mut all: TargetsRow,
     to: To<'_>,
-    (kind, id): (EventKind, MessageId),
-    effects: &mut Vec<Effect>,
+    kind: EventKind,
+    id: MessageId,
 ) -> Result<Reply, KvError> {
-    let (id, today) = (id.to_wire(), when.at.0 / DAY_MS);
+    let id = id.to_wire();
+    let today = tx.now.0 / DAY_MS;
     if all.tests.contains(&id) {
         return Ok(Reply::Done);
     }
@@ -126,37 +121,37 @@ fn send(
         let asked = all.targets.iter().filter(|target| target.id == to.1);
         let asked = Vec::from_iter(asked.map(|target| target.address.clone()));
         if let Some(refusal) =
-            allowance::apply::mail(kv, domain, when.at, Purpose::Confirmation, &asked)?
+            allowance::apply::mail(tx.kv, domain, tx.now, Purpose::Confirmation, &asked)?
         {
             return refuse(refusal);
         }
     }
     all.tests.push(id.clone());
-    row::put(kv, &tables::targets(to.0), &all);
+    row::put(tx.kv, &tables::targets(to.0), &all);
     let event = Event {
         id,
         kind: kind.into(),
         domain: to.0.map_or_else(String::new, Domain::to_string),
-        at_ms: when.at.0,
+        at_ms: tx.now.0,
         ..Event::default()
     };
-    apply::retry_now(kv, when, to)?;
-    apply::queue(kv, when, to, event)?;
-    effects.push(Effect::ReportDue);
+    apply::retry_now(tx, to)?;
+    apply::queue(tx, to, event)?;
+    tx.effects.push(Effect::ReportDue);
     Ok(Reply::Done)
 }
 
-pub(crate) fn remove(kv: &mut dyn Kv, when: Logged, (owner, id): To<'_>) -> Result<Reply, KvError> {
-    let mut all = read(kv, owner)?;
+pub(crate) fn remove(tx: &mut Tx<'_>, (owner, id): To<'_>) -> Result<Reply, KvError> {
+    let mut all = read(tx.kv, owner)?;
     let Some(at) = all.targets.iter().position(|it| it.id == id) else {
         return refuse(Refusal::UnknownTarget);
     };
     let removed = all.targets.remove(at);
     if removed.confirmed && removed.kind() == TargetKind::Mail {
-        all.removed_at_ms = when.at.0;
+        all.removed_at_ms = tx.now.0;
     }
-    row::put(kv, &tables::targets(owner), &all);
-    apply::forget(kv, (owner, id))?;
+    row::put(tx.kv, &tables::targets(owner), &all);
+    apply::forget(tx.kv, (owner, id))?;
     Ok(Reply::Done)
 }
 

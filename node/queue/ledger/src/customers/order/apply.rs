@@ -1,15 +1,14 @@
-//! PlaceOrder, ChangeOrder and ProveOrder (see [`crate::customers::order`]). An order counts as a domain of its plan, so that the
-//! plan stays.
+//! PlaceOrder, ChangeOrder and ProveOrder (see [`crate::customers::order`]). An order counts as a domain of its plan,
+//! so that the plan cannot be removed.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, refuse};
 use crate::customers::{account, plan, source, suspension};
 use crate::mail::domain;
 use crate::{
-    EXTRA_STEPS_MAX, Effect, Kv, KvError, KvRead, Order, REFERENCE_OCTETS_MAX, Refusal, Reply,
-    Route, Seq, Terms, query, row, tables,
+    EXTRA_STEPS_MAX, Kv, KvError, KvRead, Order, REFERENCE_OCTETS_MAX, Refusal, Reply, Route,
+    Terms, Tx, query, refuse, row, tables,
 };
 
 /// A repeated order changes nothing, also after the proof.
@@ -55,14 +54,11 @@ pub(crate) fn set_reference(
             refuse(Refusal::DomainExists)
         }
         Some(record) => {
-            row::put(
-                kv,
-                &key,
-                &proto::DomainRow {
-                    reference: new.to_owned(),
-                    ..record
-                },
-            );
+            let new_row = proto::DomainRow {
+                reference: new.to_owned(),
+                ..record
+            };
+            row::put(kv, &key, &new_row);
             Ok(Reply::Done)
         }
     }
@@ -110,52 +106,43 @@ fn refusal(kv: &dyn KvRead, terms: &Terms) -> Result<Option<Refusal>, KvError> {
 }
 
 /// The code names the order, so that the proof of a former order does not count for this one.
-pub(crate) fn prove(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    (name, code): (&Domain, &str),
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let order = match query::order(kv, name)? {
-        Some(_) if query::is_erasing(kv, name)? => return refuse(Refusal::Erasing),
+pub(crate) fn prove(tx: &mut Tx<'_>, name: &Domain, code: &str) -> Result<Reply, KvError> {
+    let order = match query::order(tx.kv, name)? {
+        Some(_) if query::is_erasing(tx.kv, name)? => return refuse(Refusal::Erasing),
         Some(order) if order.code == code => order,
         Some(_) => return refuse(Refusal::NotProven),
-        None if query::domain(kv, name)?.is_some() => return Ok(Reply::Done),
+        None if query::domain(tx.kv, name)?.is_some() => return Ok(Reply::Done),
         None => return refuse(Refusal::UnknownDomain),
     };
     let terms = &order.terms;
-    // The plan may have lost its steps. The proof counts all the same.
-    let extra_steps = refusal(kv, terms)?.map_or(terms.extra_steps, |_| 0);
-    forget(kv, &order)?;
+    // The plan may no longer offer extra quota. The order is then proven without it.
+    let extra_steps = refusal(tx.kv, terms)?.map_or(terms.extra_steps, |_| 0);
+    forget(tx.kv, &order)?;
     // None of these can be refused.
-    domain::apply::set(kv, when, name, &terms.primary, true, false, effects)?;
+    domain::apply::set(tx, name, &terms.primary, true, false)?;
     let key = tables::domain(name);
-    let record: proto::DomainRow = row::get(kv, &key)?.unwrap_or_default();
+    let record: proto::DomainRow = row::get(tx.kv, &key)?.unwrap_or_default();
     let reference = order.reference.clone();
-    row::put(
-        kv,
-        &key,
-        &proto::DomainRow {
-            reference,
-            ..record
-        },
-    );
+    let new_row = proto::DomainRow {
+        reference,
+        ..record
+    };
+    row::put(tx.kv, &key, &new_row);
     let route = Route {
         by_mx: terms.by_mx,
         ..Route::default()
     };
-    domain::apply::set_route(kv, name, &route, effects)?;
-    domain::apply::set_policy(kv, when, seq, name, terms.policy, effects)?;
+    domain::apply::set_route(tx, name, &route)?;
+    domain::apply::set_policy(tx, name, terms.policy)?;
     let subscription = plan::apply::Subscription {
         plan: Some(&terms.plan),
         extra_steps: Some(extra_steps),
         follow: false,
     };
-    plan::apply::subscribe(kv, when, name, &subscription, effects)?;
-    source::apply::set(kv, when, seq, name, order.source.as_ref())?;
-    suspension::set(kv, when, name, order.suspended.is_some(), effects)?;
-    account::apply::end_order(kv, &order, true)?;
+    plan::apply::subscribe(tx, name, &subscription)?;
+    source::apply::set(tx, name, order.source.as_ref())?;
+    suspension::set(tx, name, order.suspended.is_some())?;
+    account::apply::end_order(tx.kv, &order, true)?;
     Ok(Reply::Done)
 }
 
@@ -173,7 +160,7 @@ pub(crate) fn amend(
     Ok(Reply::Done)
 }
 
-/// An account has these orders now. The orders remember that, so that a proof need not read all accounts.
+/// Records the account in each of these orders, so that ProveOrder need not read all accounts.
 pub(crate) fn give_to(kv: &mut dyn Kv, ordered: &[String], account: &str) -> Result<(), KvError> {
     for name in ordered
         .iter()

@@ -11,6 +11,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use crate::mail::domain::policy;
 use crate::query::time;
 use crate::{Plan, PolicyChange, Primary, Source, Undecodable, wire};
 
@@ -28,7 +29,7 @@ pub struct Order {
     pub name: Domain,
     /// The billing system's name for the order. It tells a repeated order from another customer's.
     pub reference: String,
-    /// What the domain's DNS must have.
+    /// The code that the customer publishes in the DNS, to prove ownership of the domain.
     pub code: String,
     pub ordered_at: Timestamp,
     pub terms: Terms,
@@ -79,7 +80,7 @@ impl Order {
 impl Terms {
     /// Changes the given settings, as `SetPolicy` does.
     pub fn change_policy(&mut self, change: &PolicyChange) {
-        self.policy = crate::mail::domain::policy::changed(self.policy, change);
+        self.policy = policy::changed(self.policy, change);
     }
 
     /// Removes the own settings that a plan also has.

@@ -1,11 +1,12 @@
-//! What a provider sets up: orders, sources of recipients, tokens, and the brand.
+//! Orders, and the former owners of names.
 
 use holdfast_mail::Domain;
-pub use holdfast_proto::ledger::FormerOwnerRow as FormerOwner;
 
 use crate::query::behind;
-use crate::row::{self, unreadable};
-use crate::{Brand, KvError, KvRead, OperatorToken, Order, Policy, SourceRecord, Terms, tables};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Order, Policy, Terms, query, row, tables};
+
+pub use holdfast_proto::ledger::FormerOwnerRow as FormerOwner;
 
 pub fn order(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Order>, KvError> {
     let key = tables::order(domain);
@@ -14,9 +15,9 @@ pub fn order(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Order>, KvError>
         .transpose()
 }
 
-/// That of the name's domain or order. It is empty for a domain that an operator has added.
+/// The billing reference of the domain or order. It is empty for a domain that an operator has added.
 pub fn reference(kv: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError> {
-    let proven = crate::query::domain(kv, name)?.map(|it| it.reference);
+    let proven = query::domain(kv, name)?.map(|it| it.reference);
     Ok(proven.or(order(kv, name)?.map(|it| it.reference)))
 }
 
@@ -26,15 +27,13 @@ pub fn orders(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<Order>, KvError> {
-    let rows = kv.scan(tables::ORDERS, &behind(tables::ORDERS, after), limit)?;
-    rows.iter()
-        .map(|(key, value)| order_of(key, value))
-        .collect()
+    let from = behind(tables::ORDERS, after);
+    row::list(kv, tables::ORDERS, &from, limit, order_of)
 }
 
 /// The policy that a domain with these terms will have.
 pub fn ordered_policy(kv: &dyn KvRead, terms: &Terms) -> Result<Policy, KvError> {
-    let plan = crate::query::plan(kv, &terms.plan)?;
+    let plan = query::plan(kv, &terms.plan)?;
     Ok(Policy::from_proto(&plan.map_or(terms.policy, |plan| {
         plan.fill(terms.policy, terms.extra_steps)
     })))
@@ -48,43 +47,4 @@ fn order_of(key: &[u8], value: &[u8]) -> Result<Order, KvError> {
 /// The last owner of a name that was removed. `None` also if that was below feature level 6.
 pub fn former_owner(kv: &dyn KvRead, domain: &Domain) -> Result<Option<FormerOwner>, KvError> {
     row::get(kv, &tables::former_owner(domain))
-}
-
-pub fn source(kv: &dyn KvRead, domain: &Domain) -> Result<Option<SourceRecord>, KvError> {
-    let row = row::get(kv, &tables::source(domain))?;
-    Ok(row.map(|row| SourceRecord::from_row(domain.clone(), row)))
-}
-
-/// Sources by domain.
-pub fn sources(
-    kv: &dyn KvRead,
-    after: Option<&Domain>,
-    limit: usize,
-) -> Result<Vec<SourceRecord>, KvError> {
-    kv.scan(tables::SOURCES, &behind(tables::SOURCES, after), limit)?
-        .iter()
-        .map(|(key, value)| {
-            Ok(SourceRecord::from_row(
-                tables::domain_of(key)?,
-                row::decode(key, value)?,
-            ))
-        })
-        .collect()
-}
-
-/// By name. There are at most [`crate::OPERATOR_TOKENS_MAX`].
-pub fn operator_tokens(kv: &dyn KvRead) -> Result<Vec<OperatorToken>, KvError> {
-    let rows = kv.scan(tables::OPERATOR_TOKENS, &[], usize::MAX)?;
-    rows.iter()
-        .map(|(key, value)| row::decode(key, value))
-        .collect()
-}
-
-pub fn brand(kv: &dyn KvRead) -> Result<Brand, KvError> {
-    Ok(row::get(kv, tables::BRAND)?.unwrap_or_default())
-}
-
-/// Empty: there is none.
-pub fn logo(kv: &dyn KvRead) -> Result<Vec<u8>, KvError> {
-    Ok(kv.get(tables::LOGO)?.unwrap_or_default())
 }

@@ -3,14 +3,13 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{EXTRA_STEPS_MAX, PLANS_MAX, Plan, PlanChange};
-use crate::apply::{Logged, refuse};
-use crate::customers::usage::{Month, USAGE_MONTHS};
 use crate::customers::{plan, usage};
 use crate::mail::grace;
-use crate::{Effect, Kv, KvError, Refusal, Reply, query, row, tables};
+use crate::{
+    EXTRA_STEPS_MAX, Kv, KvError, Month, PLANS_MAX, Plan, PlanChange, Refusal, Reply, Tx,
+    USAGE_MONTHS, query, refuse, row, tables,
+};
 
-/// The requested change for a domain.
 pub(crate) struct Subscription<'a> {
     /// Empty: removes the plan. `None`: no change.
     pub(crate) plan: Option<&'a str>,
@@ -21,8 +20,7 @@ pub(crate) struct Subscription<'a> {
 }
 
 pub(crate) fn set(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     name: &str,
     change: &PlanChange,
     must_be_new: bool,
@@ -31,7 +29,7 @@ pub(crate) fn set(
     if !plan::is_name(name) {
         return refuse(Refusal::Malformed);
     }
-    let known = plan::plan_row(kv, name)?;
+    let known = plan::plan_row(tx.kv, name)?;
     let is_new_row = known.is_none();
     let mut row = known.unwrap_or_default();
     let in_force = match row.terms.last() {
@@ -49,14 +47,14 @@ pub(crate) fn set(
     if in_force.as_ref() == Some(&new) {
         return Ok(Reply::Done);
     }
-    if is_new_row && kv.scan(tables::PLANS, &[], PLANS_MAX)?.len() == PLANS_MAX {
+    if is_new_row && tx.kv.scan(tables::PLANS, &[], PLANS_MAX)?.len() == PLANS_MAX {
         return refuse(Refusal::TooManyPlans);
     }
     if let Some(old) = &in_force {
         let lifetimes = (plan::lifetime(old), plan::lifetime(&new));
-        grace::apply::of_plan(kv, when, &mut row, lifetimes)?;
+        grace::apply::of_plan(tx, &mut row, lifetimes)?;
     }
-    let month = Month::of(when.at);
+    let month = Month::of(tx.now);
     // The last terms of a month decide its bill.
     row.terms.retain(|terms| terms.from_month < month.0);
     row.terms.push(proto::PlanTerms {
@@ -69,13 +67,13 @@ pub(crate) fn set(
     let unneeded = older.count().saturating_sub(1);
     row.terms.drain(..unneeded);
     row.removed_month = 0;
-    row::put(kv, &tables::plan(name), &row);
-    usage::apply::begin(kv, when.at)?;
+    row::put(tx.kv, &tables::plan(name), &row);
+    usage::apply::begin(tx.kv, tx.now)?;
     Ok(Reply::Done)
 }
 
-pub(crate) fn remove(kv: &mut dyn Kv, when: Logged, name: &str) -> Result<Reply, KvError> {
-    let known = plan::plan_row(kv, name)?.filter(|row| row.removed_month == 0);
+pub(crate) fn remove(tx: &mut Tx<'_>, name: &str) -> Result<Reply, KvError> {
+    let known = plan::plan_row(tx.kv, name)?.filter(|row| row.removed_month == 0);
     let Some(mut row) = known else {
         return refuse(Refusal::UnknownPlan);
     };
@@ -83,8 +81,8 @@ pub(crate) fn remove(kv: &mut dyn Kv, when: Logged, name: &str) -> Result<Reply,
         return refuse(Refusal::PlanInUse);
     }
     // Domains that had the plan until recently must still be billed for it.
-    row.removed_month = Month::of(when.at).0;
-    row::put(kv, &tables::plan(name), &row);
+    row.removed_month = Month::of(tx.now).0;
+    row::put(tx.kv, &tables::plan(name), &row);
     Ok(Reply::Done)
 }
 
@@ -100,17 +98,15 @@ pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
 }
 
 pub(crate) fn subscribe(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     asked: &Subscription<'_>,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     let key = tables::policy(domain);
-    let old: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+    let old: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
     let name = asked.plan.unwrap_or(&old.plan);
     let is_another = name != old.plan;
     let kept = if is_another { 0 } else { old.extra_steps };
@@ -124,7 +120,7 @@ pub(crate) fn subscribe(
             return refuse(Refusal::NoSteps);
         }
     } else {
-        let row = plan::plan_row(kv, name)?;
+        let row = plan::plan_row(tx.kv, name)?;
         match row.and_then(|row| Plan::from_row(name, &row)) {
             None => return refuse(Refusal::UnknownPlan),
             Some(plan) if plan.step_bytes == 0 && asks_for_steps => {
@@ -133,7 +129,7 @@ pub(crate) fn subscribe(
             Some(_) => {}
         }
     }
-    let followed = query::plan(kv, name)?;
+    let followed = query::plan(tx.kv, name)?;
     let new = proto::PolicyRow {
         policy: if asked.follow {
             old.policy.map(|own| plan::follow(own, followed.as_ref()))
@@ -148,16 +144,14 @@ pub(crate) fn subscribe(
         return Ok(Reply::Done);
     }
     if old.cancelled_ms == 0 {
-        usage::apply::charge(kv, when, domain, name, extra_steps)?;
+        usage::apply::charge(tx, domain, name, extra_steps)?;
     }
     if is_another {
-        leave(kv, &old.plan)?;
-        join(kv, name)?;
+        leave(tx.kv, &old.plan)?;
+        join(tx.kv, name)?;
     }
-    grace::apply::put_policy(kv, when, domain, &new)?;
-    effects.push(Effect::PolicyChanged {
-        domain: domain.clone(),
-    });
+    grace::apply::put_policy(tx, domain, &new)?;
+    tx.policy_changed(domain);
     Ok(Reply::Done)
 }
 

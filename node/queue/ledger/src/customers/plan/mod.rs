@@ -12,8 +12,10 @@ use std::time::Duration;
 
 use holdfast_proto::{ledger as proto, with_plan_settings};
 
-use super::account::SEND_RECIPIENTS_DEFAULT;
-use crate::mail::domain::policy::{HOLD_DEFAULT, KEEP_FINISHED_DEFAULT, PROBE_DEFAULT, changed};
+use crate::customers::account::SEND_RECIPIENTS_DEFAULT;
+use crate::mail::domain::policy::{
+    KEEP_FINISHED_DEFAULT, LIFETIME_DEFAULT, PROBE_DEFAULT, changed,
+};
 use crate::{Grace, KvError, KvRead, Month, row, tables};
 
 /// The largest number of plans, including removed ones that are still on a bill. No price list is longer, and one
@@ -50,7 +52,7 @@ pub struct Plan {
     pub step_price: u64,
     /// The number of the cluster's hosts in the domain's MX records. Zero: the default.
     pub mx_hosts: u32,
-    /// Whether its domains may turn on reading.
+    /// Whether the plan's domains may turn on inboxes.
     pub reading: bool,
     /// Zero: no end.
     pub hold_ms: u64,
@@ -113,7 +115,7 @@ impl Plan {
             step_price: plan.step_price.unwrap_or(0),
             mx_hosts: plan.mx_hosts.unwrap_or(0),
             reading: plan.reading.unwrap_or(true),
-            hold_ms: plan.hold_ms.unwrap_or(ms(HOLD_DEFAULT)),
+            hold_ms: plan.hold_ms.unwrap_or(ms(LIFETIME_DEFAULT)),
             full_for_good: plan.full_for_good.unwrap_or(false),
             probe_ms: plan.probe_ms.unwrap_or(ms(PROBE_DEFAULT)),
             ping: plan.ping.unwrap_or(false),
@@ -138,7 +140,7 @@ impl Plan {
         self.price.saturating_add(extra)
     }
 
-    /// What its domains have, unless they set it themselves.
+    /// The settings that the plan's domains inherit.
     #[must_use]
     pub fn settings(&self) -> proto::Policy {
         self.fill(proto::Policy::default(), 0)
@@ -161,7 +163,7 @@ impl Plan {
     }
 }
 
-/// What every plan has, set or not.
+/// The settings that every plan decides, with their defaults.
 #[must_use]
 pub fn settings_of_every_plan() -> proto::Policy {
     Plan::from_terms("", proto::Plan::default()).settings()
@@ -183,7 +185,7 @@ pub(crate) fn further(terms: &proto::Plan) -> proto::Policy {
     }
 }
 
-/// A policy that says nothing of what the plan says.
+/// Removes from `own` the settings that the plan decides.
 pub(crate) fn follow(own: proto::Policy, plan: Option<&Plan>) -> proto::Policy {
     fn unless<T>(own: Option<T>, of_plan: Option<T>) -> Option<T> {
         own.filter(|_| of_plan.is_none())
@@ -197,7 +199,9 @@ pub(crate) fn follow(own: proto::Policy, plan: Option<&Plan>) -> proto::Policy {
 
 /// The queue lifetime in these terms. `None`: no end.
 pub(crate) fn lifetime(terms: &proto::Plan) -> Option<Duration> {
-    let lifetime = terms.hold_ms.map_or(HOLD_DEFAULT, Duration::from_millis);
+    let lifetime = terms
+        .hold_ms
+        .map_or(LIFETIME_DEFAULT, Duration::from_millis);
     (!lifetime.is_zero()).then_some(lifetime)
 }
 

@@ -6,28 +6,27 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{ServerChange, is_sound, is_witness, obstacle, waiting};
-use crate::apply::{Logged, refuse};
 use crate::customers::allowance::Allowance;
 use crate::customers::notice::{Event, EventKind, announce};
 use crate::customers::{allowance, audit};
 use crate::mail::domain;
-use crate::{Effect, Kv, KvError, Primary, Refusal, Reply, Route, Seq, query, row, tables};
+use crate::mail::probation::health;
+use crate::{Act, KvError, Primary, Refusal, Reply, Route, Tx, query, refuse, row, tables};
 
-/// The time from the check of a code to the request.
+/// The longest time from the check of a second factor's code to the request.
 const CODE_FRESH_FOR: Duration = Duration::from_secs(120);
 
 pub(crate) fn request(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    (domain, account): (&Domain, &str),
-    (host, port): (&str, u32),
-    effects: &mut Vec<Effect>,
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    account: &str,
+    host: &str,
+    port: u32,
 ) -> Result<Reply, KvError> {
-    let Some(record) = query::domain(kv, domain)? else {
+    let Some(record) = query::domain(tx.kv, domain)? else {
         return refuse(Refusal::UnknownDomain);
     };
-    if let Some(refusal) = obstacle(kv, domain, account, when.at)? {
+    if let Some(refusal) = obstacle(tx.kv, domain, account, tx.now)? {
         return refuse(refusal);
     }
     let Ok(port) = u16::try_from(port) else {
@@ -37,135 +36,116 @@ pub(crate) fn request(
         host: host.to_owned(),
         port,
     };
-    if !is_sound(kv, &to)? || to == record.primary && !query::route(kv, domain)?.by_mx {
+    if !is_sound(tx.kv, &to)? || to == record.primary && !query::route(tx.kv, domain)?.by_mx {
         return refuse(Refusal::UnsoundServer);
     }
-    match waiting(kv, domain)? {
+    match waiting(tx.kv, domain)? {
         Some(same) if same.to == to && same.account == account => return Ok(Reply::Done),
         Some(_) => return refuse(Refusal::ServerChangeUnderWay),
         None => {}
     }
-    // The request has the bound, because its notices never wait.
-    if Allowance::of(kv, domain)?.has_acted_too_often(when.at) {
+    // The daily limit refuses the request itself, because notices about a change must never be delayed.
+    if Allowance::of(tx.kv, domain)?.has_acted_too_often(tx.now) {
         return refuse(Refusal::TooManyNotices);
     }
-    if !use_code(kv, when, account)? {
+    if !use_code(tx, account)? {
         return refuse(Refusal::NoTrustedFactor);
     }
-    allowance::apply::act(kv, domain, when.at)?;
-    let wait = query::policy(kv, domain)?.server_change.unwrap_or_default();
+    allowance::apply::act(tx.kv, domain, tx.now)?;
+    let wait = query::policy(tx.kv, domain)?
+        .server_change
+        .unwrap_or_default();
     let change = ServerChange {
         from: record.primary,
         to,
         account: account.to_owned(),
-        asked_at: when.at,
-        due_at: when.at.plus(wait),
+        asked_at: tx.now,
+        due_at: tx.now.plus(wait),
         is_notified: false,
     };
-    row::put(kv, &tables::server_change(domain), &change.to_row());
+    row::put(tx.kv, &tables::server_change(domain), &change.to_row());
     let event = event(EventKind::ServerChangeRequested, &change, "");
-    announce::event(kv, when, seq, domain, event, effects)?;
+    announce::event(tx, domain, event)?;
     Ok(Reply::Done)
 }
 
 /// A code counts for one request, so a late repetition cannot undo a cancellation.
-fn use_code(kv: &mut dyn Kv, when: Logged, account: &str) -> Result<bool, KvError> {
+fn use_code(tx: &mut Tx<'_>, account: &str) -> Result<bool, KvError> {
     let key = tables::account(account);
-    let mut row: proto::AccountRow = row::get(kv, &key)?.unwrap_or_default();
-    let is_fresh = when.at < Timestamp(row.code_at_ms).plus(CODE_FRESH_FOR);
+    let mut row: proto::AccountRow = row::get(tx.kv, &key)?.unwrap_or_default();
+    let is_fresh = tx.now < Timestamp(row.code_at_ms).plus(CODE_FRESH_FOR);
     if is_fresh {
         row.code_at_ms = 0;
-        row::put(kv, &key, &row);
+        row::put(tx.kv, &key, &row);
     }
     Ok(is_fresh)
 }
 
 /// A notice has reached this target of the domain.
 pub(crate) fn note_delivered(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (domain, target): (&Domain, u32),
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    target: u32,
     event: &Event,
 ) -> Result<(), KvError> {
     if event.kind() != EventKind::ServerChangeRequested {
         return Ok(());
     }
-    let is_it = |it: &ServerChange| it.asked_at.0 == event.since_ms && when.at < it.notify_by();
-    let Some(mut change) = waiting(kv, domain)?.filter(is_it) else {
+    let is_wanted = |it: &ServerChange| it.asked_at.0 == event.since_ms && tx.now < it.notify_by();
+    let Some(mut change) = waiting(tx.kv, domain)?.filter(is_wanted) else {
         return Ok(());
     };
-    let targets = query::targets(kv, Some(domain))?;
+    let targets = query::targets(tx.kv, Some(domain))?;
     if targets
         .iter()
         .any(|it| it.id == target && is_witness(it, change.asked_at))
     {
         change.is_notified = true;
-        row::put(kv, &tables::server_change(domain), &change.to_row());
+        row::put(tx.kv, &tables::server_change(domain), &change.to_row());
     }
     Ok(())
 }
 
-pub(crate) fn cancel(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    domain: &Domain,
-    why: &str,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    // The person must learn that it is too late.
-    let Some(change) = waiting(kv, domain)? else {
+pub(crate) fn cancel(tx: &mut Tx<'_>, domain: &Domain, why: &str) -> Result<Reply, KvError> {
+    // The change may have taken effect already, so the reply must not be `Done`.
+    let Some(change) = waiting(tx.kv, domain)? else {
         return refuse(Refusal::NoServerChange);
     };
-    kv.delete(&tables::server_change(domain));
+    tx.kv.delete(&tables::server_change(domain));
     let event = event(EventKind::ServerChangeCancelled, &change, why);
-    announce::event(kv, when, seq, domain, event, effects)?;
+    announce::event(tx, domain, event)?;
     Ok(Reply::Done)
 }
 
-pub(crate) fn review(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    name: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let Some(change) = waiting(kv, name)? else {
+pub(crate) fn review(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
+    let Some(change) = waiting(tx.kv, name)? else {
         return Ok(Reply::Done);
     };
-    if let Some(why) = change.fault(kv, name, when.at)? {
-        audit::apply::note_of_cluster(
-            kv,
-            when,
-            seq,
-            name,
-            format!("change of the server cancelled: {why}"),
-        )?;
-        return cancel(kv, when, seq, name, why, effects);
+    if let Some(why) = change.fault(tx.kv, name, tx.now)? {
+        let what = format!("change of the server cancelled: {why}");
+        audit::apply::note_of_cluster(tx, name, &Act::Other, what)?;
+        return cancel(tx, name, why);
     }
-    if when.at < change.due_at {
+    if tx.now < change.due_at {
         return Ok(Reply::Done);
     }
-    kv.delete(&tables::server_change(name));
-    // All else was meant for the old server: its login, its key, its private address, what it is told of clients.
-    let Route { tls, direct, .. } = query::route(kv, name)?;
-    domain::apply::set_route(
-        kv,
-        name,
-        &Route {
-            tls,
-            direct,
-            ..Route::default()
-        },
-        effects,
-    )?;
-    domain::apply::set(kv, when, name, &change.to, false, true, effects)?;
-    crate::mail::probation::health::restart(kv, when, name)?;
-    let (Primary { host, port }, account) = (&change.to, &change.account);
+    tx.kv.delete(&tables::server_change(name));
+    // The rest of the route was meant for the old server: login, pinned key, private addresses, XCLIENT or PROXY.
+    let Route { tls, direct, .. } = query::route(tx.kv, name)?;
+    let route = Route {
+        tls,
+        direct,
+        ..Route::default()
+    };
+    domain::apply::set_route(tx, name, &route)?;
+    domain::apply::set(tx, name, &change.to, false, true)?;
+    health::restart(tx, name)?;
+    let Primary { host, port } = &change.to;
+    let account = &change.account;
     let what = format!("primary set to {host}, port {port}, as {account} has asked");
-    audit::apply::note_of_cluster(kv, when, seq, name, what)?;
+    audit::apply::note_of_cluster(tx, name, &Act::PrimarySet, what)?;
     let event = event(EventKind::ServerChanged, &change, "");
-    announce::event(kv, when, seq, name, event, effects)?;
+    announce::event(tx, name, event)?;
     Ok(Reply::Done)
 }
 

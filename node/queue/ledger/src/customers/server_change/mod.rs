@@ -2,7 +2,7 @@
 //!
 //! The change redirects all mail. A thief with the password can add a second factor, invite an accomplice, and replace
 //! the mailboxes that get notices. So only what is older than [`TRUSTED_AFTER`] counts, and the change waits until an
-//! old mailbox has been told. The same rules hold at the request and at the time of effect.
+//! old mailbox has been told. The same rules apply at the request and at the time of effect.
 
 pub(crate) mod apply;
 
@@ -11,12 +11,12 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::notice::{Target, TargetKind};
+use crate::customers::notice::{Target, TargetKind};
 use crate::{KvError, KvRead, Primary, Refusal, query, row, tables, wire};
 
 pub const TRUSTED_AFTER: Duration = Duration::from_secs(7 * 24 * 3600);
 
-/// Other services could take a message for commands.
+/// The ports that a customer may choose. On others, a service could mistake a message for its own commands.
 pub const MAIL_PORTS: [u16; 3] = [25, 587, 2525];
 
 /// Octets of a name in the DNS.
@@ -30,7 +30,7 @@ pub struct ServerChange {
     pub account: String,
     pub asked_at: Timestamp,
     pub due_at: Timestamp,
-    /// Its notice has reached a mailbox in time.
+    /// The notice about the change has reached a mailbox in time.
     pub is_notified: bool,
 }
 
@@ -64,7 +64,7 @@ pub fn obstacle(
     if policy.server_change.is_none() || policy.suspended.is_some() {
         return Ok(Some(Refusal::ServerIsFixed));
     }
-    // Who redirects mail can read it.
+    // Redirecting the mail reveals its content, so it needs the right to read.
     let has_right = |it: &proto::AccountRow| it.invited_by.is_empty() && !it.may_not_read;
     let Some(account) = query::account_row_in(kv, domain, account)?.filter(has_right) else {
         return Ok(Some(Refusal::LacksRight));
@@ -77,7 +77,7 @@ pub fn obstacle(
     Ok((!has_witness || !is_old(all.removed_at_ms, asked_at)).then_some(Refusal::NoWitness))
 }
 
-/// Whether mail may go there. Only a node can check the addresses.
+/// Whether a customer may choose this server. The proposer checks its IP addresses, because the ledger has no DNS.
 pub(crate) fn is_sound(kv: &dyn KvRead, to: &Primary) -> Result<bool, KvError> {
     let is_node = |it: &crate::Member| it.smtp_name.eq_ignore_ascii_case(&to.host);
     Ok(MAIL_PORTS.contains(&to.port)
@@ -95,7 +95,7 @@ fn is_old(ms: u64, at: Timestamp) -> bool {
 }
 
 impl ServerChange {
-    /// A later notice would leave its reader too little time.
+    /// The deadline for the notice. A later one would leave its reader too little time.
     pub(crate) fn notify_by(&self) -> Timestamp {
         self.asked_at.plus(self.due_at.since(self.asked_at) / 2)
     }

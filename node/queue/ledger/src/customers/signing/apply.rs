@@ -1,23 +1,22 @@
 //! AddSigningKey, SeeSigningKey, UseSigningKey and StopSigning: the life of a key for DKIM.
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{KEY_OCTETS_MAX, Keys, RETIRED_MAX, is_selector};
-use crate::apply::{Logged, refuse};
-use crate::{Kv, KvError, KvRead, Refusal, Reply, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, refuse, row, tables};
 
 pub(crate) fn add(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     selector: &str,
-    (public_key, private_key): (&str, &[u8]),
+    public_key: &str,
+    private_key: &[u8],
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    let mut keys = read(kv, domain)?;
+    let mut keys = read(tx.kv, domain)?;
     if keys.waiting.is_some() {
         return refuse(Refusal::KeyWaits);
     }
@@ -30,62 +29,56 @@ pub(crate) fn add(
         selector: selector.to_owned(),
         public_key: public_key.to_owned(),
         private_key: private_key.to_vec().into(),
-        made_at_ms: when.at.0,
+        made_at_ms: tx.now.0,
         ..proto::SigningKeyRow::default()
     });
-    write(kv, domain, &keys)
+    write(tx.kv, domain, &keys)
 }
 
 pub(crate) fn see(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     selector: &str,
     is_published: bool,
 ) -> Result<Reply, KvError> {
-    let mut keys = read(kv, domain)?;
+    let mut keys = read(tx.kv, domain)?;
     let Some(key) = keys.waiting.as_mut().filter(|key| key.selector == selector) else {
         return refuse(Refusal::KeyNotReady);
     };
     key.published_at_ms = match (is_published, key.published_at_ms) {
         (false, _) => 0,
-        (true, 0) => when.at.0,
+        (true, 0) => tx.now.0,
         (true, since) => since,
     };
-    write(kv, domain, &keys)
+    write(tx.kv, domain, &keys)
 }
 
-pub(crate) fn activate(
-    kv: &mut dyn Kv,
-    when: Logged,
-    domain: &Domain,
-    selector: &str,
-) -> Result<Reply, KvError> {
-    let mut keys = read(kv, domain)?;
-    let is_ready = (Keys::from_row(&keys).ready_at()).is_some_and(|at| at <= when.at);
+pub(crate) fn activate(tx: &mut Tx<'_>, domain: &Domain, selector: &str) -> Result<Reply, KvError> {
+    let mut keys = read(tx.kv, domain)?;
+    let is_ready = (Keys::from_row(&keys).ready_at()).is_some_and(|at| at <= tx.now);
     let Some(key) = (keys.waiting).take_if(|key| is_ready && key.selector == selector) else {
         return refuse(Refusal::KeyNotReady);
     };
-    retire(&mut keys, when);
+    retire(&mut keys, tx.now);
     keys.active = Some(key);
-    write(kv, domain, &keys)
+    write(tx.kv, domain, &keys)
 }
 
-pub(crate) fn stop(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+pub(crate) fn stop(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
-    let mut keys = read(kv, domain)?;
-    retire(&mut keys, when);
+    let mut keys = read(tx.kv, domain)?;
+    retire(&mut keys, tx.now);
     keys.waiting = None;
-    write(kv, domain, &keys)
+    write(tx.kv, domain, &keys)
 }
 
-/// The active key loses its private part.
-fn retire(keys: &mut proto::SigningRow, when: Logged) {
+/// Retires the active key, and deletes its private part.
+fn retire(keys: &mut proto::SigningRow, now: Timestamp) {
     if let Some(mut key) = keys.active.take() {
         key.private_key.clear();
-        key.retired_at_ms = when.at.0;
+        key.retired_at_ms = now.0;
         keys.retired.insert(0, key);
         keys.retired.truncate(RETIRED_MAX);
     }

@@ -28,15 +28,12 @@ pub fn waiting_keys(
     limit: usize,
 ) -> Result<Vec<WaitingKey>, KvError> {
     let from = behind(tables::WAITING_KEYS, after);
-    kv.scan(tables::WAITING_KEYS, &from, limit)?
-        .iter()
-        .map(|(key, value)| {
-            let row: proto::WaitingKeyRow = row::decode(key, value)?;
-            Ok(WaitingKey {
-                domain: tables::domain_of(key)?,
-                selector: row.selector,
-                made_at: Timestamp(row.made_at_ms),
-            })
+    row::list(kv, tables::WAITING_KEYS, &from, limit, |key, value| {
+        let row: proto::WaitingKeyRow = row::decode(key, value)?;
+        Ok(WaitingKey {
+            domain: tables::domain_of(key)?,
+            selector: row.selector,
+            made_at: Timestamp(row.made_at_ms),
         })
-        .collect()
+    })
 }

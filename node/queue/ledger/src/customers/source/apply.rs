@@ -1,80 +1,72 @@
-//! SetSource, BeginFetch and RecordFetch: where a list of recipients comes from. The names enter the list like any others.
+//! SetSource, BeginFetch and RecordFetch: where a list of recipients comes from. The names enter the list like any
+//! others.
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::is_sound;
-use crate::apply::{Logged, refuse};
 use crate::customers::order;
 use crate::mail::queue::message_rows::shortened;
-use crate::{Kv, KvError, Refusal, Reply, Seq, Source, query, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Source, Tx, query, refuse, row, tables};
 
 pub(crate) fn set(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     source: Option<&Source>,
 ) -> Result<Reply, KvError> {
     if !source.is_none_or(is_sound) {
         return refuse(Refusal::Malformed);
     }
-    if !row::exists(kv, &tables::domain(domain))? {
-        return order::apply::amend(kv, domain, |order| order.source = source.cloned());
+    if !row::exists(tx.kv, &tables::domain(domain))? {
+        return order::apply::amend(tx.kv, domain, |order| order.source = source.cloned());
     }
     let key = tables::source(domain);
     match source {
-        _ if query::source(kv, domain)?.map(|it| it.source).as_ref() == source => {}
-        None => kv.delete(&key),
+        _ if query::source(tx.kv, domain)?.map(|it| it.source).as_ref() == source => {}
+        None => tx.kv.delete(&key),
         Some(source) => {
             let row = proto::SourceRow {
                 source: Some(source.clone()),
-                version: seq.0,
-                set_at_ms: when.at.0,
+                version: tx.seq.0,
+                set_at_ms: tx.now.0,
                 ..proto::SourceRow::default()
             };
-            row::put(kv, &key, &row);
+            row::put(tx.kv, &key, &row);
         }
     }
     Ok(Reply::Done)
 }
 
-pub(crate) fn begin(
-    kv: &mut dyn Kv,
-    when: Logged,
-    domain: &Domain,
-    version: u64,
-) -> Result<Reply, KvError> {
-    change(kv, domain, version, |row| {
+pub(crate) fn begin(tx: &mut Tx<'_>, domain: &Domain, version: u64) -> Result<Reply, KvError> {
+    change(tx.kv, domain, version, |row| {
         if row.is_fetching {
-            fail(row, when, "the last fetch did not come to an end");
+            fail(row, tx.now, "the last fetch did not come to an end");
         }
-        (row.tried_at_ms, row.is_fetching) = (when.at.0, true);
+        (row.tried_at_ms, row.is_fetching) = (tx.now.0, true);
         row.attempts = row.attempts.saturating_add(1);
     })
 }
 
 pub(crate) fn record(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     version: u64,
     error: &str,
 ) -> Result<Reply, KvError> {
-    change(kv, domain, version, |row| {
+    change(tx.kv, domain, version, |row| {
         if error.is_empty() {
-            (row.fetched_at_ms, row.failing_since_ms, row.attempts) = (when.at.0, 0, 0);
+            (row.fetched_at_ms, row.failing_since_ms, row.attempts) = (tx.now.0, 0, 0);
             row.error.clear();
         } else {
-            fail(row, when, error);
+            fail(row, tx.now, error);
         }
-        (row.tried_at_ms, row.is_fetching) = (when.at.0, false);
+        (row.tried_at_ms, row.is_fetching) = (tx.now.0, false);
     })
 }
 
-fn fail(row: &mut proto::SourceRow, when: Logged, error: &str) {
+fn fail(row: &mut proto::SourceRow, now: Timestamp, error: &str) {
     if row.error.is_empty() {
-        row.failing_since_ms = when.at.0;
+        row.failing_since_ms = now.0;
     }
     row.error = shortened(error);
 }

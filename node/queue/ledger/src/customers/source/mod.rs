@@ -1,6 +1,7 @@
 //! Where a domain's list of recipients comes from, and whether the list is up to date.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 use std::time::Duration;
 
@@ -8,15 +9,16 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::query::time;
+
 pub use proto::Source;
 
-/// Who changes lists on a schedule, in the audit. No account has such a name.
+/// The audit's name for scheduled fetches. No account has such a name.
 pub const FETCHER: &str = "recipient source";
 
 /// Octets of a source's URL, user and secret, each.
 pub const SOURCE_OCTETS_MAX: usize = 2_000;
 
-/// Of its authority, and of its client certificate with the key.
+/// Octets of a source's CA certificates, and of its client certificate with the key.
 pub const PEM_OCTETS_MAX: usize = 16_000;
 
 pub const NEXT_SERVERS_MAX: usize = 3;
@@ -84,7 +86,7 @@ impl SourceRecord {
         self.failure.clone().or_else(late)
     }
 
-    /// Whether a name that the list lacks is no recipient.
+    /// Whether the list is up to date, so that unlisted recipients may be rejected.
     #[must_use]
     pub fn is_current(&self, now: Timestamp) -> bool {
         self.fetched_at.is_some() && self.fault(now).is_none()

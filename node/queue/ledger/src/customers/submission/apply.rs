@@ -4,48 +4,43 @@
 //! only while mail is queued for it, and its MX records decide the route. Other senders' mail to it is not
 //! accepted.
 
-use std::time::Duration;
-
 use holdfast_mail::{Domain, Envelope, ReversePath};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::Logged;
 use crate::customers::account::{Account, SendLimits};
 use crate::customers::allowance::HOUR_MS;
 use crate::customers::usage::apply::Movement;
 use crate::customers::{allowance, usage};
 use crate::mail::domain::host;
-use crate::{Kv, KvError, KvRead, Refusal, level, query, row, tables};
+use crate::{KvError, KvRead, Refusal, Tx, level, query, row, tables};
 
-/// The period for an account's limits.
-pub const SENT_PERIOD: Duration = Duration::from_millis(HOUR_MS);
-
-/// What was sent in one period, and where that is counted.
+/// What was sent in one hour, and where that is counted.
 pub(crate) struct Total {
     key: Vec<u8>,
     row: proto::SentRow,
     limits: SendLimits,
-    /// The domain that answers for the message. `None`: below level 7.
+    /// The domain that the message counts against. `None`: below level 7.
     pub(crate) domain: Option<Domain>,
 }
 
 /// The account's total in this period with the message, or why the account may not send it.
 pub(crate) fn may_send(
-    kv: &dyn KvRead,
-    when: Logged,
+    tx: &Tx<'_>,
     account: &str,
     envelope: &Envelope,
 ) -> Result<Result<Total, Refusal>, KvError> {
-    let Some(known) = query::account(kv, account)? else {
+    let Some(known) = query::account(tx.kv, account)? else {
         return Ok(Err(Refusal::UnknownAccount));
     };
     // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is
     // allowed, but not before a domain has proven itself.
     let theirs = match &envelope.reverse_path {
-        ReversePath::Null if known.domains.is_empty() && query::level(kv)? >= level::PROVIDERS => {
+        ReversePath::Null
+            if known.domains.is_empty() && query::level(tx.kv)? >= level::PROVIDERS =>
+        {
             false
         }
-        ReversePath::Null => query::level(kv)? >= level::NULL_SENDERS,
+        ReversePath::Null => query::level(tx.kv)? >= level::NULL_SENDERS,
         ReversePath::Mailbox(address) => address
             .domain()
             .is_some_and(|domain| known.domains.contains(domain)),
@@ -53,12 +48,12 @@ pub(crate) fn may_send(
     if !theirs {
         return Ok(Err(Refusal::NotYourDomain));
     }
-    let domain = query::sending_domain(kv, &known, &envelope.reverse_path)?;
-    let (key, mut limits, has_own_limit) = limits_of(kv, &known)?;
+    let domain = query::sending_domain(tx.kv, &known, &envelope.reverse_path)?;
+    let (key, mut limits, has_own_limit) = limits_of(tx.kv, &known)?;
     let mut outside = envelope.recipients.len() as u64;
     // A link to an inbox was judged and counted with its key (`customers/allowance/mailing.rs`).
     if envelope.is_from_a_node() && domain.is_some() {
-        let row = row::get(kv, &key)?.unwrap_or_default();
+        let row = row::get(tx.kv, &key)?.unwrap_or_default();
         let limits = SendLimits {
             recipients: u64::MAX,
             bytes: u64::MAX,
@@ -71,11 +66,11 @@ pub(crate) fn may_send(
         }));
     }
     if let Some(domain) = &domain {
-        if let Some(refusal) = query::sending_refusal(kv, domain)? {
+        if let Some(refusal) = query::sending_refusal(tx.kv, domain)? {
             return Ok(Err(refusal));
         }
         if !has_own_limit {
-            limits.recipients = query::policy(kv, domain)?
+            limits.recipients = query::policy(tx.kv, domain)?
                 .send_recipients
                 .unwrap_or(u64::MAX);
         }
@@ -84,12 +79,12 @@ pub(crate) fn may_send(
             .iter()
             .filter_map(|to| to.address.domain())
         {
-            let accepting = host::accepting_domain(kv, to)?;
+            let accepting = host::accepting_domain(tx.kv, to)?;
             outside -= u64::from(accepting.is_some_and(|it| known.domains.contains(&it)));
         }
     }
-    let period = when.at.0 / HOUR_MS;
-    let sent: Option<proto::SentRow> = row::get(kv, &key)?;
+    let period = tx.now.0 / HOUR_MS;
+    let sent: Option<proto::SentRow> = row::get(tx.kv, &key)?;
     let sent = sent
         .filter(|sent| sent.period == period)
         .unwrap_or_default();
@@ -135,22 +130,22 @@ fn limits_of(kv: &dyn KvRead, account: &Account) -> Result<(Vec<u8>, SendLimits,
 }
 
 /// Stores the new total, and counts the message of `len` bytes in its domain's usage.
-pub(crate) fn sent(kv: &mut dyn Kv, when: Logged, total: &Total, len: u64) -> Result<(), KvError> {
+pub(crate) fn sent(tx: &mut Tx<'_>, total: &Total, len: u64) -> Result<(), KvError> {
     let Total {
         key,
         row,
         limits,
         domain,
     } = total;
-    row::put(kv, key, row);
+    row::put(tx.kv, key, row);
     let Some(domain) = domain else {
         return Ok(());
     };
     let is_low = |used: u64, limit: u64| used >= limit - limit / 10;
     if is_low(row.recipients, limits.recipients) || is_low(row.bytes, limits.bytes) {
         let until = (row.period + 1).saturating_mul(HOUR_MS);
-        allowance::apply::change(kv, domain, |it| it.sending_low_until_ms = until)?;
+        allowance::apply::change(tx.kv, domain, |it| it.sending_low_until_ms = until)?;
     }
-    let stored = query::charged(kv, domain)?.bytes;
-    usage::apply::count(kv, when, domain, (stored, stored), &[(Movement::Sent, len)])
+    let stored = query::charged(tx.kv, domain)?.bytes;
+    usage::apply::count(tx, domain, (stored, stored), &[(Movement::Sent, len)])
 }

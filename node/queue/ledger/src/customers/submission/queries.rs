@@ -6,12 +6,12 @@ use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_proto::ledger as proto;
 
 use crate::query::envelope_of;
-use crate::{KvError, KvRead, Policy, Seq, State, level, row, tables};
+use crate::{KvError, KvRead, Policy, Seq, State, level, query, row, tables};
 
 /// Sent mail that has waited so long is not only greylisted.
 pub const SENT_LATE_AFTER: Duration = Duration::from_secs(30 * 60);
 
-/// When the writer gets a delay notice. RFC 5321 section 4.5.4.1 expects several attempts within this time.
+/// When the sender gets a delay notice. RFC 5321 section 4.5.4.1 expects several attempts within this time.
 const SENT_NOTICE_AFTER: Duration = Duration::from_secs(4 * 3600);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,7 +28,8 @@ pub fn progress(kv: &dyn KvRead, id: MessageId) -> Result<Vec<Progress>, KvError
     let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? else {
         return Ok(Vec::new());
     };
-    let (seq, undelivered) = (Seq(message.seq), std::mem::take(&mut message.undelivered));
+    let seq = Seq(message.seq);
+    let undelivered = std::mem::take(&mut message.undelivered);
     let envelope = envelope_of(&key, message)?;
     let mut all = vec![Progress::Delivered; envelope.recipients.len()];
     let mut set = |recipient: u32, progress| {
@@ -39,14 +40,14 @@ pub fn progress(kv: &dyn KvRead, id: MessageId) -> Result<Vec<Progress>, KvError
     for recipient in undelivered {
         set(recipient, Progress::Failed(String::new()));
     }
-    let ended = crate::query::finished_message(kv, id)?
+    let ended = query::finished_message(kv, id)?
         .into_iter()
         .flat_map(|(_, mail)| mail.recipients);
     for to in ended.filter(|to| to.fate.state() != State::Delivered) {
         set(to.recipient, Progress::Failed(to.reply));
     }
     for domain in envelope.domains() {
-        for (_, row) in crate::query::open_at(kv, &domain, &State::OPEN, seq)? {
+        for (_, row) in query::open_at(kv, &domain, &State::OPEN, seq)? {
             for recipient in row.pending {
                 set(recipient, Progress::Waiting(row.last_reply.clone()));
             }
@@ -69,7 +70,7 @@ pub fn waiting_outside(
     sender: &Domain,
     limit: usize,
 ) -> Result<Vec<WaitingOutside>, KvError> {
-    let owned_since = crate::query::domain(kv, sender)?.map(|record| record.created_at);
+    let owned_since = query::domain(kv, sender)?.map(|record| record.created_at);
     let mut found = Vec::new();
     for (key, _) in kv.scan(
         &tables::of_domain(tables::WAITING_OUTSIDE, sender),
@@ -77,8 +78,8 @@ pub fn waiting_outside(
         limit,
     )? {
         let (seq, to) = tables::waiting_outside_of(sender, &key)?;
-        if let Some(row) = crate::query::queued_at(kv, &to, seq)?
-            && let Some(envelope) = crate::query::envelope(kv, row.message)?
+        if let Some(row) = query::queued_at(kv, &to, seq)?
+            && let Some(envelope) = query::envelope(kv, row.message)?
             // A person may have redelivered the mail of a former owner.
             && owned_since.is_some_and(|since| since <= envelope.received_at)
         {
@@ -100,8 +101,8 @@ pub fn delay_notice(
     policy: &Policy,
 ) -> Result<Option<Duration>, KvError> {
     let is_sent_mail = policy.delay.is_none()
-        && crate::query::is_external(kv, domain)?
-        && crate::query::level(kv)? >= level::PEOPLE;
+        && query::is_external(kv, domain)?
+        && query::level(kv)? >= level::PEOPLE;
     Ok(if is_sent_mail {
         Some(SENT_NOTICE_AFTER)
     } else {

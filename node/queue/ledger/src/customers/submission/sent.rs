@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::{Fate, Kv, KvError, Seq, query, row, tables};
 
-/// The message at `seq` has come into the queues of `to`.
+/// Indexes the message at `seq` under its sender, if it now waits for the external domain `to`.
 pub(crate) fn waits(
     kv: &mut dyn Kv,
     sender: &Domain,
@@ -23,17 +23,11 @@ pub(crate) fn has_left(kv: &mut dyn Kv, sender: &Domain, seq: Seq, to: &Domain) 
 }
 
 pub(crate) fn forget(kv: &mut dyn Kv, sender: &Domain) -> Result<(), KvError> {
-    for (key, _) in kv.scan(
-        &tables::of_domain(tables::WAITING_OUTSIDE, sender),
-        &[],
-        usize::MAX,
-    )? {
-        kv.delete(&key);
-    }
-    Ok(())
+    row::delete_all(kv, &tables::of_domain(tables::WAITING_OUTSIDE, sender))
 }
 
-/// These recipients have ended. Their rows of finished mail may go long before the writer's copy does.
+/// Records undelivered recipients in the message's own row, because their rows of finished mail may be deleted long
+/// before the sender's copy.
 pub(crate) fn ended<'a>(
     kv: &mut dyn Kv,
     envelope: &Envelope,

@@ -7,6 +7,7 @@
 //! The count begins with feature level 5, or with the first plan of a cluster below that level.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 use std::fmt;
 use std::str::FromStr;
@@ -14,14 +15,13 @@ use std::str::FromStr;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger::{Stay, UsageRow, UsageSinceRow};
 
-use super::plan::{self, Plan};
+use super::plan;
+use crate::customers::allowance::DAY_MS;
 use crate::mail::fate;
-use crate::{FateCounts, KvError, KvRead, query, row, tables};
+use crate::{FateCounts, KvError, KvRead, Plan, query, row, tables};
 
 /// Months whose usage is kept, including the current one. So the invoices of two years can be made again.
 pub const USAGE_MONTHS: u64 = 24;
-
-const DAY_MS: u64 = 86_400_000;
 
 /// A calendar month in UTC: the year times 12, and 0 for January.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -39,8 +39,10 @@ impl Month {
     pub fn start(self) -> Timestamp {
         // In years that begin in March, the leap day is the last day.
         let march = self.0.saturating_sub(2);
-        let (year, month) = (march / 12, march % 12);
-        let (era, year) = (year / 400, year % 400);
+        let year = march / 12;
+        let month = march % 12;
+        let era = year / 400;
+        let year = year % 400;
         let day_of_era = year * 365 + year / 4 - year / 100 + (153 * month + 2) / 5;
         let days = era.saturating_mul(146_097).saturating_add(day_of_era);
         Timestamp(days.saturating_sub(719_468).saturating_mul(DAY_MS))
@@ -104,12 +106,13 @@ pub struct Amount {
     pub bytes: u64,
 }
 
-/// One owner of a domain in one month. A message counts in each domain that it has recipients in: as accepted when it arrives
-/// or is redelivered, and with its result when its last recipient there is completed.
+/// One owner of a domain in one month. A message counts in each domain that it has recipients in: as accepted when it
+/// arrives or is redelivered, and with its result when its last recipient there is completed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Usage {
     pub domain: Domain,
-    /// Of the order. Empty: an operator has added the domain, or it was removed below feature level 7.
+    /// The billing reference of the order. Empty: an operator has added the domain, or it was removed below feature
+    /// level 7.
     pub reference: String,
     pub accepted: Amount,
     pub delivered: Amount,
@@ -127,7 +130,7 @@ pub struct Usage {
     pub byte_days: u64,
     /// `None`: the domain had no plan.
     pub bill: Option<Bill>,
-    /// In their order, up to today.
+    /// The periods on each plan, in order, up to today.
     pub days: Vec<PlanDays>,
 }
 
@@ -142,36 +145,21 @@ pub struct PlanDays {
 }
 
 impl Usage {
-    /// What was added after `former`, an earlier state of the same month.
-    pub(crate) fn without(self, former: &UsageRow) -> Self {
+    /// What was added after `old`, an earlier state of the same month.
+    pub(crate) fn without(self, old: &UsageRow) -> Self {
         let less = |all: Amount, messages, bytes| Amount {
             messages: all.messages.saturating_sub(messages),
             bytes: all.bytes.saturating_sub(bytes),
         };
-        let accepted = less(
-            self.accepted,
-            former.accepted_messages,
-            former.accepted_bytes,
-        );
-        let (all, theirs) = (self.fates, former.fates.unwrap_or_default());
+        let accepted = less(self.accepted, old.accepted_messages, old.accepted_bytes);
+        let all = self.fates;
+        let theirs = old.fates.unwrap_or_default();
         Self {
             accepted,
-            delivered: less(
-                self.delivered,
-                former.delivered_messages,
-                former.delivered_bytes,
-            ),
-            returned: less(
-                self.returned,
-                former.returned_messages,
-                former.returned_bytes,
-            ),
-            discarded: less(
-                self.discarded,
-                former.discarded_messages,
-                former.discarded_bytes,
-            ),
-            sent: less(self.sent, former.sent_messages, former.sent_bytes),
+            delivered: less(self.delivered, old.delivered_messages, old.delivered_bytes),
+            returned: less(self.returned, old.returned_messages, old.returned_bytes),
+            discarded: less(self.discarded, old.discarded_messages, old.discarded_bytes),
+            sent: less(self.sent, old.sent_messages, old.sent_bytes),
             fates: FateCounts {
                 delivered: all.delivered.saturating_sub(theirs.delivered),
                 bounced: all.bounced.saturating_sub(theirs.bounced),
@@ -181,7 +169,7 @@ impl Usage {
                 reopened: all.reopened.saturating_sub(theirs.reopened),
             },
             peak_bytes: self.peak_bytes.min(accepted.bytes),
-            byte_days: self.byte_days.saturating_sub(former.byte_days),
+            byte_days: self.byte_days.saturating_sub(old.byte_days),
             ..self
         }
     }
@@ -199,7 +187,7 @@ pub struct Bill {
 }
 
 /// The beginning of the count. `None`: it has not begun.
-pub(crate) fn since(kv: &dyn KvRead) -> Result<Option<Timestamp>, KvError> {
+pub fn since(kv: &dyn KvRead) -> Result<Option<Timestamp>, KvError> {
     let since: Option<UsageSinceRow> = row::get(kv, tables::USAGE)?;
     Ok(since.map(|since| Timestamp(since.at_ms)))
 }
@@ -229,7 +217,7 @@ pub(crate) fn up_to_now(
     if let Some((month, mut current)) = latest.clone()
         && month == this
     {
-        hold(&mut current, stored_bytes, now);
+        add_storage(&mut current, stored_bytes, now);
         let closed = Vec::new();
         return Ok(Some(UpToNow {
             closed,
@@ -254,14 +242,14 @@ pub(crate) fn up_to_now(
     let mut closed = Vec::new();
     while month < this {
         let end = month.next().start();
-        hold(&mut current, stored_bytes, end);
+        add_storage(&mut current, stored_bytes, end);
         let over = std::mem::replace(&mut current, begun(end));
         if is_worth_a_row(&over) {
             closed.push((month, over));
         }
         month = month.next();
     }
-    hold(&mut current, stored_bytes, now);
+    add_storage(&mut current, stored_bytes, now);
     Ok(Some(UpToNow {
         closed,
         month,
@@ -285,17 +273,18 @@ fn latest(
 }
 
 /// Adds the stored bytes from the end of the row until `until`.
-fn hold(row: &mut UsageRow, bytes: u64, until: Timestamp) {
+fn add_storage(row: &mut UsageRow, bytes: u64, until: Timestamp) {
     let ms = until.0.saturating_sub(row.until_ms);
     let stored = u128::from(bytes) * u128::from(ms) + u128::from(row.byte_ms);
-    let (days, rest) = (stored / u128::from(DAY_MS), stored % u128::from(DAY_MS));
+    let days = stored / u128::from(DAY_MS);
+    let rest = stored % u128::from(DAY_MS);
     row.byte_days = u64::try_from(days).map_or(u64::MAX, |days| row.byte_days.saturating_add(days));
     row.byte_ms = u64::try_from(rest).unwrap_or(0);
     row.until_ms = row.until_ms.max(until.0);
     row.peak_bytes = row.peak_bytes.max(bytes);
 }
 
-/// The sum of two domains' months. The largest stored amount is the sum of both.
+/// The sum of two domains' months. The peak is the larger of the two.
 pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
     let (plan, extra_steps) = if a.plan.is_empty() {
         (b.plan, b.extra_steps)
@@ -327,7 +316,7 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
     }
 }
 
-/// Call it before the row's plan changes. No plan: the bill ends with this day.
+/// Begins a period on a plan. Call this before `row.plan` changes. With an empty plan, billing ends after today.
 pub(crate) fn begin_stay(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
     let first_day = Month::of(now).day_of(now) + u32::from(plan.is_empty());
     row.stays = stays(row);
@@ -403,10 +392,8 @@ fn usage_of(
     row: UsageRow,
 ) -> Result<Usage, KvError> {
     let amount = |messages, bytes| Amount { messages, bytes };
-    let (stays, end) = (
-        stays(&row),
-        month.days().min(month.day_of(now).saturating_add(1)),
-    );
+    let stays = stays(&row);
+    let end = month.days().min(month.day_of(now).saturating_add(1));
     let mut days = Vec::new();
     for (at, stay) in stays.iter().enumerate() {
         let until = stays
@@ -496,13 +483,13 @@ mod tests {
         let mut often = UsageRow::default();
         let mut at_once = UsageRow::default();
         for hour in 1..=48 {
-            hold(&mut often, 1001, Timestamp(hour * DAY_MS / 24));
+            add_storage(&mut often, 1001, Timestamp(hour * DAY_MS / 24));
         }
-        hold(&mut at_once, 1001, Timestamp(2 * DAY_MS));
+        add_storage(&mut at_once, 1001, Timestamp(2 * DAY_MS));
         assert_eq!(often, at_once);
         assert_eq!(often.byte_days, 2002);
         let before = often.clone();
-        hold(&mut often, 1001, Timestamp(0));
+        add_storage(&mut often, 1001, Timestamp(0));
         assert_eq!(often, before, "time never goes back");
     }
 }

@@ -1,12 +1,14 @@
 //! What the cluster knows about a domain's DNS.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
-pub use proto::Zone;
 
 use crate::{Undecodable, wire};
+
+pub use proto::Zone;
 
 /// The result of reading a domain's DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,12 +22,12 @@ pub struct ZoneCheck {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ZoneRecord {
-    /// The last one that was read.
+    /// The result of the last successful check.
     pub zone: Option<Zone>,
     pub read_at: Timestamp,
-    /// Since when it has had this fault, or none. Without a zone, the first check.
+    /// When the zone's fault last changed. If no check has succeeded, the time of the first one.
     pub since: Timestamp,
-    /// As in the check that read the zone.
+    /// [`ZoneCheck::members`] of the last successful check.
     pub members: u64,
     pub checked_at: Timestamp,
     /// Why the last check failed.

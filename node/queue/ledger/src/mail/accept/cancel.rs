@@ -9,19 +9,13 @@
 use holdfast_mail::{MessageId, mutant};
 
 use super::tombstone::{self, Tombstone};
-use crate::apply::{Logged, refuse};
-use crate::{Effect, Kv, KvError, Refusal, Reply, row, tables};
+use crate::{Effect, KvError, Refusal, Reply, Tx, refuse, row, tables};
 
-pub(crate) fn cancel(
-    kv: &mut dyn Kv,
-    when: Logged,
-    message: MessageId,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    if row::exists(kv, &tables::message(message))? {
+pub(crate) fn cancel(tx: &mut Tx<'_>, message: MessageId) -> Result<Reply, KvError> {
+    if row::exists(tx.kv, &tables::message(message))? {
         return Ok(Reply::AlreadyAccepted);
     }
-    match tombstone::get(kv, message)? {
+    match tombstone::get(tx.kv, message)? {
         Some(Tombstone::Completed { .. }) => return Ok(Reply::AlreadyAccepted),
         Some(Tombstone::Cancelled { equal_to: None }) => return Ok(Reply::Cancelled),
         Some(Tombstone::Cancelled {
@@ -35,23 +29,17 @@ pub(crate) fn cancel(
         None => {}
     }
     // The message may have been accepted and delivered long ago, so the answer "cancelled" could be wrong.
-    if tombstone::is_stale(message, when.at) {
+    if tombstone::is_stale(message, tx.now) {
         return refuse(Refusal::Stale);
     }
-    never_accept(kv, when, message, None, effects);
+    never_accept(tx, message, None);
     Ok(Reply::Cancelled)
 }
 
 /// From now on the message cannot be accepted. `equal_to`: the message that was accepted instead.
-pub(crate) fn never_accept(
-    kv: &mut dyn Kv,
-    when: Logged,
-    message: MessageId,
-    equal_to: Option<MessageId>,
-    effects: &mut Vec<Effect>,
-) {
+pub(crate) fn never_accept(tx: &mut Tx<'_>, message: MessageId, equal_to: Option<MessageId>) {
     if !mutant("cancel-leaves-no-tombstone") {
-        tombstone::put(kv, when, message, &Tombstone::Cancelled { equal_to });
+        tombstone::put(tx, message, &Tombstone::Cancelled { equal_to });
     }
-    effects.push(Effect::BodyReleased { body: message });
+    tx.effects.push(Effect::BodyReleased { body: message });
 }

@@ -1,4 +1,4 @@
-//! The last messages that senders have brought, by their fingerprints.
+//! Recently received messages by fingerprint, a hash of sender, recipients and content (see `repeated_message.rs`).
 //!
 //! The table has a fixed size, so nothing has to be removed. Fingerprints with the same first octets share a row, and
 //! a new message takes the place of the oldest one there.
@@ -8,19 +8,19 @@ use holdfast_proto::ledger::FingerprintRow;
 
 use crate::{Kv, KvError, KvRead, level, query, row, tables};
 
-/// How many messages share a row of the fingerprints. After 10,000 other messages, one in 50,000 has lost its place.
-/// With one message a row, it is one in seven. Another number needs a new feature level: replicas would differ.
+/// How many messages share a row of the fingerprints. After 10,000 other messages, one in 50,000 has been evicted. With
+/// one message a row, it is one in seven. Another number needs a new feature level: replicas would differ.
 pub const MESSAGES_A_ROW: usize = 4;
 
 /// One row of the table.
-pub(crate) struct Slot {
+pub(crate) struct Bucket {
     pub(crate) key: Vec<u8>,
     /// The newest is first.
     pub(crate) records: Vec<FingerprintRow>,
 }
 
-impl Slot {
-    /// The row in which this fingerprint has its place.
+impl Bucket {
+    /// Reads the row for this fingerprint.
     pub(crate) fn of(kv: &dyn KvRead, fingerprint: &[u8; 16]) -> Result<Self, KvError> {
         let key = tables::fingerprint(fingerprint);
         let row = row::get(kv, &key)?;
@@ -59,8 +59,8 @@ impl Slot {
     }
 }
 
-/// The message that the sender has brought last. Its answer is the one that counts.
-pub(crate) fn last_brought(record: &FingerprintRow) -> &[u8] {
+/// The id of the sender's last attempt. Only the answer to that attempt counts.
+pub(crate) fn last_attempt_id(record: &FingerprintRow) -> &[u8] {
     match &record.again[..] {
         [] => &record.message[..],
         again => again,
@@ -85,8 +85,8 @@ mod tests {
                 node,
                 ..FingerprintRow::default()
             };
-            let slot = Slot::of(&kv, &fingerprint(number)).unwrap();
-            slot.put(&mut kv, record).unwrap();
+            let bucket = Bucket::of(&kv, &fingerprint(number)).unwrap();
+            bucket.put(&mut kv, record).unwrap();
         }
         let taken = [3, 1].map(|number| (fingerprint(number), MessageId(number.into())));
         assert_eq!(query::taken_by(&kv, NodeId(1)).unwrap(), taken);

@@ -9,18 +9,16 @@ pub(crate) mod tombstone;
 
 use std::collections::BTreeMap;
 
-use holdfast_mail::{Domain, Envelope, mutant};
+use holdfast_mail::{Domain, Envelope, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::domain::host;
-use super::queue::counts::{self, Change};
-use crate::apply::{BODY_OCTETS_MAX, Logged, refuse};
 use crate::customers::usage::apply::Movement;
 use crate::customers::{allowance, erasure, submission};
-use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, row, tables, wire};
+use crate::mail::domain::host;
+use crate::mail::queue::counts::{self, Change};
+use crate::{BODY_OCTETS_MAX, Effect, KvError, Refusal, Reply, Seq, Tx, refuse, row, tables, wire};
 use tombstone::Tombstone;
 
-/// The sender of a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum By<'a> {
     /// Any client. Only for the cluster's domains.
@@ -33,33 +31,20 @@ pub(crate) enum By<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Quota {
     Applies,
-    /// A primary has the message for other recipients already. Its sender would bring it to them again.
+    /// The message was passed through to a primary for other recipients. If the sender retried, they would get it
+    /// twice.
     Waived,
 }
 
-/// This is the most frequent command.
+/// Queues the message for each domain of its recipients. This is the most frequent command.
 pub(crate) fn accept(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     envelope: &Envelope,
-    (by, quota): (By<'_>, Quota),
-    effects: &mut Vec<Effect>,
+    by: By<'_>,
+    quota: Quota,
 ) -> Result<Reply, KvError> {
-    // The id comes first. A proposal whose reply was lost is repeated, and must get the same answer, even if its
-    // domain was removed in between.
-    let key = tables::message(envelope.id);
-    if let Some(known) = row::get::<proto::MessageRow>(kv, &key)? {
-        let seq = Seq(known.seq);
-        return Ok(Reply::Accepted { seq });
-    }
-    match tombstone::get(kv, envelope.id)? {
-        Some(Tombstone::Completed { seq, .. }) => return Ok(Reply::Accepted { seq }),
-        Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
-        None => {}
-    }
-    if tombstone::is_stale(envelope.id, when.at) {
-        return refuse(Refusal::Stale);
+    if let Some(reply) = reply_for_used_id(tx, envelope.id)? {
+        return Ok(reply);
     }
     if envelope.recipients.is_empty()
         || envelope.body.id != envelope.id
@@ -69,7 +54,7 @@ pub(crate) fn accept(
     }
     let sent = match by {
         By::AnyClient => None,
-        By::Account(account) => match submission::apply::may_send(kv, when, account, envelope)? {
+        By::Account(account) => match submission::apply::may_send(tx, account, envelope)? {
             Ok(sent) => Some(sent),
             Err(refusal) => return refuse(refusal),
         },
@@ -82,19 +67,19 @@ pub(crate) fn accept(
         recipients.entry(domain).or_default().push(index);
     }
     for domain in recipients.keys() {
-        if sent.is_none() && host::accepting_domain(kv, domain)?.is_none() {
+        if sent.is_none() && host::accepting_domain(tx.kv, domain)?.is_none() {
             return refuse(Refusal::UnknownDomain);
         }
     }
-    if let Some(refusal) = erasure::refusal(kv, recipients.keys().copied())? {
+    if let Some(refusal) = erasure::refusal(tx.kv, recipients.keys().copied())? {
         return refuse(refusal);
     }
     // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
     let stored = proto::Envelope {
-        received_at_ms: when.at.0,
+        received_at_ms: tx.now.0,
         ..wire::envelope_to(envelope)
     };
-    let recipient_bytes = quota::recipient_bytes(kv, &stored)?;
+    let recipient_bytes = quota::recipient_bytes(tx.kv, &stored)?;
     let sender = sent.as_ref().and_then(|total| total.domain.as_ref());
     // What a domain sends to itself counts as sent mail, so that it never takes the room of incoming mail.
     let shares = recipients
@@ -105,25 +90,25 @@ pub(crate) fn accept(
         (*domain, envelope.body.len.saturating_add(envelope_bytes))
     });
     if (quota == Quota::Applies || mutant("passed-mail-is-refused"))
-        && let Some(refusal) = quota::refusal(kv, shares)?
+        && let Some(refusal) = quota::refusal(tx.kv, shares)?
     {
         return refuse(refusal);
     }
 
     if let Some(total) = &sent {
-        submission::apply::sent(kv, when, total, envelope.body.len)?;
+        submission::apply::sent(tx, total, envelope.body.len)?;
     }
     let message = proto::MessageRow {
-        seq: seq.0,
+        seq: tx.seq.0,
         envelope: Some(stored),
         recipient_bytes,
         sent_by: sender.map_or_else(String::new, Domain::to_string),
         ..proto::MessageRow::default()
     };
-    row::put(kv, &key, &message);
-    allowance::apply::count_open(kv, &message, true)?;
+    row::put(tx.kv, &tables::message(envelope.id), &message);
+    allowance::apply::count_open(tx.kv, &message, true)?;
     let arrived = Change::one_message(envelope.body.len);
-    counts::change(kv, tables::TOTAL, arrived)?;
+    counts::change(tx.kv, tables::TOTAL, arrived)?;
     for (domain, mut recipients) in recipients {
         if mutant("hash-order-in-apply") {
             let unordered: std::collections::HashSet<u32> = recipients.drain(..).collect();
@@ -136,15 +121,29 @@ pub(crate) fn accept(
             recipients,
             ..proto::QueueRow::default()
         };
-        row::put(kv, &tables::queued(domain, seq), &queued);
+        row::put(tx.kv, &tables::queued(domain, tx.seq), &queued);
         if let Some(sender) = sender {
-            submission::sent::waits(kv, sender, seq, domain)?;
+            submission::sent::waits(tx.kv, sender, tx.seq, domain)?;
         }
         let came = [(Movement::Accepted, envelope.body.len)];
-        counts::change_domain(kv, when, domain, change.and_queue_at(seq), &came)?;
-        effects.push(Effect::MailQueued {
+        counts::change_domain(tx, domain, change.and_queue_at(tx.seq), &came)?;
+        tx.effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
     }
-    Ok(Reply::Accepted { seq })
+    Ok(Reply::Accepted { seq: tx.seq })
+}
+
+/// The reply for an id that is known, or too old. Callers check this first: a proposal whose reply was lost is
+/// repeated, and must get the same answer, even if its domain was removed in between.
+pub(crate) fn reply_for_used_id(tx: &Tx<'_>, id: MessageId) -> Result<Option<Reply>, KvError> {
+    if let Some(known) = row::get::<proto::MessageRow>(tx.kv, &tables::message(id))? {
+        let seq = Seq(known.seq);
+        return Ok(Some(Reply::Accepted { seq }));
+    }
+    Ok(match tombstone::get(tx.kv, id)? {
+        Some(Tombstone::Completed { seq, .. }) => Some(Reply::Accepted { seq }),
+        Some(Tombstone::Cancelled { .. }) => Some(Reply::Refused(Refusal::Cancelled)),
+        None => tombstone::is_stale(id, tx.now).then_some(Reply::Refused(Refusal::Stale)),
+    })
 }

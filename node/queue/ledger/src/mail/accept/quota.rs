@@ -54,7 +54,8 @@ pub(crate) fn refusal<'a>(
         share.bytes = share.bytes.saturating_add(bytes);
         share.has_too_many_hosts |= has_too_many_hosts;
     }
-    let (mut full, mut full_for_good) = (0, true);
+    let mut full = 0;
+    let mut full_for_good = true;
     for (owner, share) in &by_owner {
         let policy = query::policy(kv, owner)?;
         let used = query::quota_used(kv, owner)?;

@@ -5,36 +5,33 @@
 //! twice. If the sender got the answer, another equal message is a new one. The sender may miss the answer to the
 //! second attempt too, so the record also has the id of the last attempt, and the node that answers it.
 //!
-//! A record says "heard" unless its node has said something else, and a node that died says nothing. So a node can have
-//! such a record reported (`Origin::wants_confirmation`). Then it asks the other node, and proposes the message again.
+//! The ledger assumes that the sender got the `250`, unless the receiving node reports otherwise. A crashed node cannot
+//! report. So with `Origin::wants_confirmation` the reply is `Unconfirmed`: the proposer asks the first node, and then
+//! proposes the message again.
 //!
-//! The attempts may also reach the log in the wrong order, if the first node stood still. An attempt whose sender has
-//! left, and that began before an equal one whose sender waited for its answer, is the same message.
+//! The attempts may also reach the log in the wrong order, if the first node stalled. An attempt is such an *overtaken*
+//! duplicate if its client has disconnected, and it began before an equal one whose client waited for the answer.
 
 use holdfast_mail::routing::retry;
 use holdfast_mail::{Envelope, MessageId, NodeId, mutant};
 use holdfast_proto::ledger::{FingerprintRow, Heard, QueueRow};
 
-use super::fingerprints::{Slot, last_brought};
-use super::origin::Origin;
+use super::fingerprints::{Bucket, last_attempt_id};
 use super::{By, Quota, cancel, tombstone};
-use crate::apply::{Logged, refuse};
 use crate::mail::accept;
-use crate::row::{self, unreadable};
+use crate::row::unreadable;
 use crate::{
-    Command, Effect, Kv, KvError, KvRead, Refusal, Reply, Seq, level, query, tables, wire,
+    Command, Kv, KvError, KvRead, Origin, Refusal, Reply, Seq, Tx, level, query, refuse, row,
+    tables, wire,
 };
 
-/// The last answer of a primary that got the whole message from the receiving node.
+/// Stored as the last reply if a message was passed through completely, and the primary did not answer.
 const NO_ANSWER: &str = "no answer came after the whole message was sent";
 
 pub(crate) fn receive(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     origin: &Origin,
     command: &Command,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     let (envelope, by) = match command {
         Command::Accept { envelope } => (envelope, By::AnyClient),
@@ -51,14 +48,15 @@ pub(crate) fn receive(
     } else {
         Heard::Yes
     };
-    let is_doubtful = origin.client_may_be_gone && query::level(kv)? >= level::OVERTAKEN_ATTEMPTS;
-    let slot = Slot::of(kv, &origin.fingerprint)?;
-    if let Some(mut record) = slot.get(&origin.fingerprint) {
+    let is_doubtful =
+        origin.client_may_be_gone && query::level(tx.kv)? >= level::OVERTAKEN_ATTEMPTS;
+    let bucket = Bucket::of(tx.kv, &origin.fingerprint)?;
+    if let Some(mut record) = bucket.get(&origin.fingerprint) {
         let message =
-            wire::message_id(&record.message).map_err(|error| unreadable(&slot.key, error))?;
+            wire::message_id(&record.message).map_err(|error| unreadable(&bucket.key, error))?;
         if message == envelope.id {
             // The proposal was repeated. The record may already say more than this proposal knows.
-            return accept::accept(kv, when, seq, envelope, (by, quota), effects);
+            return accept::accept(tx, envelope, by, quota);
         }
         if record.again[..] == envelope.id.to_bytes() {
             // The proposal was repeated.
@@ -70,20 +68,20 @@ pub(crate) fn receive(
         let is_open = record.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
         let wants_confirmation = origin.wants_confirmation && !mutant("dead-node-has-answered");
-        let attempt = wire::message_id(last_brought(&record));
-        let attempt = attempt.map_err(|error| unreadable(&slot.key, error))?;
+        let attempt = wire::message_id(last_attempt_id(&record));
+        let attempt = attempt.map_err(|error| unreadable(&bucket.key, error))?;
         // Some senders close their side and still wait for the answer. Two of them may bring equal messages.
         let is_overtaken =
             is_doubtful && !is_open && !record.was_doubtful && envelope.id.at() < attempt.at();
         if (is_open || wants_confirmation || is_overtaken)
             && is_other
-            && !tombstone::is_stale(message, when.at)
-            && !is_known(kv, envelope.id)?
-            // This may be the only good copy.
-            && !lacks_good_copy(kv, message)?
+            && !tombstone::is_stale(message, tx.now)
+            && !is_known(tx.kv, envelope.id)?
+            // If the first message is damaged, the repeated one may be the only good copy.
+            && !lacks_good_copy(tx.kv, message)?
         {
             if is_overtaken {
-                cancel::never_accept(kv, when, envelope.id, Some(message), effects);
+                cancel::never_accept(tx, envelope.id, Some(message));
                 return Ok(Reply::Equal {
                     message,
                     client_may_be_gone: false,
@@ -101,9 +99,9 @@ pub(crate) fn receive(
                 record.node = origin.node.0;
                 record.was_doubtful = is_doubtful;
                 record.again = envelope.id.to_bytes().to_vec().into();
-                slot.put(kv, record)?;
-                // An earlier proposal of this message may still enter the log, after others have taken its place.
-                cancel::never_accept(kv, when, envelope.id, Some(message), effects);
+                bucket.put(tx.kv, record)?;
+                // An earlier proposal of this message may still enter the log, after its fingerprint was evicted.
+                cancel::never_accept(tx, envelope.id, Some(message));
             }
             return Ok(Reply::Equal {
                 message,
@@ -111,10 +109,10 @@ pub(crate) fn receive(
             });
         }
     }
-    let reply = accept::accept(kv, when, seq, envelope, (by, quota), effects)?;
+    let reply = accept::accept(tx, envelope, by, quota)?;
     if let Reply::Accepted { seq } = reply {
         if origin.primary_may_have_it {
-            put_off(kv, when, seq, envelope)?;
+            delay_first_attempt(tx, seq, envelope)?;
         }
         let record = FingerprintRow {
             fingerprint: origin.fingerprint.to_vec().into(),
@@ -124,22 +122,22 @@ pub(crate) fn receive(
             was_doubtful: is_doubtful,
             ..FingerprintRow::default()
         };
-        slot.put(kv, record)?;
+        bucket.put(tx.kv, record)?;
     }
     Ok(reply)
 }
 
 /// The primary may have the message already. So the first attempt waits as long as one after a broken connection.
-fn put_off(kv: &mut dyn Kv, when: Logged, seq: Seq, envelope: &Envelope) -> Result<(), KvError> {
+fn delay_first_attempt(tx: &mut Tx<'_>, seq: Seq, envelope: &Envelope) -> Result<(), KvError> {
     for domain in envelope.domains() {
         let key = tables::queued(&domain, seq);
-        let queued: Option<QueueRow> = row::get(kv, &key)?;
+        let queued: Option<QueueRow> = row::get(tx.kv, &key)?;
         // The proposal may be repeated after the first attempt.
         if let Some(mut queued) = queued.filter(|row| row.attempts == 0 && row.doubts == 0) {
             queued.doubts = 1;
             queued.last_reply = NO_ANSWER.to_owned();
-            queued.retry_at_ms = when.at.plus(retry::doubt_delay(queued.doubts)).0;
-            row::put(kv, &key, &queued);
+            queued.retry_at_ms = tx.now.plus(retry::doubt_delay(queued.doubts)).0;
+            row::put(tx.kv, &key, &queued);
         }
     }
     Ok(())
@@ -155,19 +153,19 @@ fn lacks_good_copy(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
     Ok(query::is_damaged(kv, id)? || tombstone::get(kv, id)?.is_some_and(|it| it.was_damaged()))
 }
 
-/// Records whether the sender got the answer. What is said of an earlier attempt comes too late.
+/// Records whether the sender got the answer. A report about any attempt but the last is ignored.
 pub(crate) fn answered(
     kv: &mut dyn Kv,
     fingerprint: &[u8; 16],
     message: MessageId,
     heard: bool,
 ) -> Result<Reply, KvError> {
-    let slot = Slot::of(kv, fingerprint)?;
-    let known = slot.get(fingerprint);
-    if let Some(mut record) = known.filter(|it| *last_brought(it) == message.to_bytes()) {
+    let bucket = Bucket::of(kv, fingerprint)?;
+    let known = bucket.get(fingerprint);
+    if let Some(mut record) = known.filter(|it| *last_attempt_id(it) == message.to_bytes()) {
         let heard = if heard { Heard::Yes } else { Heard::No };
         record.heard = heard.into();
-        slot.put(kv, record)?;
+        bucket.put(kv, record)?;
     }
     Ok(Reply::Done)
 }

@@ -6,11 +6,11 @@
 //! is stale. This needs no margin for clocks, even if the id comes from a node with a wrong clock.
 
 use holdfast_mail::{MessageId, Timestamp};
-use holdfast_proto::ledger::{TombstoneRow, tombstone_row::Why};
+use holdfast_proto::ledger::TombstoneRow;
+use holdfast_proto::ledger::tombstone_row::Why;
 
-use crate::apply::{Logged, TOMBSTONE_KEPT};
-use crate::row::{self, unreadable};
-use crate::{Kv, KvError, KvRead, Seq, tables, wire};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Seq, TOMBSTONE_KEPT, Tx, row, tables, wire};
 
 pub(crate) enum Tombstone {
     Cancelled {
@@ -23,13 +23,7 @@ pub(crate) enum Tombstone {
 
 impl Tombstone {
     pub(crate) fn was_damaged(&self) -> bool {
-        matches!(
-            self,
-            Self::Completed {
-                was_damaged: true,
-                ..
-            }
-        )
+        matches!(self, Self::Completed { was_damaged, .. } if *was_damaged)
     }
 }
 
@@ -55,8 +49,8 @@ pub(crate) fn get(kv: &dyn KvRead, id: MessageId) -> Result<Option<Tombstone>, K
 }
 
 /// Writes a tombstone. A stale id needs none, and its tombstone would be at a position that Sweep has already passed.
-pub(crate) fn put(kv: &mut dyn Kv, when: Logged, id: MessageId, tombstone: &Tombstone) {
-    if is_stale(id, when.at) {
+pub(crate) fn put(tx: &mut Tx<'_>, id: MessageId, tombstone: &Tombstone) {
+    if is_stale(id, tx.now) {
         return;
     }
     let (why, equal_to) = match tombstone {
@@ -65,12 +59,12 @@ pub(crate) fn put(kv: &mut dyn Kv, when: Logged, id: MessageId, tombstone: &Tomb
     };
     let equal_to = equal_to.map(|id| id.to_bytes().to_vec());
     let row = TombstoneRow {
-        at_ms: when.at.0,
+        at_ms: tx.now.0,
         why: Some(why),
         equal_to: equal_to.unwrap_or_default().into(),
         damaged: tombstone.was_damaged(),
     };
-    row::put(kv, &tables::tombstone(id), &row);
+    row::put(tx.kv, &tables::tombstone(id), &row);
 }
 
 /// Whether an id is too old to be accepted, and too old to need a tombstone. This never changes back, because logged

@@ -1,9 +1,9 @@
 //! Hosts below a domain: mail for `user@host.example.org`, if `example.org` accepts mail for its hosts.
 //!
-//! A name with a record decides for itself. For any other name, the nearest parent domain with a record decides by
-//! its route whether the host's mail is accepted. Such a host has its own queue and lease, so that one machine that
-//! is down does not delay the others. The quota, the hold time and the recipient list are those of the parent
-//! domain, and the host's queued mail counts there.
+//! A name with a *record* (a configured domain) uses its own settings. For any other name, the nearest parent domain
+//! with a record decides by its route whether the host's mail is accepted. Such a host has its own queue and lease, so
+//! that one machine that is down does not delay the others. The quota, the queue lifetime and the recipient list are
+//! those of the parent domain, and the host's queued mail counts there.
 //!
 //! A host's counts name its parent domain, from the host's first message to its last. Each change of these counts
 //! also changes the domain's row of subdomain counts. So both are always exact, even if records are added or removed in
@@ -12,9 +12,9 @@
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::query::{self, Counts};
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Policy, WhileUp, tables};
+use crate::query::Counts;
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Policy, WhileUp, query, row, tables};
 
 /// Hosts of one domain that may have queued mail at once. Any sender can invent names, and each host has its own
 /// queue and connections.
@@ -32,7 +32,7 @@ pub(crate) fn accepting_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<
 }
 
 /// The parent domain of a host without a record. `None`: the name decides for itself.
-pub(crate) fn parent_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, KvError> {
+pub fn parent_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, KvError> {
     if row::exists(kv, &tables::domain(name))? {
         return Ok(None);
     }
@@ -88,7 +88,7 @@ pub(crate) fn policy_of_host(policy: Policy) -> Policy {
 }
 
 /// The counts of a domain's hosts, and the number of hosts.
-pub(crate) fn subdomain_counts(kv: &dyn KvRead, domain: &Domain) -> Result<(Counts, u64), KvError> {
+pub fn subdomain_counts(kv: &dyn KvRead, domain: &Domain) -> Result<(Counts, u64), KvError> {
     let row: Option<proto::CountsRow> = row::get(kv, &tables::subdomain_counts(domain))?;
     let row = row.unwrap_or_default();
     let counts = Counts {

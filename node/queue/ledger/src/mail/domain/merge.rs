@@ -13,108 +13,95 @@ use holdfast_proto::ledger as proto;
 
 use super::host;
 use super::policy::changed;
-use crate::apply::{Logged, RECEIVE_SESSION_TTL_MAX, refuse};
 use crate::customers::notice::target;
+use crate::customers::submission::sent;
 use crate::customers::{account, allowance, audit, colleague, plan, usage};
 use crate::mail::finished;
 use crate::mail::queue::counts::{self, Change};
 use crate::mail::queue::message_rows::{self, join};
 use crate::mail::recipients::import;
-use crate::query::{self, DomainRecord};
+use crate::query::DomainRecord;
 use crate::row::unreadable;
-use crate::{Effect, Kv, KvError, KvRead, PolicyChange, Refusal, Reply, Seq, row, tables, wire};
+use crate::{
+    Act, Effect, Kv, KvError, KvRead, PolicyChange, RECEIVE_SESSION_TTL_MAX, Refusal, Reply, Tx,
+    query, refuse, row, tables, wire,
+};
 
-/// A session without a customer. Delivering nodes stop for it.
+/// The id of a placeholder receive session, whose only purpose is to make the delivering node stop.
 const NO_CUSTOMER: [u8; 16] = [0; 16];
 
-pub(crate) fn merge(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    from: &Domain,
-    into: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let records = (query::domain(kv, from)?, query::domain(kv, into)?);
-    let has_mail = row::exists(kv, &tables::counts(from))?;
+pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<Reply, KvError> {
+    let records = (query::domain(tx.kv, from)?, query::domain(tx.kv, into)?);
+    let has_mail = row::exists(tx.kv, &tables::counts(from))?;
     if from == into || records.0.is_none() && !has_mail {
         return refuse(Refusal::UnknownDomain);
     }
     // A host moves with its parent domain.
     if records == (None, None)
-        && let Some(parent) = host::parent_domain(kv, from)?
+        && let Some(parent) = host::parent_domain(tx.kv, from)?
         && !into.as_str().ends_with(&format!(".{parent}"))
     {
         return refuse(Refusal::TryAgain);
     }
-    if is_served(kv, when, from, effects)? {
+    if is_served(tx, from)? {
         return Ok(Reply::Swept { more: true });
     }
     for record in [&records.0, &records.1].into_iter().flatten() {
-        usage::apply::charge(kv, when, &record.name, "", 0)?;
+        usage::apply::charge(tx, &record.name, "", 0)?;
     }
-    let says = settings(kv, when, (from, into), &records)?;
-    let has_record = row::exists(kv, &tables::domain(into))?;
+    let says = settings(tx, from, into, &records)?;
+    let has_record = row::exists(tx.kv, &tables::domain(into))?;
     if has_record {
-        counts::leave_parent(kv, when, into)?;
+        counts::leave_parent(tx, into)?;
     }
-    usage::apply::merge(kv, when, from, into)?;
-    kv.delete(&tables::allowance(from));
-    crate::customers::submission::sent::forget(kv, from)?;
-    allowance::apply::change(kv, into, |row| row.inboxes = None)?;
-    hosts(kv, from, into)?;
-    mail(kv, when, from, into)?;
-    finished_mail(kv, from, into)?;
+    usage::apply::merge(tx, from, into)?;
+    tx.kv.delete(&tables::allowance(from));
+    sent::forget(tx.kv, from)?;
+    allowance::apply::change(tx.kv, into, |row| row.inboxes = None)?;
+    hosts(tx.kv, from, into)?;
+    mail(tx, from, into)?;
+    finished_mail(tx.kv, from, into)?;
     if has_record {
-        let (plan, extra_steps) = query::subscription(kv, into)?.unwrap_or_default();
-        usage::apply::charge(kv, when, into, &plan, extra_steps)?;
+        let (plan, extra_steps) = query::subscription(tx.kv, into)?.unwrap_or_default();
+        usage::apply::charge(tx, into, &plan, extra_steps)?;
     }
-    account::apply::rename_domain(kv, from, into)?;
-    audit::apply::rename_domain(kv, from, into)?;
+    account::apply::rename_domain(tx.kv, from, into)?;
+    audit::apply::rename_domain(tx.kv, from, into)?;
     if let Some(what) = says {
-        audit::apply::note_of_cluster(kv, when, seq, into, what)?;
+        audit::apply::note_of_cluster(tx, into, &Act::Other, what)?;
     }
-    kv.delete(&tables::receive_session(from));
-    kv.delete(&tables::lease(from));
-    for domain in [from, into] {
-        let domain = domain.clone();
-        effects.push(Effect::DomainChanged { domain });
-    }
+    tx.kv.delete(&tables::receive_session(from));
+    tx.kv.delete(&tables::lease(from));
+    tx.domain_changed(from);
+    tx.domain_changed(into);
     if has_mail {
         let domain = into.clone();
-        effects.push(Effect::Requeued { domain });
+        tx.effects.push(Effect::Requeued { domain });
     }
     Ok(Reply::Swept { more: false })
 }
 
 /// Whether a node delivers for the name, or a customer receives its mail, now. Delivering nodes finish their
 /// current messages and stop, as for a customer's connection to another node. So no message is delivered twice.
-fn is_served(
-    kv: &mut dyn Kv,
-    when: Logged,
-    domain: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<bool, KvError> {
+fn is_served(tx: &mut Tx<'_>, domain: &Domain) -> Result<bool, KvError> {
     let key = tables::receive_session(domain);
-    let session: Option<proto::ReceiveSessionRow> = row::get(kv, &key)?;
-    if session.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > when.at.0) {
+    let session: Option<proto::ReceiveSessionRow> = row::get(tx.kv, &key)?;
+    if session.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > tx.now.0) {
         return Ok(true);
     }
-    let lease: Option<proto::LeaseRow> = row::get(kv, &tables::lease(domain))?;
-    let is_leased = lease.is_some_and(|lease| lease.until_ms > when.at.0);
+    let lease: Option<proto::LeaseRow> = row::get(tx.kv, &tables::lease(domain))?;
+    let is_leased = lease.is_some_and(|lease| lease.until_ms > tx.now.0);
     if is_leased {
         let pause = proto::ReceiveSessionRow {
             session: NO_CUSTOMER.to_vec().into(),
             address: "::".to_owned(),
-            since_ms: when.at.0,
-            until_ms: when.at.plus(RECEIVE_SESSION_TTL_MAX).0,
+            since_ms: tx.now.0,
+            until_ms: tx.now.plus(RECEIVE_SESSION_TTL_MAX).0,
             over: NodeId(u64::MAX).0,
             ..proto::ReceiveSessionRow::default()
         };
-        row::put(kv, &key, &pause);
-        effects.push(Effect::LeaseChanged {
-            domain: domain.clone(),
-        });
+        row::put(tx.kv, &key, &pause);
+        tx.lease_changed(domain);
     }
     Ok(is_leased)
 }
@@ -123,9 +110,9 @@ fn is_served(
 /// was only added when mail for its name was refused. Recipients who got mail under either name still get it.
 /// Returns a text for the audit if settings have changed.
 fn settings(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (from, into): (&Domain, &Domain),
+    tx: &mut Tx<'_>,
+    from: &Domain,
+    into: &Domain,
     records: &(Option<DomainRecord>, Option<DomainRecord>),
 ) -> Result<Option<String>, KvError> {
     let is_moved = match records {
@@ -133,54 +120,59 @@ fn settings(
         (_, new) => new.is_none(),
     };
     let (stays, goes) = if is_moved { (from, into) } else { (into, from) };
-    let taken = (whose_mail(kv, stays)?, whose_mail(kv, goes)?);
-    if let Some((plan, _)) = query::subscription(kv, goes)? {
-        plan::apply::leave(kv, &plan)?;
+    let taken = (whose_mail(tx.kv, stays)?, whose_mail(tx.kv, goes)?);
+    if let Some((plan, _)) = query::subscription(tx.kv, goes)? {
+        plan::apply::leave(tx.kv, &plan)?;
     }
-    target::forget(kv, goes)?;
-    colleague::apply::forget(kv, when, goes)?;
-    kv.delete(&tables::sent_by_colleagues(from));
+    target::forget(tx.kv, goes)?;
+    colleague::apply::forget(tx, goes)?;
+    tx.kv.delete(&tables::sent_by_colleagues(from));
     for &table in tables::SETTINGS {
-        for (key, _) in kv.scan(&tables::of_domain(table, goes), &[], usize::MAX)? {
-            kv.delete(&key);
-        }
+        row::delete_all(tx.kv, &tables::of_domain(table, goes))?;
         let prefix = tables::of_domain(table, from);
-        for (key, value) in kv.scan(&prefix, &[], usize::MAX)? {
-            kv.delete(&key);
+        for (key, value) in tx.kv.scan(&prefix, &[], usize::MAX)? {
+            tx.kv.delete(&key);
             let rest = key.get(prefix.len()..).unwrap_or_default();
-            kv.put(&[&tables::of_domain(table, into), rest].concat(), &value);
+            tx.kv
+                .put(&[&tables::of_domain(table, into), rest].concat(), &value);
         }
     }
-    import::rename_domain(kv, from, into, records.0.is_some() && records.1.is_some())?;
+    import::rename_domain(
+        tx.kv,
+        from,
+        into,
+        records.0.is_some() && records.1.is_some(),
+    )?;
     let (old, new) = match records {
         (Some(old), Some(new)) => (old, new),
         (Some(_), None) => return Ok(Some(format!("{from} is kept as {into} from now on"))),
         (None, _) => return Ok(None),
     };
-    // It is of one of the two lists.
-    kv.delete(&tables::listed_count(into));
+    // The stored count covers only one of the two lists.
+    tx.kv.delete(&tables::listed_count(into));
     match taken {
         (None, _) => {}
         (Some(_), None) => {
             let key = tables::policy(into);
-            let row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
+            let row: proto::PolicyRow = row::get(tx.kv, &key)?.unwrap_or_default();
             let all = PolicyChange {
                 listed_only: Some(false),
                 ..PolicyChange::default()
             };
             let policy = Some(changed(row.policy.unwrap_or_default(), &all));
-            row::put(kv, &key, &proto::PolicyRow { policy, ..row });
+            row::put(tx.kv, &key, &proto::PolicyRow { policy, ..row });
         }
         (Some(_), Some(names)) => {
             for name in names {
-                let since_ms = when.at.0;
+                let since_ms = tx.now.0;
                 let key = tables::listed(into, &name);
-                row::put(kv, &key, &proto::RecipientRow { since_ms });
+                row::put(tx.kv, &key, &proto::RecipientRow { since_ms });
             }
         }
     }
     let gone = if is_moved { new } else { old };
-    let (host, port) = (&gone.primary.host, gone.primary.port);
+    let host = &gone.primary.host;
+    let port = gone.primary.port;
     Ok(Some(format!(
         "{from} and {into} are one domain: the settings of {stays} stay, those of {goes} are gone \
          (server {host}:{port})"
@@ -209,56 +201,57 @@ fn hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
         let counts: proto::CountsRow = row::decode(&key, &value)?;
         if counts.parent_name == from.as_str() {
             let parent_name = into.to_string();
-            row::put(
-                kv,
-                &key,
-                &proto::CountsRow {
-                    parent_name,
-                    ..counts
-                },
-            );
+            let new_row = proto::CountsRow {
+                parent_name,
+                ..counts
+            };
+            row::put(kv, &key, &new_row);
         }
     }
     Ok(())
 }
 
 /// Moves queued and refused mail, and mail on hold. A message may be in the queues of both names.
-fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(), KvError> {
-    let Some(counts) = row::get::<proto::CountsRow>(kv, &tables::counts(from))? else {
+fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    let Some(counts) = row::get::<proto::CountsRow>(tx.kv, &tables::counts(from))? else {
         return Ok(());
     };
     let mut seqs = BTreeSet::new();
     for table in tables::QUEUES {
-        for (key, _) in kv.scan(&tables::of_domain(table, from), &[], usize::MAX)? {
+        for (key, _) in tx
+            .kv
+            .scan(&tables::of_domain(table, from), &[], usize::MAX)?
+        {
             seqs.insert(tables::seq_of(&key)?);
         }
     }
     let mut came = Change::all_of(&counts);
     for seq in seqs {
-        let (mut is_in_both, mut waits_in_both) = (false, false);
+        let mut is_in_both = false;
+        let mut waits_in_both = false;
         let mut id = None;
         let keys = message_rows::keys(from, seq)
             .into_iter()
             .zip(message_rows::keys(into, seq));
         for (index, (old, new)) in keys.enumerate() {
-            let there: Option<proto::QueueRow> = row::get(kv, &new)?;
+            let there: Option<proto::QueueRow> = row::get(tx.kv, &new)?;
             is_in_both |= there.is_some();
-            let Some(moved) = row::get::<proto::QueueRow>(kv, &old)? else {
+            let Some(moved) = row::get::<proto::QueueRow>(tx.kv, &old)? else {
                 continue;
             };
-            kv.delete(&old);
+            tx.kv.delete(&old);
             id = Some(wire::message_id(&moved.message).map_err(|e| unreadable(&old, e))?);
             waits_in_both |= index == 0 && there.is_some();
             let queued = match there {
                 Some(there) => in_one(there, moved),
                 None => moved,
             };
-            row::put(kv, &new, &queued);
+            row::put(tx.kv, &new, &queued);
         }
         let Some(id) = id else { continue };
         let key = tables::message(id);
         let mut message: proto::MessageRow =
-            row::get(kv, &key)?.ok_or_else(|| unreadable(&key, "a queue has it"))?;
+            row::get(tx.kv, &key)?.ok_or_else(|| unreadable(&key, "a queue has it"))?;
         let envelope = message.envelope.get_or_insert_default();
         if is_in_both {
             came += -Change::one_message(envelope.body_len);
@@ -268,19 +261,19 @@ fn mail(kv: &mut dyn Kv, when: Logged, from: &Domain, into: &Domain) -> Result<(
         if message.sent_by == from.as_str() {
             message.sent_by = into.to_string();
         }
-        row::put(kv, &key, &message);
+        row::put(tx.kv, &key, &message);
     }
     // A host stays with its parent domain, even if the domain no longer accepts mail for hosts.
     let is_same_host = !counts.parent_name.is_empty()
-        && !row::exists(kv, &tables::domain(into))?
-        && !row::exists(kv, &tables::counts(into))?;
+        && !row::exists(tx.kv, &tables::domain(into))?
+        && !row::exists(tx.kv, &tables::counts(into))?;
     if is_same_host {
-        kv.delete(&tables::counts(from));
-        row::put(kv, &tables::counts(into), &counts);
+        tx.kv.delete(&tables::counts(from));
+        row::put(tx.kv, &tables::counts(into), &counts);
         return Ok(());
     }
-    counts::change_domain(kv, when, from, -Change::all_of(&counts), &[])?;
-    counts::change_domain(kv, when, into, came, &[])
+    counts::change_domain(tx, from, -Change::all_of(&counts), &[])?;
+    counts::change_domain(tx, into, came, &[])
 }
 
 fn finished_mail(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {

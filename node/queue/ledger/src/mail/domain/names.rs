@@ -30,58 +30,28 @@ pub fn stored(kv: &dyn KvRead, domain: &Domain) -> Result<Domain, KvError> {
     Ok(domain.clone())
 }
 
-/// Changes the addresses in the command's envelope to the stored names of their domains, so that every version
-/// accepts the mail.
-/// An import of recipients goes on under the name that its domain has by now.
-pub fn addressed(kv: &dyn KvRead, command: Command) -> Result<Command, KvError> {
-    Ok(match command {
-        Command::Accept { envelope } => Command::Accept {
-            envelope: as_stored(kv, envelope, false)?,
-        },
-        Command::Submit { account, envelope } => Command::Submit {
-            account,
-            envelope: as_stored(kv, envelope, true)?,
-        },
-        Command::Receive { origin, command } => Command::Receive {
-            origin,
-            command: Box::new(addressed(kv, *command)?),
-        },
-        Command::StageRecipients {
-            domain,
-            import,
-            piece,
-            add,
-            remove,
-        } => Command::StageRecipients {
-            domain: stored(kv, &domain.own_name())?,
-            import,
-            piece,
-            add,
-            remove,
-        },
-        Command::ImportRecipients {
-            domain,
-            import,
-            clear,
-            added,
-            removed,
-        } => Command::ImportRecipients {
-            domain: stored(kv, &domain.own_name())?,
-            import,
-            clear,
-            added,
-            removed,
-        },
-        other => other,
-    })
+/// Changes the addresses in the command's envelope to the stored names of their domains, so that every version accepts
+/// the mail. An import of recipients gets its domain's present name, which a merge may have changed.
+pub fn addressed(kv: &dyn KvRead, mut command: Command) -> Result<Command, KvError> {
+    rename_in(kv, &mut command)?;
+    Ok(command)
+}
+
+fn rename_in(kv: &dyn KvRead, command: &mut Command) -> Result<(), KvError> {
+    match command {
+        Command::Accept { envelope } => as_stored(kv, envelope, false)?,
+        Command::Submit { envelope, .. } => as_stored(kv, envelope, true)?,
+        Command::Receive { command, .. } => rename_in(kv, command)?,
+        Command::StageRecipients { domain, .. } | Command::ImportRecipients { domain, .. } => {
+            *domain = stored(kv, &domain.own_name())?;
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Changes the sender's address only if it must be in one of an account's domains.
-fn as_stored(
-    kv: &dyn KvRead,
-    mut envelope: Envelope,
-    of_account: bool,
-) -> Result<Envelope, KvError> {
+fn as_stored(kv: &dyn KvRead, envelope: &mut Envelope, of_account: bool) -> Result<(), KvError> {
     let mut addresses: Vec<_> = envelope
         .recipients
         .iter_mut()
@@ -108,7 +78,7 @@ fn as_stored(
             envelope.smtputf8 = true;
         }
     }
-    Ok(envelope)
+    Ok(())
 }
 
 /// The stored names that must change, each with the normalised name. A host comes after its parent domain.

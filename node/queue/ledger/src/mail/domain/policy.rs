@@ -8,10 +8,10 @@ use prost::Message;
 
 use crate::customers::account::SEND_RECIPIENTS_DEFAULT;
 use crate::customers::inbox::Reading;
-use crate::{CANCELLATION_TIME, Grace, Pause, Stop, level};
+use crate::{CANCELLATION_TIME, Grace, Pause, Stop};
 
 /// How long mail is queued by default. RFC 5321 section 4.5.4.1 asks every sender for "at least 4-5 days".
-pub(crate) const HOLD_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
+pub(crate) const LIFETIME_DEFAULT: Duration = Duration::from_secs(5 * 24 * 3600);
 
 /// How long the content of mail that was not delivered is kept, by default. A week has a working day for everyone.
 pub(crate) const KEEP_FINISHED_DEFAULT: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -88,11 +88,11 @@ pub struct Policy {
     pub send_recipients: Option<u64>,
     /// How long mail that ends undelivered can be redelivered. A change applies to mail that ends later.
     pub keep_finished: Duration,
-    /// The same for delivered mail. Zero: its content is not kept.
+    /// How long delivered mail can be redelivered. Zero: its content is not kept.
     pub keep_delivered: Duration,
-    /// Whether delivered mail stays readable while reading is on.
+    /// Whether delivered mail stays readable while inboxes are on.
     pub keep_readable: bool,
-    /// For how long that is so now. This is no setting.
+    /// How long delivered mail stays readable in inboxes. Derived from `keep_readable` and `reading`.
     pub readable_for: Duration,
     /// Whether the nodes are meant to be the domain's best MX hosts. Only the advice about its zone depends on this.
     pub first_mx: bool,
@@ -102,13 +102,14 @@ pub struct Policy {
     pub reading: Reading,
     /// How long a customer's change of the primary waits. `None`: customers cannot change it.
     pub server_change: Option<Duration>,
-    /// The last time that `hold` became shorter. This is no setting.
+    /// The last time that `hold` became shorter. This is state, not a setting.
     pub grace: Option<Grace>,
-    /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is no setting.
+    /// Since when the domain is suspended: it gets no new mail, and its mail does not expire. This is state, not a
+    /// setting.
     pub suspended: Option<Timestamp>,
-    /// Since when it is cancelled. It is suspended then, but its mail expires. This is no setting.
+    /// Since when the domain is cancelled. It is suspended then, but its mail expires. This is state, not a setting.
     pub cancelled: Option<Timestamp>,
-    /// No mail is delivered, and none expires. This is no setting.
+    /// No mail is delivered, and none expires. This is state, not a setting.
     pub stop: Option<Stop>,
     /// When the last suspension or pause ended. The lifetime of queued mail began again then.
     pub resumed_at: Timestamp,
@@ -149,7 +150,7 @@ impl Policy {
         let span = |ms: u64| (ms > 0).then(|| Duration::from_millis(ms));
         let limit = |number: Option<u64>| number.filter(|number| *number > 0);
         Self {
-            hold: policy.hold_ms.map_or(Some(HOLD_DEFAULT), span),
+            hold: policy.hold_ms.map_or(Some(LIFETIME_DEFAULT), span),
             delay: policy.delay_ms.and_then(span),
             probation: match policy.probation_ms {
                 None => Probation::For(PROBATION_DEFAULT),
@@ -270,7 +271,7 @@ impl Policy {
         self.keep_delivered.max(self.readable_for)
     }
 
-    /// For those who show the pause itself.
+    /// For display only. `query::may_leave` decides whether mail is delivered.
     #[must_use]
     pub fn pause(&self) -> Option<Pause> {
         self.stop.map(|Stop::Paused(pause)| pause)
@@ -306,24 +307,6 @@ impl Policy {
                 .quota_bytes
                 .is_none_or(|quota| bytes.saturating_add(len) <= quota)
     }
-}
-
-/// The feature level that a change needs. A version that does not know a field would not store it.
-pub(crate) fn level_of(change: &PolicyChange) -> u32 {
-    let levels = [
-        change.sender_check.map(|_| level::SENDER_CHECKS),
-        change.pass.map(|_| level::PASSED_SESSIONS),
-        change.filter.map(|_| level::FILTERS),
-        change.connections.map(|_| 5),
-        change.send_recipients.map(|_| level::ALLOWANCES),
-        change.keep_finished_ms.map(|_| level::FATES),
-        change.keep_delivered_ms.map(|_| level::FATES),
-        change.keep_readable.map(|_| level::PEOPLE),
-        change.first_mx.map(|_| level::MX_NAMES),
-        change.notify_after_ms.map(|_| level::EVENTS),
-        change.server_change_ms.map(|_| level::SELF_SERVICE),
-    ];
-    levels.into_iter().flatten().fold(level::FIRST, u32::max)
 }
 
 /// The stored policy or plan with the change.

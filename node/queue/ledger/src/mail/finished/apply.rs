@@ -4,18 +4,17 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::Rank;
-use crate::apply::Logged;
 use crate::customers::allowance;
 use crate::mail::message;
-use crate::row::{self, unreadable};
+use crate::row::unreadable;
 use crate::{
-    Content, Effect, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, query, tables,
+    Content, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, Tx, query, row, tables,
 };
 
 /// Finished messages that one Sweep or GiveWay changes, so that it does not delay the commands after it.
 pub const SWEEP_FINISHED_MAX: usize = 500;
 
-/// Adds recipients to the domain's row of their message. The later times count.
+/// Adds recipients to the domain's row of their message. If the row exists, the later deadlines apply.
 pub(crate) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<(), KvError> {
     let old = query::finished_at(kv, owner, new.seq)?;
     if let Some(old) = &old {
@@ -25,8 +24,8 @@ pub(crate) fn add(kv: &mut dyn Kv, owner: &Domain, mut new: Finished) -> Result<
             (Content::Kept { until: old }, Content::Kept { until }) => Content::Kept {
                 until: until.max(old),
             },
-            // Open recipients have kept the content after all. It gives way again if need be.
-            (Content::GaveWay, Content::Kept { .. }) => Content::Kept {
+            // The evicted content still exists, because open recipients needed it. It can be evicted again.
+            (Content::Evicted, Content::Kept { .. }) => Content::Kept {
                 until: new.listed_until,
             },
             (Content::Removed, new) => new,
@@ -132,57 +131,47 @@ fn count(
 }
 
 /// Removes content and rows whose time is over. Returns whether there may be more.
-pub(crate) fn sweep(
-    kv: &mut dyn Kv,
-    when: Logged,
-    effects: &mut Vec<Effect>,
-) -> Result<bool, KvError> {
+pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
     let mut due = Vec::new();
     for rank in Rank::ALL {
-        let first = query::finished_by_time(kv, rank, SWEEP_FINISHED_MAX)?;
-        due.extend(first.into_iter().take_while(|(at, ..)| *at <= when.at));
+        let first = query::finished_by_time(tx.kv, rank, SWEEP_FINISHED_MAX)?;
+        due.extend(first.into_iter().take_while(|(at, ..)| *at <= tx.now));
     }
     due.sort();
     due.truncate(SWEEP_FINISHED_MAX);
     for (_, seq, owner) in &due {
-        let old = indexed(kv, owner, *seq)?;
+        let old = indexed(tx.kv, owner, *seq)?;
         let mut new = old.clone();
-        if old.listed_until <= when.at {
+        if old.listed_until <= tx.now {
             new.recipients.clear();
         }
         new.content = Content::Removed;
-        replace(kv, owner, &old, &new)?;
-        message::release(kv, when, old.message, effects)?;
+        replace(tx.kv, owner, &old, &new)?;
+        message::release(tx, old.message)?;
     }
     let more = due.len() == SWEEP_FINISHED_MAX;
     if let Some((last, ..)) = due.last() {
-        // A store may have to step over every deleted row, so the next search begins here.
-        let until_ms = if more { last.0 } else { when.at.0 };
+        // A RocksDB scan may have to step over every deleted row, so the next search begins here.
+        let until_ms = if more { last.0 } else { tx.now.0 };
         let swept = proto::FinishedSweptRow { until_ms };
-        row::put(kv, tables::FINISHED_SWEPT, &swept);
+        row::put(tx.kv, tables::FINISHED_SWEPT, &swept);
     }
     Ok(more)
 }
 
 /// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.
-pub(crate) fn give_way(
-    kv: &mut dyn Kv,
-    when: Logged,
-    ranks: &[Rank],
-    content_bytes: u64,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let mut kept = query::finished_total(kv)?.content_bytes;
+pub(crate) fn evict(tx: &mut Tx<'_>, ranks: &[Rank], content_bytes: u64) -> Result<Reply, KvError> {
+    let mut kept = query::finished_total(tx.kv)?.content_bytes;
     let mut messages = 0;
     for &rank in ranks {
         let left = SWEEP_FINISHED_MAX - messages;
-        for (_, seq, owner) in query::finished_by_time(kv, rank, left)? {
+        for (_, seq, owner) in query::finished_by_time(tx.kv, rank, left)? {
             if kept <= content_bytes {
                 break;
             }
-            let old = indexed(kv, &owner, seq)?;
-            lose_content(kv, &owner, &old, Content::GaveWay)?;
-            message::release(kv, when, old.message, effects)?;
+            let old = indexed(tx.kv, &owner, seq)?;
+            lose_content(tx.kv, &owner, &old, Content::Evicted)?;
+            message::release(tx, old.message)?;
             kept = kept.saturating_sub(old.len);
             messages += 1;
         }
@@ -238,32 +227,21 @@ pub(crate) fn content_is_lost(kv: &mut dyn Kv, message: MessageId) -> Result<(),
 }
 
 /// Deletes all finished mail of a domain, so that its next owner does not see it.
-pub(crate) fn forget(
-    kv: &mut dyn Kv,
-    when: Logged,
-    domain: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<(), KvError> {
-    let all = query::finished(kv, domain, None, usize::MAX)?;
-    purge(kv, when, domain, &all, effects)
+pub(crate) fn forget(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    let all = query::finished(tx.kv, domain, None, usize::MAX)?;
+    purge(tx, domain, &all)
 }
 
 /// Deletes these rows, and the content that nothing else needs.
-pub(crate) fn purge(
-    kv: &mut dyn Kv,
-    when: Logged,
-    owner: &Domain,
-    mail: &[Finished],
-    effects: &mut Vec<Effect>,
-) -> Result<(), KvError> {
+pub(crate) fn purge(tx: &mut Tx<'_>, owner: &Domain, mail: &[Finished]) -> Result<(), KvError> {
     for old in mail {
-        remove(kv, owner, old)?;
-        message::release(kv, when, old.message, effects)?;
+        remove(tx.kv, owner, old)?;
+        message::release(tx, old.message)?;
     }
     Ok(())
 }
 
-/// A row that the index by time names.
+/// Reads a row that must exist, because the index by time names it.
 fn indexed(kv: &dyn KvRead, owner: &Domain, seq: Seq) -> Result<Finished, KvError> {
     let missing = || unreadable(&tables::finished(owner, seq), "an index has it");
     query::finished_at(kv, owner, seq)?.ok_or_else(missing)

@@ -54,24 +54,24 @@ pub enum Content {
     },
     /// Its time was over, or it was lost with a cluster.
     Removed,
-    /// It was removed early, because a disk was nearly full.
-    GaveWay,
+    /// The content was deleted early, because a disk was nearly full.
+    Evicted,
 }
 
-/// The order in which content gives way to new mail. The numbers are part of keys.
+/// The order in which content is evicted from a full disk. The numbers are part of keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Rank {
     Delivered = 0,
     SenderNotified = 1,
     Refused = 2,
-    /// The only trace of the mail, or no content.
+    /// Never evicted: the cluster has the only copy, or the content is gone already.
     Never = 3,
 }
 
 impl Rank {
     /// The recipient has the mail, or the sender knows that it has not arrived.
     pub(crate) const COPIES: [Self; 2] = [Self::Delivered, Self::SenderNotified];
-    pub(crate) const GIVING_WAY: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
+    pub(crate) const EVICTABLE: [Self; 3] = [Self::Delivered, Self::SenderNotified, Self::Refused];
     pub(crate) const ALL: [Self; 4] = [
         Self::Delivered,
         Self::SenderNotified,
@@ -122,7 +122,7 @@ impl Ended {
         is_expired && !self.is_dismissed
     }
 
-    /// A person can dismiss it.
+    /// Whether the recipient raises an alert, which a person can dismiss.
     #[must_use]
     pub fn is_unseen(&self) -> bool {
         self.is_missed() || self.is_expired()
@@ -155,7 +155,7 @@ impl Finished {
         rank.unwrap_or(Rank::Never)
     }
 
-    /// The content that does not give way to new mail.
+    /// The bytes of content that cannot be evicted.
     pub(crate) fn kept_bytes(&self) -> u64 {
         if self.has_content() && self.rank() == Rank::Never {
             self.len
@@ -168,7 +168,7 @@ impl Finished {
     pub(crate) fn due_at(&self) -> Timestamp {
         match self.content {
             Content::Kept { until } => until,
-            Content::Removed | Content::GaveWay => self.listed_until,
+            Content::Removed | Content::Evicted => self.listed_until,
         }
     }
 
@@ -196,9 +196,9 @@ impl Finished {
             recipients: self.recipients.iter().map(Ended::to_row).collect(),
             content_until_ms: match self.content {
                 Content::Kept { until } => until.0,
-                Content::Removed | Content::GaveWay => 0,
+                Content::Removed | Content::Evicted => 0,
             },
-            gave_way: self.content == Content::GaveWay,
+            gave_way: self.content == Content::Evicted,
             listed_until_ms: self.listed_until.0,
         }
     }
@@ -214,7 +214,7 @@ impl Finished {
             summary: row.summary.map(wire::summary_from),
             recipients: recipients.collect::<Result<_, _>>()?,
             content: match row.content_until_ms {
-                0 if row.gave_way => Content::GaveWay,
+                0 if row.gave_way => Content::Evicted,
                 0 => Content::Removed,
                 ms => Content::Kept {
                     until: Timestamp(ms),

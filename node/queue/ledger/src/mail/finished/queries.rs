@@ -7,8 +7,10 @@ use holdfast_proto::ledger as proto;
 
 use super::Rank;
 use crate::query::behind;
-use crate::row::{self, unreadable};
-use crate::{FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, tables, wire};
+use crate::row::unreadable;
+use crate::{
+    FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row, tables, wire,
+};
 
 /// How long finished mail may outlast its time, so that one Sweep removes much of it.
 const SWEEP_DELAY: Duration = Duration::from_secs(60);
@@ -21,10 +23,13 @@ pub fn finished(
     limit: usize,
 ) -> Result<Vec<Finished>, KvError> {
     let from = after.map_or_else(Vec::new, |seq| tables::after(tables::finished(domain, seq)));
-    kv.scan(&tables::of_domain(tables::FINISHED, domain), &from, limit)?
-        .iter()
-        .map(|(key, value)| from_row(key, value))
-        .collect()
+    row::list(
+        kv,
+        &tables::of_domain(tables::FINISHED, domain),
+        &from,
+        limit,
+        from_row,
+    )
 }
 
 pub fn finished_at(
@@ -77,10 +82,10 @@ pub fn domains_with_finished_mail(
     limit: usize,
 ) -> Result<Vec<(Domain, FinishedCounts)>, KvError> {
     let table = tables::FINISHED_COUNTS;
-    kv.scan(table, &behind(table, after), limit)?
-        .iter()
-        .map(|(key, value)| Ok((tables::domain_of(key)?, row::decode(key, value)?)))
-        .collect()
+    let from = behind(table, after);
+    row::list(kv, table, &from, limit, |key, value| {
+        Ok((tables::domain_of(key)?, row::decode(key, value)?))
+    })
 }
 
 /// All recipients that got a fate since the cluster has feature level 6. The numbers never go down.
@@ -90,7 +95,7 @@ pub fn fates(kv: &dyn KvRead) -> Result<FateCounts, KvError> {
 
 /// Whether a Sweep should remove finished mail now.
 pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<bool, KvError> {
-    if finished_total(kv)? == FinishedCounts::default() || crate::query::is_rehearsal(kv)? {
+    if finished_total(kv)? == FinishedCounts::default() || query::is_rehearsal(kv)? {
         return Ok(false);
     }
     for rank in Rank::ALL {
@@ -102,9 +107,9 @@ pub fn has_finished_mail_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<boo
     Ok(false)
 }
 
-/// Whether there is content that gives way to new mail.
+/// Whether there is content that `GiveWay` evicts.
 pub fn can_evict_finished(kv: &dyn KvRead) -> Result<bool, KvError> {
-    has_any(kv, &Rank::GIVING_WAY)
+    has_any(kv, &Rank::EVICTABLE)
 }
 
 /// Whether there is content that `EvictCopies` removes.
@@ -129,10 +134,13 @@ pub(crate) fn finished_by_time(
 ) -> Result<Vec<(Timestamp, Seq, Domain)>, KvError> {
     let swept: proto::FinishedSweptRow = row::get(kv, tables::FINISHED_SWEPT)?.unwrap_or_default();
     let from = tables::finished_from(rank, Timestamp(swept.until_ms));
-    kv.scan(&tables::finished_ranked(rank), &from, limit)?
-        .iter()
-        .map(|(key, _)| tables::finished_due_of(key))
-        .collect()
+    row::list(
+        kv,
+        &tables::finished_ranked(rank),
+        &from,
+        limit,
+        |key, _| tables::finished_due_of(key),
+    )
 }
 
 fn from_row(key: &[u8], value: &[u8]) -> Result<Finished, KvError> {

@@ -7,7 +7,6 @@ use holdfast_mail::{Domain, MessageId};
 use holdfast_proto::ledger as proto;
 
 use super::apply;
-use crate::apply::Disposal;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
 use crate::mail::message;
@@ -15,11 +14,12 @@ use crate::mail::notification::pending_dsn;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, domains, keys};
 use crate::{
-    Effect, Ended, Fate, Finished, GRACE_TIME, Kv, KvError, KvRead, Silence, State, level, query,
-    row,
+    Disposal, Ended, Fate, Finished, GRACE_TIME, Kv, KvError, KvRead, Silence, State, Tx, level,
+    query, row,
 };
 
-/// A retired domain has no primary. Its mail would follow the MX records, to the name's present owner.
+/// Whether a message belongs to a retired domain, and so cannot be redelivered. Such a domain has no primary. Its mail
+/// would follow the MX records, to the name's present owner.
 pub(crate) fn is_any_retired(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -38,14 +38,13 @@ pub(crate) fn is_any_retired(
 
 /// Changes the finished recipients of one message that are in `scope`. Returns whether anything has changed.
 pub(crate) fn change(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     id: MessageId,
     how: Disposal,
     scope: &[State],
-    effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let mut places = query::finished_message(kv, id)?.into_iter();
+    let mut places = query::finished_message(tx.kv, id)?.into_iter();
     let Some((owner, old)) = places.find(|(owner, _)| owner == books.domain) else {
         return Ok(false);
     };
@@ -53,7 +52,7 @@ pub(crate) fn change(
     let mut new = old.clone();
     match how {
         Disposal::Redeliver => {
-            let queued = queue(kv, books, &old, is_meant, effects)?;
+            let queued = queue(tx, books, &old, is_meant)?;
             new.recipients.retain(|to| !queued.contains(&to.recipient));
         }
         Disposal::Dismiss => {
@@ -66,20 +65,19 @@ pub(crate) fn change(
     if new == old {
         return Ok(false);
     }
-    apply::replace(kv, &owner, &old, &new)?;
-    message::release(kv, books.when, id, effects)?;
+    apply::replace(tx.kv, &owner, &old, &new)?;
+    message::release(tx, id)?;
     Ok(true)
 }
 
 /// Queues recipients again, with a new lifetime and whatever the quota says. Returns them.
 fn queue(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     mail: &Finished,
     is_meant: impl Fn(&Ended) -> bool,
-    effects: &mut Vec<Effect>,
 ) -> Result<Vec<u32>, KvError> {
-    let envelope = query::envelope(kv, mail.message)?;
+    let envelope = query::envelope(tx.kv, mail.message)?;
     let Some(envelope) = envelope.filter(|_| mail.has_content()) else {
         return Ok(Vec::new());
     };
@@ -90,19 +88,19 @@ fn queue(
             continue;
         };
         // Mail for a host that is no longer accepted would go to a stranger.
-        if domain == books.domain || host::accepting_domain(kv, domain)?.is_some() {
+        if domain == books.domain || host::accepting_domain(tx.kv, domain)?.is_some() {
             by_domain.entry(domain).or_default().push(to);
         }
     }
     let all = by_domain.values().flatten();
     let all: Vec<u32> = all.map(|to| to.recipient).collect();
-    let unnotified = pending_dsn::withdraw(kv, &envelope, Kind::Failed, &all)?;
+    let unnotified = pending_dsn::withdraw(tx.kv, &envelope, Kind::Failed, &all)?;
     books.fates.reopened += all.len() as u64;
     for (domain, recipients) in by_domain {
-        let Some(mut rows) = MessageRows::find(kv, domain, mail.message)? else {
+        let Some(mut rows) = MessageRows::find(tx.kv, domain, mail.message)? else {
             continue;
         };
-        let mut theirs = Books::open(kv, books.when, books.seq, domain)?;
+        let mut theirs = Books::open(tx, domain)?;
         let lifetime = theirs.policy.hold.unwrap_or(GRACE_TIME);
         let answer = |to: &&Ended| proto::Answer {
             recipient: to.recipient,
@@ -116,18 +114,18 @@ fn queue(
             recipients: recipients.iter().map(|to| to.recipient).collect(),
             answers: recipients.iter().map(answer).collect(),
             delay_notified: true,
-            kept_until_ms: books.when.at.plus(lifetime).0,
+            kept_until_ms: books.now.plus(lifetime).0,
             ..proto::QueueRow::default()
         };
-        rows.queue(row, effects);
-        rows.put(kv, &mut theirs, Movement::Accepted, effects)?;
-        theirs.close(kv)?;
+        rows.queue(row, tx.effects);
+        rows.put(tx, &mut theirs, Movement::Accepted)?;
+        theirs.close(tx)?;
     }
     Ok(all)
 }
 
-/// The bounce about these recipients has arrived, or never will. Those that are open again remember which. So a second
-/// failure makes a new bounce exactly if the first one was lost.
+/// Records whether the bounce was delivered, for recipients that a redelivery has queued again. If they fail again, the
+/// sender gets a new bounce only if the first one was lost.
 pub(crate) fn settle_bounce(
     kv: &mut dyn Kv,
     message: MessageId,
@@ -159,7 +157,8 @@ pub(crate) fn settle_bounce(
     Ok(())
 }
 
-/// What the sender believes about the recipient, once the written bounces have arrived. It gets no second notification.
+/// What the sender believes about the recipient, once the written bounces have arrived. This prevents a second
+/// notification.
 fn known_to_sender(to: &Ended, unnotified: &[u32]) -> proto::State {
     match to.fate {
         Fate::Delivered

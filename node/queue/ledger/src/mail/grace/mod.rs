@@ -1,8 +1,8 @@
-//! A shorter queue lifetime ends no mail at once.
+//! The grace period: shortening a queue lifetime expires no mail at once.
 //!
-//! The change may be a slip: a wrong unit, a cheaper plan, an old form. So mail that is queued at that moment keeps
-//! its former lifetime for up to a day, and a person can undo the change. `apply.rs` applies this rule to every
-//! command that can change a lifetime.
+//! The change may be a mistake: a wrong unit, a cheaper plan, an old form. So mail that is queued at that moment keeps
+//! its former lifetime for up to a day, and a person can undo the change. `apply.rs` applies this rule to every command
+//! that can change a lifetime.
 
 pub(crate) mod apply;
 pub(crate) mod queries;
@@ -37,7 +37,7 @@ impl Grace {
         Self::longest(running, is_shorter(new, old).then_some(begun))
     }
 
-    /// One grace that keeps all mail that the two keep.
+    /// Combines two grace periods into one that keeps all mail that either keeps.
     pub(crate) fn longest(a: Option<Self>, b: Option<Self>) -> Option<Self> {
         let (Some(a), Some(b)) = (a, b) else {
             return a.or(b);
@@ -55,8 +55,8 @@ impl Grace {
         self.since.plus(GRACE_TIME)
     }
 
-    /// Until when it keeps a message that was received at this time, and whose lifetime counts from `begin`. `None`: the
-    /// message came after the change.
+    /// Until when the grace period keeps a message that was received at this time, and whose lifetime counts from
+    /// `begin`. `None`: the message came after the change.
     pub(crate) fn keeps_until(self, received_at: Timestamp, begin: Timestamp) -> Option<Timestamp> {
         let former_end = self.hold.map(|hold| begin.plus(hold));
         let end = former_end.map_or(self.until(), |end| end.min(self.until()));

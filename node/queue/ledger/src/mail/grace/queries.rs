@@ -52,7 +52,7 @@ fn all_hosts(kv: &dyn KvRead) -> Result<BTreeMap<Domain, Vec<Domain>>, KvError> 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Shortened {
     pub messages: u64,
-    /// Those that only the grace keeps: they expire when it ends.
+    /// The messages that only the grace period keeps: they expire when it ends.
     pub in_grace: u64,
 }
 
@@ -80,7 +80,7 @@ pub fn shortened(
     };
     let policy = policy(kv, domain)?;
     for queue in std::iter::once(domain).chain(hosts.of(kv, domain)?) {
-        count(kv, queue, (&policy, grace), limit, &mut found)?;
+        count(kv, queue, &policy, grace, limit, &mut found)?;
     }
     Ok(found)
 }
@@ -88,7 +88,8 @@ pub fn shortened(
 fn count(
     kv: &dyn KvRead,
     domain: &Domain,
-    (policy, grace): (&Policy, Grace),
+    policy: &Policy,
+    grace: Grace,
     limit: u64,
     found: &mut Shortened,
 ) -> Result<(), KvError> {

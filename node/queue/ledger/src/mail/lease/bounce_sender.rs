@@ -7,31 +7,28 @@ use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger::LeaseRow;
 
 use super::apply;
-use crate::apply::{Logged, refuse};
-use crate::{Kv, KvError, KvRead, Refusal, Reply, Seq, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, refuse, row, tables};
 
 pub(crate) fn take(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     node: NodeId,
     ttl_ms: u64,
     epoch: u64,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::member(node))? {
+    if !row::exists(tx.kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    let until = apply::until(when, ttl_ms);
-    if epoch != 0 && !is_held_by(kv, node, epoch)? {
+    let until = apply::until(tx.now, ttl_ms);
+    if epoch != 0 && !is_held_by(tx.kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
-    let held: Option<LeaseRow> = row::get(kv, tables::BOUNCE_SENDER)?;
+    let held: Option<LeaseRow> = row::get(tx.kv, tables::BOUNCE_SENDER)?;
     let lease = match held {
         Some(held) if epoch != 0 => LeaseRow {
             until_ms: held.until_ms.max(until.0),
             ..held
         },
-        Some(held) if held.node != node.0 && held.until_ms > when.at.0 => {
+        Some(held) if held.node != node.0 && held.until_ms > tx.now.0 => {
             return Ok(Reply::LeaseHeld {
                 node: NodeId(held.node),
                 until: Timestamp(held.until_ms),
@@ -39,11 +36,11 @@ pub(crate) fn take(
         }
         _ => LeaseRow {
             node: node.0,
-            epoch: seq.0,
+            epoch: tx.seq.0,
             until_ms: until.0,
         },
     };
-    row::put(kv, tables::BOUNCE_SENDER, &lease);
+    row::put(tx.kv, tables::BOUNCE_SENDER, &lease);
     Ok(Reply::Lease {
         epoch: lease.epoch,
         until: Timestamp(lease.until_ms),

@@ -1,62 +1,58 @@
 //! MarkDamaged and MarkRepaired: no node that answers can read a body, or one can again.
 //!
 //! A node that is away may still have a copy, so a damaged message does not end. It is on hold: it is not tried, delays
-//! no other mail, and does not expire. Whatever would queue it keeps it on hold. It goes on when a copy returns, and
-//! ends if a person discards, bounces or deletes it.
+//! no other mail, and does not expire. Whatever would queue it keeps it on hold. It is released when a good copy is
+//! found, and ends if a person discards, bounces or deletes it.
 
 use std::mem;
 
 use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, refuse};
 use crate::customers::usage::apply::Movement;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, in_queue, join};
 use crate::query::envelope_of;
-use crate::{Effect, Kv, KvError, Refusal, Reply, Seq, State, row, tables};
+use crate::{Effect, KvError, Refusal, Reply, Seq, State, Tx, query, refuse, row, tables};
 
 /// Messages that one command may mark, so that it does not delay the commands after it.
 pub const MARK_MAX: usize = 256;
 
-/// What lists show as the last reply.
+/// The last reply of a damaged message. The text is part of the stored format: a repair recognises it by its bytes.
 pub const DAMAGED_REPLY: &str = "damaged: no node that answers has a good copy of this message";
 
 pub(crate) fn mark(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     messages: &[MessageId],
     is_damaged: bool,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     if messages.len() > MARK_MAX {
         return refuse(Refusal::Malformed);
     }
     for id in messages {
         let key = tables::message(*id);
-        let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+        let message: Option<proto::MessageRow> = row::get(tx.kv, &key)?;
         let Some(mut message) = message.filter(|it| it.damaged != is_damaged) else {
             continue;
         };
         message.damaged = is_damaged;
-        row::put(kv, &key, &message);
-        let was: proto::DamagedRow = row::get(kv, &tables::damaged(*id))?.unwrap_or_default();
+        row::put(tx.kv, &key, &message);
+        let was: proto::DamagedRow = row::get(tx.kv, &tables::damaged(*id))?.unwrap_or_default();
         if !is_damaged {
-            kv.delete(&tables::damaged(*id));
+            tx.kv.delete(&tables::damaged(*id));
         }
         let position = Seq(message.seq);
-        for domain in in_queue(kv, &envelope_of(&key, message)?, position)? {
-            let Some(mut rows) = MessageRows::find(kv, &domain, *id)? else {
+        for domain in in_queue(tx.kv, &envelope_of(&key, message)?, position)? {
+            let Some(mut rows) = MessageRows::find(tx.kv, &domain, *id)? else {
                 continue;
             };
-            let mut books = Books::open(kv, when, seq, &domain)?;
+            let mut books = Books::open(tx, &domain)?;
             if !is_damaged {
-                release(&books, &mut rows, &was.recipients, effects);
+                release(&books, &mut rows, &was.recipients, tx.effects);
             }
             // The message stays in the domain, so the movement counts nothing.
-            rows.put(kv, &mut books, Movement::Accepted, effects)?;
-            books.close(kv)?;
+            rows.put(tx, &mut books, Movement::Accepted)?;
+            books.close(tx)?;
         }
     }
     Ok(Reply::Done)
@@ -78,29 +74,24 @@ pub(crate) fn hold(rows: &mut MessageRows<'_>) -> Vec<u32> {
 }
 
 /// Lists a damaged message for as long as it has open recipients. `held`: those that [`hold`] has returned.
-pub(crate) fn list(
-    kv: &mut dyn Kv,
-    when: Logged,
-    id: MessageId,
-    held: Vec<u32>,
-) -> Result<(), KvError> {
+pub(crate) fn list(tx: &mut Tx<'_>, id: MessageId, held: Vec<u32>) -> Result<(), KvError> {
     let key = tables::damaged(id);
-    let is_open = match crate::query::message(kv, id)? {
-        Some((seq, envelope)) => !in_queue(kv, &envelope, seq)?.is_empty(),
+    let is_open = match query::message(tx.kv, id)? {
+        Some((seq, envelope)) => !in_queue(tx.kv, &envelope, seq)?.is_empty(),
         None => false,
     };
     if !is_open {
-        kv.delete(&key);
+        tx.kv.delete(&key);
         return Ok(());
     }
-    let mut damaged = row::get(kv, &key)?.unwrap_or(proto::DamagedRow {
-        since_ms: when.at.0,
+    let mut damaged = row::get(tx.kv, &key)?.unwrap_or(proto::DamagedRow {
+        since_ms: tx.now.0,
         recipients: Vec::new(),
     });
     damaged.recipients.extend(held);
     damaged.recipients.sort_unstable();
     damaged.recipients.dedup();
-    row::put(kv, &key, &damaged);
+    row::put(tx.kv, &key, &damaged);
     Ok(())
 }
 

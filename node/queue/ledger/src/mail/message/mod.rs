@@ -9,70 +9,61 @@ pub(crate) mod queries;
 use holdfast_mail::{Envelope, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::accept::tombstone::{self, Tombstone};
-use super::queue::counts::{self, Change};
-use super::queue::message_rows::in_queue;
-use crate::apply::Logged;
 use crate::customers::allowance;
+use crate::mail::accept::tombstone::{self, Tombstone};
+use crate::mail::queue::counts::{self, Change};
+use crate::mail::queue::message_rows::in_queue;
 use crate::query::envelope_of;
-use crate::{Effect, Kv, KvError, KvRead, Seq, query, row, tables};
+use crate::{Effect, Kv, KvError, KvRead, Seq, Tx, query, row, tables};
 
 /// Closes the message if it is no longer open, and deletes it if no finished recipient keeps its content. Returns the
 /// change of the total.
-pub(crate) fn let_go(
-    kv: &mut dyn Kv,
-    when: Logged,
-    envelope: &Envelope,
-    seq: Seq,
-    effects: &mut Vec<Effect>,
-) -> Result<Change, KvError> {
-    if in_queue(kv, envelope, seq)?.is_empty() {
-        let_go_unqueued(kv, when, envelope, seq, effects)
+pub(crate) fn close(tx: &mut Tx<'_>, envelope: &Envelope, seq: Seq) -> Result<Change, KvError> {
+    if in_queue(tx.kv, envelope, seq)?.is_empty() {
+        close_unqueued(tx, envelope, seq)
     } else {
         Ok(Change::default())
     }
 }
 
-/// Does [`let_go`] for a message that is known to be in no domain's queues.
-pub(crate) fn let_go_unqueued(
-    kv: &mut dyn Kv,
-    when: Logged,
+/// Does [`close`] for a message that is known to be in no domain's queues.
+pub(crate) fn close_unqueued(
+    tx: &mut Tx<'_>,
     envelope: &Envelope,
     seq: Seq,
-    effects: &mut Vec<Effect>,
 ) -> Result<Change, KvError> {
     let id = envelope.id;
-    if has_pending_dsn(kv, id)? {
+    if has_pending_dsn(tx.kv, id)? {
         return Ok(Change::default());
     }
     let key = tables::message(id);
-    let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+    let message: Option<proto::MessageRow> = row::get(tx.kv, &key)?;
     let was_damaged = message.as_ref().is_some_and(|it| it.damaged);
     let open = message.filter(|it| !it.finished);
     let change = match &open {
         Some(message) => {
-            allowance::apply::count_open(kv, message, false)?;
+            allowance::apply::count_open(tx.kv, message, false)?;
             -Change::one_message(envelope.body.len)
         }
         None => Change::default(),
     };
-    let finished = query::finished_message(kv, id)?;
+    let finished = query::finished_message(tx.kv, id)?;
     if finished.iter().any(|(_, mail)| mail.has_content()) {
         if let Some(mut message) = open {
             message.finished = true;
-            row::put(kv, &key, &message);
+            row::put(tx.kv, &key, &message);
         }
         return Ok(change);
     }
-    kv.delete(&key);
+    tx.kv.delete(&key);
     if !mutant("delivered-mail-leaves-no-tombstone") {
-        tombstone::put(kv, when, id, &Tombstone::Completed { seq, was_damaged });
+        tombstone::put(tx, id, &Tombstone::Completed { seq, was_damaged });
     }
-    effects.push(Effect::BodyReleased { body: id });
+    tx.effects.push(Effect::BodyReleased { body: id });
     Ok(change)
 }
 
-/// A store finds faster that rows are missing than that a range is empty.
+/// Point look-ups use RocksDB's Bloom filters, so they are faster than a scan of an empty range.
 fn has_pending_dsn(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
     for key in tables::pending_dsn_keys(id) {
         if row::exists(kv, &key)? {
@@ -82,20 +73,15 @@ fn has_pending_dsn(kv: &dyn KvRead, id: MessageId) -> Result<bool, KvError> {
     Ok(false)
 }
 
-/// Does [`let_go`] and changes the total, if the message still exists.
-pub(crate) fn release(
-    kv: &mut dyn Kv,
-    when: Logged,
-    id: MessageId,
-    effects: &mut Vec<Effect>,
-) -> Result<(), KvError> {
+/// Does [`close`] and changes the total, if the message still exists.
+pub(crate) fn release(tx: &mut Tx<'_>, id: MessageId) -> Result<(), KvError> {
     let key = tables::message(id);
-    let Some(message) = row::get::<proto::MessageRow>(kv, &key)? else {
+    let Some(message) = row::get::<proto::MessageRow>(tx.kv, &key)? else {
         return Ok(());
     };
     let seq = Seq(message.seq);
-    let change = let_go(kv, when, &envelope_of(&key, message)?, seq, effects)?;
-    counts::change(kv, tables::TOTAL, change)
+    let change = close(tx, &envelope_of(&key, message)?, seq)?;
+    counts::change(tx.kv, tables::TOTAL, change)
 }
 
 /// The message is in a queue again. Returns the change of the total.

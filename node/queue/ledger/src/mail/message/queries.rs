@@ -3,17 +3,13 @@
 use holdfast_mail::{BodyRef, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::mail::accept::fingerprints::{Slot, last_brought};
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Seq, tables, wire};
+use crate::mail::accept::fingerprints::{Bucket, last_attempt_id};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Seq, row, tables, wire};
 
 /// `None` if the cluster does not keep the content. A finished message may still have it: see [`is_open`].
 pub fn envelope(kv: &dyn KvRead, message: MessageId) -> Result<Option<Envelope>, KvError> {
-    let key = tables::message(message);
-    match row::get::<proto::MessageRow>(kv, &key)? {
-        Some(row) => envelope_of(&key, row).map(Some),
-        None => Ok(None),
-    }
+    Ok(self::message(kv, message)?.map(|(_, envelope)| envelope))
 }
 
 /// The message with its position in the queues.
@@ -51,7 +47,7 @@ pub fn damaged(
     let from = after.map_or_else(Vec::new, |id| tables::after(tables::damaged(id)));
     let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
         let row: proto::DamagedRow = row::decode(key, value)?;
-        Ok((tables::tombstone_id(key)?, Timestamp(row.since_ms)))
+        Ok((tables::id_of(key)?, Timestamp(row.since_ms)))
     };
     let rows = kv.scan(tables::DAMAGED, &from, limit)?;
     rows.iter().map(read).collect()
@@ -66,8 +62,8 @@ pub fn is_cancelled(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError
 }
 
 /// When the message was cancelled or completed, if its tombstone still exists. From then on, no Accept can queue it
-/// again. A repeated Accept is refused, or gets the answer of the first one. A tombstone is removed only when the Accept
-/// would be refused for its age.
+/// again. A repeated Accept is refused, or gets the answer of the first one. A tombstone is removed only when the
+/// Accept would be refused for its age.
 pub fn marked_at(kv: &dyn KvRead, message: MessageId) -> Result<Option<Timestamp>, KvError> {
     let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
     Ok(tombstone.map(|tombstone| Timestamp(tombstone.at_ms)))
@@ -80,10 +76,9 @@ pub fn bodies(
     limit: usize,
 ) -> Result<Vec<BodyRef>, KvError> {
     let from = after.map_or_else(Vec::new, |id| tables::after(tables::message(id)));
-    kv.scan(tables::MESSAGES, &from, limit)?
-        .iter()
-        .map(|(key, value)| Ok(envelope_of(key, row::decode(key, value)?)?.body))
-        .collect()
+    row::list(kv, tables::MESSAGES, &from, limit, |key, value| {
+        Ok(envelope_of(key, row::decode(key, value)?)?.body)
+    })
 }
 
 /// The body that one row of the state refers to. `None` for rows of other tables. For readers of a snapshot, which
@@ -106,10 +101,10 @@ pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageI
     let mut taken = Vec::new();
     for (key, value) in kv.scan(tables::FINGERPRINTS, &[], usize::MAX)? {
         let row = row::decode(&key, &value)?;
-        let Slot { key, records } = Slot::new(key, Some(row));
+        let Bucket { key, records } = Bucket::new(key, Some(row));
         for record in records.iter().filter(|it| it.node == node.0) {
             let fingerprint = wire::exactly("fingerprint", &record.fingerprint);
-            let message = wire::message_id(last_brought(record));
+            let message = wire::message_id(last_attempt_id(record));
             taken.push((
                 fingerprint.map_err(|error| unreadable(&key, error))?,
                 message.map_err(|error| unreadable(&key, error))?,
@@ -119,7 +114,7 @@ pub fn taken_by(kv: &dyn KvRead, node: NodeId) -> Result<Vec<([u8; 16], MessageI
     Ok(taken)
 }
 
-/// The last time that a sender brought a message with some fingerprint.
+/// A sender's last attempt to hand over a message with a given fingerprint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LastAttempt {
     /// The id that the message had then.
@@ -135,13 +130,13 @@ pub fn last_attempt(
     kv: &dyn KvRead,
     fingerprint: &[u8; 16],
 ) -> Result<Option<LastAttempt>, KvError> {
-    let slot = Slot::of(kv, fingerprint)?;
-    let Some(record) = slot.get(fingerprint) else {
+    let bucket = Bucket::of(kv, fingerprint)?;
+    let Some(record) = bucket.get(fingerprint) else {
         return Ok(None);
     };
-    let attempt = wire::message_id(last_brought(&record));
+    let attempt = wire::message_id(last_attempt_id(&record));
     Ok(Some(LastAttempt {
-        attempt: attempt.map_err(|error| unreadable(&slot.key, error))?,
+        attempt: attempt.map_err(|error| unreadable(&bucket.key, error))?,
         node: NodeId(record.node),
         is_unanswered: record.heard != i32::from(proto::Heard::Yes),
     }))

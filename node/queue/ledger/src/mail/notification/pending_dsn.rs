@@ -4,24 +4,22 @@
 //! notification counts only if it was written from the latest version. So each failed recipient is reported exactly
 //! once, by any node.
 //!
-//! The address of a sender who is not proven may be a stranger's. It gets [`NOTIFICATIONS_PER_HOUR`] at once. Further
-//! notifications wait until the end of the hour, and are merged. One domain has a bound for all such
-//! addresses together, because its customer chooses them and the primary's words. Notifications beyond it leave these
-//! words out, and wait once they are written (`report.rs`). None is dropped.
+//! Two limits reduce backscatter to unproven senders, and neither drops a notification. One address gets
+//! [`NOTIFICATIONS_PER_HOUR`] at once; further ones are merged at the end of the hour. A domain also has a limit for
+//! all addresses together, because its customer could send spam in the primary's replies. Notifications over that limit
+//! quote only the reply codes, and are sent slowly (`report.rs`).
 
 use std::time::Duration;
 
-use holdfast_mail::dsn::{self, Kind};
+use holdfast_mail::dsn::Kind;
 use holdfast_mail::ip::ip_scope::is_public;
-use holdfast_mail::{Envelope, MessageId, Proof, Timestamp};
+use holdfast_mail::{Envelope, MessageId, Proof, Timestamp, dsn};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::Logged;
-use crate::customers::allowance;
-use crate::customers::allowance::HOUR_MS;
+use crate::customers::allowance::{self, HOUR_MS};
 use crate::mail::exit;
 use crate::mail::queue::books::Books;
-use crate::{Effect, Kv, KvError, query, row, tables};
+use crate::{Effect, Kv, KvError, Tx, query, row, tables};
 
 pub const NOTIFICATIONS_PER_HOUR: u32 = 10;
 
@@ -45,13 +43,12 @@ pub(crate) fn recipient(
 
 /// Adds a pending notification about those of `recipients` for which the sender requested one.
 pub(crate) fn add(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &Books<'_>,
     envelope: &Envelope,
     kind: Kind,
     mut recipients: Vec<proto::DsnRecipient>,
     not_before: Timestamp,
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     recipients.retain(|new| {
         let to = envelope.recipients.get(new.recipient as usize);
@@ -61,7 +58,7 @@ pub(crate) fn add(
         return Ok(());
     }
     let key = tables::pending_dsn(envelope.id, kind);
-    let mut pending: proto::PendingDsnRow = row::get(kv, &key)?.unwrap_or_default();
+    let mut pending: proto::PendingDsnRow = row::get(tx.kv, &key)?.unwrap_or_default();
     let before = pending.recipients.len();
     // The sort is stable, so what was pending stays.
     pending.recipients.extend(recipients);
@@ -70,15 +67,15 @@ pub(crate) fn add(
     if pending.recipients.len() == before {
         return Ok(());
     }
-    pending.version = books.seq.0;
+    pending.version = tx.seq.0;
     pending.not_before_ms = pending.not_before_ms.max(not_before.0);
     if before == 0 && books.has_fates() && envelope.proof() != Proof::Proven {
         let hour = not_before.0 / HOUR_MS;
         let key = tables::notified(hour, envelope.reverse_path.as_str());
-        let mut notified: proto::NotifiedRow = row::get(kv, &key)?.unwrap_or_default();
+        let mut notified: proto::NotifiedRow = row::get(tx.kv, &key)?.unwrap_or_default();
         if notified.notifications < NOTIFICATIONS_PER_HOUR {
             notified.notifications += 1;
-            row::put(kv, &key, &notified);
+            row::put(tx.kv, &key, &notified);
         } else {
             let end = Timestamp(hour * HOUR_MS).plus(Duration::from_millis(HOUR_MS));
             (pending.merged, pending.not_before_ms) = (true, end.0);
@@ -86,7 +83,7 @@ pub(crate) fn add(
     }
     if before == 0
         && is_unproven(envelope)
-        && !allowance::apply::bounce(kv, &books.owner, books.when.at)?
+        && !allowance::apply::bounce(tx.kv, &books.owner, books.now)?
     {
         pending.beyond_bound_of = books.owner.to_string();
     }
@@ -95,19 +92,19 @@ pub(crate) fn add(
             to.reply = codes(&to.reply);
         }
     }
-    row::put(kv, &key, &pending);
-    effects.push(Effect::ReportDue);
+    row::put(tx.kv, &key, &pending);
+    tx.effects.push(Effect::ReportDue);
     Ok(())
 }
 
-/// A customer can turn the check of senders off, which proves none of them.
+/// If the domain has sender checks turned off, unauthenticated senders from the internet count as unproven.
 fn is_unproven(envelope: &Envelope) -> bool {
     let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
     let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
     envelope.proof() != Proof::Proven || is_stranger && !is_checked
 }
 
-/// `550 5.1.1` of `550 5.1.1 No such user`.
+/// Returns `550 5.1.1` for `550 5.1.1 No such user`.
 fn codes(reply: &str) -> String {
     let is_code =
         |word: &&str| word.len() <= 9 && word.bytes().all(|it| it.is_ascii_digit() || it == b'.');
@@ -117,15 +114,8 @@ fn codes(reply: &str) -> String {
 /// Deletes the counters of past hours, which come first. Returns whether there may be more.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
     let this_hour = tables::notified(now.0 / HOUR_MS, "");
-    let mut gone = 0;
-    for (key, _) in kv.scan(tables::NOTIFIED, &[], SWEEP_NOTIFIED_MAX)? {
-        if key >= this_hour {
-            break;
-        }
-        kv.delete(&key);
-        gone += 1;
-    }
-    Ok(gone == SWEEP_NOTIFIED_MAX)
+    let is_old = |key: &[u8]| Ok(*key < this_hour[..]);
+    row::delete_while(kv, tables::NOTIFIED, &[], SWEEP_NOTIFIED_MAX, is_old)
 }
 
 /// Removes these recipients from pending notifications. Returns those that were pending.
@@ -152,26 +142,21 @@ pub(crate) fn withdraw(
     if pending.recipients.is_empty() {
         kv.delete(&key);
     } else {
-        // The new version makes notifications invalid that were written before. No later command has this Seq.
+        // The new version invalidates notifications that were written before. No later command has this Seq.
         pending.version = pending.version.wrapping_add(1);
         row::put(kv, &key, &pending);
     }
     Ok(withdrawn.iter().map(|pending| pending.recipient).collect())
 }
 
-/// None of the message's pending notifications will be written. The caller releases the message.
-pub(crate) fn give_up(
-    kv: &mut dyn Kv,
-    when: Logged,
-    id: MessageId,
-    effects: &mut Vec<Effect>,
-) -> Result<(), KvError> {
-    if let Some(pending) = query::pending_dsn(kv, id, Kind::Failed)? {
+/// Drops all pending notifications about the message. The caller releases the message.
+pub(crate) fn abandon(tx: &mut Tx<'_>, id: MessageId) -> Result<(), KvError> {
+    if let Some(pending) = query::pending_dsn(tx.kv, id, Kind::Failed)? {
         let unnotified: Vec<u32> = pending.recipients.iter().map(|it| it.recipient).collect();
-        exit::settle_dsn(kv, when, (id, &unnotified), false, effects)?;
+        exit::settle_dsn(tx, id, &unnotified, false)?;
     }
     for key in tables::pending_dsn_keys(id) {
-        kv.delete(&key);
+        tx.kv.delete(&key);
     }
     Ok(())
 }

@@ -5,8 +5,8 @@ use holdfast_mail::{MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::query::time;
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, Seq, tables, wire};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, Seq, row, tables, wire};
 
 /// A pending notification that no node has written yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct PendingDsn {
     /// For a delay notice: until when the message is tried. `None`: no end.
     pub until: Option<Timestamp>,
     pub recipients: Vec<DsnRecipient>,
-    /// The sender has had its share of notifications. This one is written together with the others that wait.
+    /// The sender's address has reached its hourly limit. This one is written together with the others that wait.
     pub is_merged: bool,
 }
 
@@ -54,13 +54,9 @@ pub fn pending_dsns(
     let from = after.map_or_else(Vec::new, |(about, kind)| {
         tables::after(tables::pending_dsn(about, kind))
     });
-    kv.scan(tables::PENDING_DSNS, &from, limit)?
-        .iter()
-        .map(|(key, value)| pending_dsn_from(key, value))
-        .collect()
+    row::list(kv, tables::PENDING_DSNS, &from, limit, pending_dsn_from)
 }
 
-/// The pending notification of this kind about the message.
 pub fn pending_dsn(
     kv: &dyn KvRead,
     about: MessageId,
@@ -113,18 +109,15 @@ pub fn reports(
     limit: usize,
 ) -> Result<Vec<QueuedDsn>, KvError> {
     let from = after.map_or_else(Vec::new, |seq| tables::after(tables::report(seq)));
-    kv.scan(tables::REPORTS, &from, limit)?
-        .iter()
-        .map(|(key, value)| {
-            let row: proto::ReportRow = row::decode(key, value)?;
-            Ok(QueuedDsn {
-                seq: tables::seq_of(key)?,
-                message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
-                attempts: row.attempts,
-                last_reply: row.last_reply,
-                next_at: Timestamp(row.next_at_ms),
-                give_up_at: Timestamp(row.give_up_at_ms),
-            })
+    row::list(kv, tables::REPORTS, &from, limit, |key, value| {
+        let row: proto::ReportRow = row::decode(key, value)?;
+        Ok(QueuedDsn {
+            seq: tables::seq_of(key)?,
+            message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
+            attempts: row.attempts,
+            last_reply: row.last_reply,
+            next_at: Timestamp(row.next_at_ms),
+            give_up_at: Timestamp(row.give_up_at_ms),
         })
-        .collect()
+    })
 }

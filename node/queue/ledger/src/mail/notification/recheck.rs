@@ -8,25 +8,19 @@ use holdfast_mail::{MessageId, Proof};
 use holdfast_proto::ledger as proto;
 
 use super::pending_dsn;
-use crate::apply::{Logged, refuse};
 use crate::mail::{exit, fate, message};
 use crate::query::envelope_of;
 use crate::{
-    Effect, Ended, Fate, Kv, KvError, Refusal, Reply, Silence, level, query, row, tables, wire,
+    Effect, Ended, Fate, KvError, Refusal, Reply, Silence, Tx, level, query, refuse, row, tables,
+    wire,
 };
 
-pub(crate) fn recheck(
-    kv: &mut dyn Kv,
-    when: Logged,
-    id: MessageId,
-    proof: Proof,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
+pub(crate) fn recheck(tx: &mut Tx<'_>, id: MessageId, proof: Proof) -> Result<Reply, KvError> {
     if proof == Proof::DnsFailed {
         return refuse(Refusal::Malformed);
     }
     let key = tables::message(id);
-    let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? else {
+    let Some(mut message) = row::get::<proto::MessageRow>(tx.kv, &key)? else {
         return Ok(Reply::Done);
     };
     let mut envelope = envelope_of(&key, message.clone())?;
@@ -35,9 +29,9 @@ pub(crate) fn recheck(
         _ => return Ok(Reply::Done),
     }
     message.envelope = Some(wire::envelope_to(&envelope));
-    row::put(kv, &key, &message);
+    row::put(tx.kv, &key, &message);
 
-    let pending = query::pending_dsn(kv, id, Kind::Failed)?;
+    let pending = query::pending_dsn(tx.kv, id, Kind::Failed)?;
     let pending = pending.map_or(Vec::new(), |pending| pending.recipients);
     let silenced = |to: &Ended| match to.fate {
         Fate::Bounced { cause, .. } if pending.iter().any(|it| it.recipient == to.recipient) => {
@@ -46,13 +40,13 @@ pub(crate) fn recheck(
         }
         _ => None,
     };
-    let silenced = exit::revise(kv, when, id, silenced, effects)?;
-    pending_dsn::withdraw(kv, &envelope, Kind::Failed, &silenced)?;
+    let silenced = exit::revise(tx, id, silenced)?;
+    pending_dsn::withdraw(tx.kv, &envelope, Kind::Failed, &silenced)?;
     if fate::is_forged(&envelope, level::FATES) {
-        kv.delete(&tables::pending_dsn(id, Kind::Delayed));
-        kv.delete(&tables::pending_dsn(id, Kind::Relayed));
+        tx.kv.delete(&tables::pending_dsn(id, Kind::Delayed));
+        tx.kv.delete(&tables::pending_dsn(id, Kind::Relayed));
     }
-    message::release(kv, when, id, effects)?;
-    effects.push(Effect::ReportDue);
+    message::release(tx, id)?;
+    tx.effects.push(Effect::ReportDue);
     Ok(Reply::Done)
 }

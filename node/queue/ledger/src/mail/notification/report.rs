@@ -4,9 +4,9 @@
 //! sends exactly one notification, whichever node fails. Before the entry is committed there is no notification,
 //! and the next node writes it again. After it, no other Report can succeed.
 //!
-//! A bounce can wait for days: for its turn, or for the sender's server. Its mail may be redelivered meanwhile, so
-//! each message knows its bounces, and a delivery withdraws them. The sender counts as notified only when a server has
-//! accepted the bounce.
+//! A bounce can wait for days: because of the rate limit, or for the sender's server. Its mail may be redelivered
+//! meanwhile, so each message knows its bounces, and a delivery withdraws them. The sender counts as notified only when
+//! a server has accepted the bounce.
 
 use std::time::Duration;
 
@@ -16,21 +16,19 @@ use holdfast_mail::{Domain, Envelope, MessageId, NodeId, ReversePath};
 use holdfast_proto::ledger as proto;
 
 use super::pending_dsn;
-use crate::apply::{BODY_OCTETS_MAX, Logged, refuse};
 use crate::customers::allowance;
 use crate::customers::usage::apply::Movement;
-use crate::mail::accept::tombstone::{self, Tombstone};
 use crate::mail::domain::host;
 use crate::mail::exit::How;
 use crate::mail::lease::bounce_sender;
 use crate::mail::queue::counts::{self, Change};
 use crate::mail::queue::message_rows::shortened;
-use crate::mail::{exit, message};
+use crate::mail::{accept, exit, message};
 use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
-    Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq, level, query, row,
-    tables, wire,
+    BODY_OCTETS_MAX, Effect, Kv, KvError, KvRead, Refusal, Reply, ReportFate, ReportOutcome, Seq,
+    Tx, level, query, refuse, row, tables, wire,
 };
 
 /// Messages that one notification may be about.
@@ -39,7 +37,6 @@ pub const MERGED_MAX: usize = 256;
 /// How long a notification is tried. It has the null sender, so after that it is dropped.
 pub const REPORT_KEPT: Duration = Duration::from_secs(5 * 24 * 3600);
 
-/// What a Report is about.
 pub(crate) struct About {
     pub(crate) kind: Kind,
     /// Each with the version of its pending notification.
@@ -47,44 +44,31 @@ pub(crate) struct About {
 }
 
 pub(crate) fn report(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    (node, epoch): (NodeId, u64),
+    tx: &mut Tx<'_>,
+    node: NodeId,
+    epoch: u64,
     about: &About,
     envelope: &Envelope,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    // As in Accept: a repeated Report gets the same answer.
-    let key = tables::message(envelope.id);
-    if let Some(known) = row::get::<proto::MessageRow>(kv, &key)? {
-        return Ok(Reply::Accepted {
-            seq: Seq(known.seq),
-        });
+    if let Some(reply) = accept::reply_for_used_id(tx, envelope.id)? {
+        return Ok(reply);
     }
-    match tombstone::get(kv, envelope.id)? {
-        Some(Tombstone::Completed { seq, .. }) => return Ok(Reply::Accepted { seq }),
-        Some(Tombstone::Cancelled { .. }) => return refuse(Refusal::Cancelled),
-        None => {}
-    }
-    if tombstone::is_stale(envelope.id, when.at) {
-        return refuse(Refusal::Stale);
-    }
-    if !bounce_sender::is_held_by(kv, node, epoch)? {
+    if !bounce_sender::is_held_by(tx.kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
     if about.messages.len() > MERGED_MAX {
         return refuse(Refusal::Malformed);
     }
-    let has_fates = about.kind == Kind::Failed && query::level(kv)? >= level::FATES;
-    let (mut senders, mut bounced) = (Vec::new(), Vec::new());
+    let has_fates = about.kind == Kind::Failed && query::level(tx.kv)? >= level::FATES;
+    let mut senders = Vec::new();
+    let mut bounced = Vec::new();
     for (id, version) in &about.messages {
-        let pending = query::pending_dsn(kv, *id, about.kind)?;
-        let pending = pending.filter(|it| it.version == *version && it.not_before <= when.at);
-        let (Some(original), Some(pending)) = (query::envelope(kv, *id)?, pending) else {
+        let pending = query::pending_dsn(tx.kv, *id, about.kind)?;
+        let pending = pending.filter(|it| it.version == *version && it.not_before <= tx.now);
+        let (Some(original), Some(pending)) = (query::envelope(tx.kv, *id)?, pending) else {
             return refuse(Refusal::DsnChanged);
         };
-        if query::is_from_former_owner(kv, &original)? {
+        if query::is_from_former_owner(tx.kv, &original)? {
             return refuse(Refusal::DsnChanged);
         }
         senders.push(original.reverse_path);
@@ -105,11 +89,12 @@ pub(crate) fn report(
         return refuse(Refusal::Malformed);
     };
 
-    let is_for_customer = host::accepting_domain(kv, domain)?.is_some();
-    let waits_for = beyond_bound(kv, about)?.filter(|_| !is_for_customer);
-    let is_followed_in_queue = is_for_customer && query::level(kv)? >= level::ARRIVED_BOUNCES;
+    let is_for_customer = host::accepting_domain(tx.kv, domain)?.is_some();
+    let waits_for = beyond_bound(tx.kv, about)?.filter(|_| !is_for_customer);
+    let is_followed_in_queue = is_for_customer && query::level(tx.kv)? >= level::ARRIVED_BOUNCES;
+    let key = tables::message(envelope.id);
     let message = proto::MessageRow {
-        seq: seq.0,
+        seq: tx.seq.0,
         envelope: Some(wire::envelope_to(envelope)),
         bounced_by: waits_for
             .as_ref()
@@ -121,10 +106,10 @@ pub(crate) fn report(
         },
         ..proto::MessageRow::default()
     };
-    row::put(kv, &key, &message);
-    allowance::apply::count_open(kv, &message, true)?;
+    row::put(tx.kv, &key, &message);
+    allowance::apply::count_open(tx.kv, &message, true)?;
     let arrived = Change::one_message(envelope.body.len);
-    counts::change(kv, tables::TOTAL, arrived)?;
+    counts::change(tx.kv, tables::TOTAL, arrived)?;
     if is_for_customer {
         // The sender is a customer, so the customer's own primary gets the notification, like all the customer's
         // mail. No quota applies, because the notification cannot be returned.
@@ -133,23 +118,23 @@ pub(crate) fn report(
             recipients: vec![0],
             ..proto::QueueRow::default()
         };
-        row::put(kv, &tables::queued(domain, seq), &queued);
+        row::put(tx.kv, &tables::queued(domain, tx.seq), &queued);
         let came = [(Movement::Accepted, envelope.body.len)];
-        let change = arrived.and_pending(1).and_queue_at(seq);
-        counts::change_domain(kv, when, domain, change, &came)?;
-        effects.push(Effect::MailQueued {
+        let change = arrived.and_pending(1).and_queue_at(tx.seq);
+        counts::change_domain(tx, domain, change, &came)?;
+        tx.effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
         if !is_followed_in_queue {
-            settle_all(kv, when, &key, &to_rows(&bounced), true, effects)?;
+            settle_all(tx, &key, &to_rows(&bounced), true)?;
         }
     } else {
         for (id, _) in &bounced {
-            link(kv, *id, seq)?;
+            link(tx.kv, *id, tx.seq)?;
         }
         let turn = match &waits_for {
-            Some(domain) => allowance::apply::turn_of_bounce(kv, domain, when.at)?,
-            None => when.at,
+            Some(domain) => allowance::apply::reserve_bounce_time(tx.kv, domain, tx.now)?,
+            None => tx.now,
         };
         let report = proto::ReportRow {
             message: envelope.id.to_bytes().to_vec().into(),
@@ -159,14 +144,14 @@ pub(crate) fn report(
             give_up_at_ms: turn.plus(REPORT_KEPT).0,
             about: to_rows(&bounced),
         };
-        row::put(kv, &tables::report(seq), &report);
-        effects.push(Effect::ReportDue);
+        row::put(tx.kv, &tables::report(tx.seq), &report);
+        tx.effects.push(Effect::ReportDue);
     }
     for (id, _) in &about.messages {
-        kv.delete(&tables::pending_dsn(*id, about.kind));
-        message::release(kv, when, *id, effects)?;
+        tx.kv.delete(&tables::pending_dsn(*id, about.kind));
+        message::release(tx, *id)?;
     }
-    Ok(Reply::Accepted { seq })
+    Ok(Reply::Accepted { seq: tx.seq })
 }
 
 fn to_rows(bounced: &[(MessageId, Vec<u32>)]) -> Vec<proto::report_row::About> {
@@ -177,65 +162,56 @@ fn to_rows(bounced: &[(MessageId, Vec<u32>)]) -> Vec<proto::report_row::About> {
     bounced.iter().map(to_row).collect()
 }
 
-/// A bounce has arrived, or never will. `key` is that of the row that says what it is about.
+/// Records that a bounce was delivered, or never will be. `key` names the row of `bounced` in errors.
 pub(crate) fn settle_all(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     key: &[u8],
     bounced: &[proto::report_row::About],
     has_arrived: bool,
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     for about in bounced {
         let id = wire::message_id(&about.message).map_err(|e| unreadable(key, e))?;
-        exit::settle_dsn(kv, when, (id, &about.recipients), has_arrived, effects)?;
+        exit::settle_dsn(tx, id, &about.recipients, has_arrived)?;
     }
     Ok(())
 }
 
-/// A message has ended in a domain's queue. If it is a bounce to a customer, that says whether it has arrived.
+/// Called when a message with one recipient ends. If it is a bounce to a customer, records whether it was delivered.
 pub(crate) fn has_left_queue(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     envelope: &Envelope,
     how: &How,
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     if envelope.reverse_path != ReversePath::Null {
         return Ok(());
     }
     let key = tables::message(envelope.id);
-    let mut message: proto::MessageRow = row::get(kv, &key)?.unwrap_or_default();
+    let mut message: proto::MessageRow = row::get(tx.kv, &key)?.unwrap_or_default();
     let bounced = std::mem::take(&mut message.about);
     if bounced.is_empty() {
         return Ok(());
     }
-    row::put(kv, &key, &message);
+    row::put(tx.kv, &key, &message);
     match how {
-        How::Delivered => settle_all(kv, when, &key, &bounced, true, effects),
+        How::Delivered => settle_all(tx, &key, &bounced, true),
         // The effects would write the erased address into the history again.
-        How::Erased => settle_all(kv, when, &key, &bounced, false, &mut Vec::new()),
+        How::Erased => tx.without_effects(|tx| settle_all(tx, &key, &bounced, false)),
         How::Failed { .. } | How::Discarded { .. } | How::Deleted { .. } => {
-            settle_all(kv, when, &key, &bounced, false, effects)
+            settle_all(tx, &key, &bounced, false)
         }
     }
 }
 
-pub(crate) fn withhold(
-    kv: &mut dyn Kv,
-    when: Logged,
-    messages: &[MessageId],
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
+pub(crate) fn withhold(tx: &mut Tx<'_>, messages: &[MessageId]) -> Result<Reply, KvError> {
     if messages.len() > MERGED_MAX {
         return refuse(Refusal::Malformed);
     }
     for id in messages {
-        if let Some(original) = query::envelope(kv, *id)?
-            && query::is_from_former_owner(kv, &original)?
+        if let Some(original) = query::envelope(tx.kv, *id)?
+            && query::is_from_former_owner(tx.kv, &original)?
         {
-            pending_dsn::give_up(kv, when, *id, effects)?;
-            message::release(kv, when, *id, effects)?;
+            pending_dsn::abandon(tx, *id)?;
+            message::release(tx, *id)?;
         }
     }
     Ok(Reply::Done)
@@ -258,17 +234,16 @@ fn link(kv: &mut dyn Kv, message: MessageId, bounce: Seq) -> Result<(), KvError>
     Ok(())
 }
 
-/// These recipients have the message now. The bounce is deleted when that holds for all that it names. Until then it
-/// stays as it was written, because the sender must learn of the others.
+/// Removes delivered recipients from a queued bounce, and deletes the bounce when none is left. Until then its text
+/// stays as written, because the sender must learn of the others.
 pub(crate) fn withdraw(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     bounce: Seq,
-    (message, delivered): (MessageId, &[u32]),
-    effects: &mut Vec<Effect>,
+    message: MessageId,
+    delivered: &[u32],
 ) -> Result<(), KvError> {
     let key = tables::report(bounce);
-    let Some(mut report) = row::get::<proto::ReportRow>(kv, &key)? else {
+    let Some(mut report) = row::get::<proto::ReportRow>(tx.kv, &key)? else {
         return Ok(());
     };
     let message = message.to_wire();
@@ -277,15 +252,16 @@ pub(crate) fn withdraw(
     };
     about.recipients.retain(|it| !delivered.contains(it));
     if report.about.iter().any(|it| !it.recipients.is_empty()) {
-        row::put(kv, &key, &report);
+        row::put(tx.kv, &key, &report);
         return Ok(());
     }
-    kv.delete(&key);
+    tx.kv.delete(&key);
     let id = wire::message_id(&report.message).map_err(|e| unreadable(&key, e))?;
-    message::release(kv, when, id, effects)
+    message::release(tx, id)
 }
 
-/// The domain for whose turn the notification waits. One that is also about other domains' mail does not wait.
+/// The domain whose rate limit delays the notification. A notification that is also about other domains' mail is not
+/// delayed.
 fn beyond_bound(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvError> {
     let mut domains = Vec::new();
     for (id, _) in &about.messages {
@@ -301,32 +277,31 @@ fn beyond_bound(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvErro
 }
 
 pub(crate) fn settle(
-    kv: &mut dyn Kv,
-    when: Logged,
-    (node, epoch): (NodeId, u64),
+    tx: &mut Tx<'_>,
+    node: NodeId,
+    epoch: u64,
     outcomes: &[ReportOutcome],
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if !bounce_sender::is_held_by(kv, node, epoch)? {
+    if !bounce_sender::is_held_by(tx.kv, node, epoch)? {
         return refuse(Refusal::Fenced);
     }
     for outcome in outcomes {
         let key = tables::report(outcome.seq);
-        let Some(mut report) = row::get::<proto::ReportRow>(kv, &key)? else {
+        let Some(mut report) = row::get::<proto::ReportRow>(tx.kv, &key)? else {
             continue;
         };
         if outcome.fate == ReportFate::Deferred {
             report.attempts = report.attempts.saturating_add(1);
             report.last_reply = shortened(&outcome.reply);
-            report.next_at_ms = when.at.plus(retry::external_delay(report.attempts)).0;
-            row::put(kv, &key, &report);
+            report.next_at_ms = tx.now.plus(retry::external_delay(report.attempts)).0;
+            row::put(tx.kv, &key, &report);
             continue;
         }
-        kv.delete(&key);
+        tx.kv.delete(&key);
         let has_arrived = outcome.fate == ReportFate::Delivered;
-        settle_all(kv, when, &key, &report.about, has_arrived, effects)?;
+        settle_all(tx, &key, &report.about, has_arrived)?;
         let id = wire::message_id(&report.message).map_err(|e| unreadable(&key, e))?;
-        message::release(kv, when, id, effects)?;
+        message::release(tx, id)?;
     }
     Ok(Reply::Done)
 }

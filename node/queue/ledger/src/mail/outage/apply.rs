@@ -3,11 +3,12 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::Logged;
 use crate::customers::inbox;
 use crate::customers::notice::{EventKind, announce};
 use crate::customers::usage::apply::Movement;
-use crate::{Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, query, row, tables};
+use crate::{
+    Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, query, row, tables,
+};
 
 /// Octets of a reason. One row has all outages of a domain.
 const WHY_OCTETS_MAX: usize = 200;
@@ -17,18 +18,17 @@ fn is_fetched(policy: &Policy) -> bool {
     policy.atrn || policy.signed_in_only
 }
 
-/// The primary has been down since `since`.
+/// Records that the primary is down. A failure soon after the last outage continues that outage.
 pub(crate) fn begin(
-    kv: &mut dyn Kv,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     since: Timestamp,
     why: &str,
 ) -> Result<(), KvError> {
     let key = tables::outages(domain);
-    let proto::OutagesRow { mut outages } = row::get(kv, &key)?.unwrap_or_default();
+    let proto::OutagesRow { mut outages } = row::get(tx.kv, &key)?.unwrap_or_default();
     let last = outages.last().map(Outage::from);
-    let policy = query::policy(kv, domain)?;
+    let policy = query::policy(tx.kv, domain)?;
     if last.as_ref().is_some_and(|it| it.until.is_none()) || is_fetched(&policy) {
         return Ok(());
     }
@@ -42,7 +42,7 @@ pub(crate) fn begin(
         (_, last) => {
             let is_near = |until| since.since(until) < policy.notify_after * REPEAT_FACTOR;
             outages.push(proto::Outage {
-                id: seq.0,
+                id: tx.seq.0,
                 since_ms: since.0,
                 why: why[..why.floor_char_boundary(WHY_OCTETS_MAX)].to_owned(),
                 notify_after_ms: policy.notify_after.as_millis() as u64,
@@ -53,48 +53,43 @@ pub(crate) fn begin(
             outages.drain(..outages.len().saturating_sub(OUTAGES_KEPT));
         }
     }
-    row::put(kv, &key, &proto::OutagesRow { outages });
-    inbox::apply::follow_primary(kv, since, domain)?;
-    announce::outdate(kv, domain)
+    row::put(tx.kv, &key, &proto::OutagesRow { outages });
+    inbox::keys::follow_primary(tx.kv, since, domain)?;
+    announce::outdate(tx.kv, domain)
 }
 
-/// The primary is up.
-pub(crate) fn end(kv: &mut dyn Kv, when: Logged, seq: Seq, domain: &Domain) -> Result<(), KvError> {
+/// Ends the running outage, if there is one.
+pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     let key = tables::outages(domain);
-    let mut all: proto::OutagesRow = row::get(kv, &key)?.unwrap_or_default();
+    let mut all: proto::OutagesRow = row::get(tx.kv, &key)?.unwrap_or_default();
     let Some(outage) = all.outages.last_mut().filter(|it| it.until_ms == 0) else {
         return Ok(());
     };
-    outage.until_ms = when.at.0;
+    outage.until_ms = tx.now.0;
     outage.returns = outage.returns.saturating_add(1);
-    outage.last_seq = seq.0;
-    outage.waiting = query::counts(kv, domain)?.messages;
-    row::put(kv, &key, &all);
-    inbox::apply::follow_primary(kv, when.at, domain)?;
-    announce::outdate(kv, domain)
+    outage.last_seq = tx.seq.0;
+    outage.waiting = query::counts(tx.kv, domain)?.messages;
+    row::put(tx.kv, &key, &all);
+    inbox::keys::follow_primary(tx.kv, tx.now, domain)?;
+    announce::outdate(tx.kv, domain)
 }
 
-/// A new setting of the domain holds for an outage that is not over.
-pub(crate) fn follow_policy(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    domain: &Domain,
-) -> Result<(), KvError> {
-    let policy = query::policy(kv, domain)?;
+/// Applies changed settings to an outage that is not over.
+pub(crate) fn follow_policy(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    let policy = query::policy(tx.kv, domain)?;
     if is_fetched(&policy) {
-        end(kv, when, seq, domain)?;
+        end(tx, domain)?;
     }
     let after_ms = policy.notify_after.as_millis() as u64;
     let mut is_changed = false;
-    change(kv, domain, |outage| {
-        if outage.notify_after_ms != after_ms && !Outage::from(&*outage).is_over(when.at) {
+    change(tx.kv, domain, |outage| {
+        if outage.notify_after_ms != after_ms && !Outage::from(&*outage).is_over(tx.now) {
             (outage.notify_after_ms, is_changed) = (after_ms, true);
         }
         is_changed
     })?;
     if is_changed {
-        announce::outdate(kv, domain)?;
+        announce::outdate(tx.kv, domain)?;
     }
     Ok(())
 }

@@ -2,10 +2,11 @@
 
 pub(crate) mod apply;
 pub(crate) mod observe;
+pub(crate) mod queries;
 
 use std::time::Duration;
 
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Timestamp, released};
 use holdfast_proto::ledger as proto;
 
 use crate::Seq;
@@ -15,13 +16,13 @@ use crate::query::time;
 /// Outages of one domain that are listed.
 pub const OUTAGES_KEPT: usize = 50;
 
-/// An outage that begins within so many times `notify_after` of a long one needs as long to be over. So a primary
-/// that keeps coming and going makes one outage.
+/// An outage is a repeat if it begins within this multiple of `notify_after` after a long one. It is over only when the
+/// primary has been up for that long too. So a flapping primary makes one outage.
 pub const REPEAT_FACTOR: u32 = 12;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Outage {
-    /// The position of its beginning in the log.
+    /// The position of the command that began the outage.
     pub id: Seq,
     pub since: Timestamp,
     /// When the primary came back last. `None`: it is down.
@@ -36,13 +37,13 @@ pub struct Outage {
     pub is_repeat: bool,
     /// Once the primary is back, the mail up to this position belongs to the outage.
     pub last_seq: Seq,
-    /// Its messages that are still open. Each other one counts by its fate. One that is queued again counts as a new one.
+    /// The outage's messages that are still open. The others count by their fate. A redelivered message counts again.
     pub waiting: u64,
     pub delivered: u64,
     pub bounced: u64,
-    /// Or discarded.
+    /// Dropped or discarded messages.
     pub dropped: u64,
-    /// Its last event.
+    /// The last event that was announced about this.
     pub announced: EventKind,
 }
 
@@ -53,7 +54,7 @@ impl Outage {
         whole.saturating_sub(self.up)
     }
 
-    /// Whether it is worth an event.
+    /// Whether the outage is long enough to be announced.
     #[must_use]
     pub fn is_long(&self, now: Timestamp) -> bool {
         self.downtime(now) >= self.notify_after
@@ -85,7 +86,7 @@ impl From<&proto::Outage> for Outage {
             until: time(row.until_ms),
             up: Duration::from_millis(row.up_ms),
             returns: row.returns,
-            why: row.why.trim_end_matches("; mail is kept").to_owned(),
+            why: released::down_reason(&row.why).cause,
             notify_after: Duration::from_millis(row.notify_after_ms),
             is_repeat: row.is_repeat,
             last_seq: Seq(row.last_seq),

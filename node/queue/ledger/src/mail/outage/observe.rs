@@ -4,12 +4,11 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::apply;
-use crate::apply::{Logged, refuse};
 use crate::level::{EVENTS, OUTAGES_COUNT};
 use crate::mail::probation::health;
 use crate::mail::queue::message_rows::shortened;
 use crate::mail::round;
-use crate::{Kv, KvError, Refusal, Reply, Seq, Undecodable, query, row, tables, wire};
+use crate::{KvError, Refusal, Reply, Tx, Undecodable, query, refuse, row, tables, wire};
 
 /// Primaries in one command, so that it does not delay the commands after it.
 pub const SEEN_MAX: usize = 256;
@@ -40,50 +39,48 @@ impl Observation {
 }
 
 pub(crate) fn observe(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     node: NodeId,
     seen: &[Observation],
 ) -> Result<Reply, KvError> {
     if seen.len() > SEEN_MAX {
         return refuse(Refusal::Malformed);
     }
-    if !row::exists(kv, &tables::member(node))? {
+    if !row::exists(tx.kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    let level = query::level(kv)?;
+    let level = query::level(tx.kv)?;
     for (at, Observation { domain, down }) in seen.iter().enumerate() {
         // The domain may have been removed in the meantime.
-        if !row::exists(kv, &tables::domain(domain))? {
+        if !row::exists(tx.kv, &tables::domain(domain))? {
             continue;
         }
         let key = tables::reach(domain);
-        let old: Option<proto::ReachRow> = row::get(kv, &key)?;
+        let old: Option<proto::ReachRow> = row::get(tx.kv, &key)?;
         let up = down.is_none();
         if up && old.as_ref().is_some_and(|old| !old.up) {
-            health::came_back(kv, when, domain)?;
+            health::came_back(tx, domain)?;
         }
         let same = old.filter(|old| old.up == up);
         let is_news = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
         if !up && level >= OUTAGES_COUNT {
-            round::apply::went_down(kv, when, domain)?;
+            round::apply::went_down(tx, domain)?;
         }
         let new = proto::ReachRow {
             up,
-            since_ms: same.map_or(when.at.0, |same| same.since_ms),
-            at_ms: when.at.0,
+            since_ms: same.map_or(tx.now.0, |same| same.since_ms),
+            at_ms: tx.now.0,
             node: node.0,
             why: shortened(down.as_deref().unwrap_or_default()),
         };
-        row::put(kv, &key, &new);
-        // A failure that is reported together with its end has no length.
+        row::put(tx.kv, &key, &new);
+        // A failure is not listed as an outage if the same command reports the recovery.
         let is_over = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
         match down {
             _ if level < EVENTS => {}
-            Some(why) if !is_over => apply::begin(kv, seq, domain, Timestamp(new.since_ms), why)?,
-            None if is_news => apply::end(kv, when, seq, domain)?,
+            Some(why) if !is_over => apply::begin(tx, domain, Timestamp(new.since_ms), why)?,
+            None if is_news => apply::end(tx, domain)?,
             _ => {}
         }
     }

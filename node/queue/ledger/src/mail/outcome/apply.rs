@@ -1,8 +1,8 @@
 //! Settle: the results of delivery attempts.
 //!
-//! The lease's epoch protects them. Results for completed recipients are ignored, so a batch that is repeated after
-//! a lost reply does no harm. The primary has got those messages, and this cannot be undone here. Refusals are judged
-//! (see [`crate::mail::probation`]).
+//! Results count only with the lease's current epoch. A proposal that is repeated after a lost reply does no harm,
+//! because its finished recipients have left the queue. `mail/probation/` and `mail/round/` decide whether a refusal
+//! counts.
 
 use std::collections::BTreeMap;
 
@@ -11,82 +11,78 @@ use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, MessageId, NodeId, mutant};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, refuse};
 use crate::customers::usage::apply::Movement;
-use crate::mail::exit::{self, How};
+use crate::mail::exit::How;
 use crate::mail::notification::{pending_dsn, report};
 use crate::mail::probation::refusals::RefusalJudge;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortened};
 use crate::mail::round::apply::{RoundJudge, Ruling};
 use crate::mail::round::{Round, Standing};
-use crate::mail::{fate, lease, message, round};
-use crate::{
-    Effect, Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Seq, Verdict, level, query,
-};
+use crate::mail::{exit, fate, lease, message, round};
+use crate::{Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Tx, Verdict, level, query, refuse};
 
 pub(crate) fn record(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    (domain, node, epoch): (&Domain, NodeId, u64),
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    node: NodeId,
+    epoch: u64,
     outcomes: &[Outcome],
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    if lease::apply::held_by(kv, domain, node, epoch)?.is_none() {
+    if lease::apply::held_by(tx.kv, domain, node, epoch)?.is_none() {
         return refuse(Refusal::Fenced);
     }
-    let mut books = Books::open(kv, when, seq, domain)?;
-    let mut judging = RefusalJudge::open(kv, &books, outcomes)?;
-    let mut rounds = RoundJudge::open(kv, &books, node, outcomes)?;
+    let mut books = Books::open(tx, domain)?;
+    let mut judging = RefusalJudge::open(tx.kv, &books, outcomes)?;
+    let mut rounds = RoundJudge::open(tx.kv, &books, node, outcomes)?;
     let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
     }
-    query::prefetch_queued(kv, domain, by_message.keys().copied())?;
+    query::prefetch_queued(tx.kv, domain, by_message.keys().copied())?;
     for (id, outcomes) in by_message {
-        if let Some(rows) = MessageRows::find(kv, domain, id)? {
-            let outcomes = (node, &outcomes[..]);
+        if let Some(rows) = MessageRows::find(tx.kv, domain, id)? {
             settle(
-                kv,
+                tx,
                 &mut books,
                 rows,
-                outcomes,
+                node,
+                &outcomes,
                 &mut judging,
                 rounds.as_mut(),
-                effects,
             )?;
         }
     }
-    books.close(kv)?;
-    judging.close(kv, domain)?;
+    books.close(tx)?;
+    judging.close(tx.kv, domain)?;
     if let Some(rounds) = rounds {
-        rounds.close(kv, domain)?;
+        rounds.close(tx.kv, domain)?;
     }
     Ok(Reply::Done)
 }
 
 /// Applies the results of one message in one domain.
 fn settle(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     mut rows: MessageRows<'_>,
-    (node, outcomes): (NodeId, &[&Outcome]),
+    node: NodeId,
+    outcomes: &[&Outcome],
     judging: &mut RefusalJudge,
     rounds: Option<&mut RoundJudge>,
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     let is_spared = outcomes.iter().all(|o| o.verdict == Verdict::Spared);
     let attempts = rows.queued.attempts.saturating_add((!is_spared).into());
     // Delivered recipients: those that end now, and those that had left the queue during the delivery.
-    let (mut settled, mut late) = (Vec::new(), Vec::new());
+    let mut settled = Vec::new();
+    let mut late = Vec::new();
     let mut is_answered = false;
-    let ruling = rule(kv, books, &mut rows, outcomes, judging, rounds)?;
+    let ruling = rule(tx.kv, books, &mut rows, outcomes, judging, rounds)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let now = proto::Answer {
             reply: shortened(&outcome.reply),
-            at_ms: books.when.at.0,
+            at_ms: books.now.0,
             spam: outcome.verdict == Verdict::RefusedAsSpam,
             awaits_round: false,
             ..answer(&rows.queued, recipient)
@@ -94,8 +90,8 @@ fn settle(
         if !rows.queued.recipients.contains(&recipient) {
             if outcome.verdict.is_delivered() {
                 late.push(recipient);
-                let suspended = [&rows.on_hold, &rows.deleted];
-                if suspended
+                let not_queued = [&rows.on_hold, &rows.deleted];
+                if not_queued
                     .iter()
                     .any(|it| it.recipients.contains(&recipient))
                 {
@@ -146,20 +142,14 @@ fn settle(
     let delivered = outcomes.iter().filter(|o| o.verdict.is_delivered());
     let delivered: Vec<u32> = delivered.map(|outcome| outcome.recipient).collect();
     for bounce in rows.bounces.iter().filter(|_| !delivered.is_empty()) {
-        report::withdraw(
-            kv,
-            books.when,
-            *bounce,
-            (rows.envelope.id, &delivered),
-            effects,
-        )?;
+        report::withdraw(tx, *bounce, rows.envelope.id, &delivered)?;
     }
-    let reprieved = delivered_after_all(kv, books, &rows, &late, effects)?;
+    let reprieved = delivered_after_all(tx, &rows, &late)?;
     settled.extend(&reprieved);
-    notify_of_relays(kv, books, &rows, outcomes, &settled, effects)?;
+    notify_of_relays(tx, books, &rows, outcomes, &settled)?;
     if !is_answered {
         if !reprieved.is_empty() {
-            books.total += message::let_go(kv, books.when, &rows.envelope, rows.seq, effects)?;
+            books.total += message::close(tx, &rows.envelope, rows.seq)?;
         }
         return Ok(());
     }
@@ -168,17 +158,17 @@ fn settle(
         schedule(books, &mut rows, node, outcomes, &ruling);
     }
     if rows.queued.delay_notified {
-        pending_dsn::withdraw(kv, &rows.envelope, Kind::Delayed, &delivered)?;
+        pending_dsn::withdraw(tx.kv, &rows.envelope, Kind::Delayed, &delivered)?;
     }
     let movement = if delivered.is_empty() {
         Movement::Returned
     } else {
         Movement::Delivered
     };
-    rows.put(kv, books, movement, effects)
+    rows.put(tx, books, movement)
 }
 
-/// Lets both judges see the attempt.
+/// Records the attempt in the acceptance history, then lets the round decide what follows.
 fn rule(
     kv: &mut dyn Kv,
     books: &mut Books<'_>,
@@ -188,7 +178,7 @@ fn rule(
     rounds: Option<&mut RoundJudge>,
 ) -> Result<Ruling, KvError> {
     let before = |outcome: &Outcome| answer(&rows.queued, outcome.recipient);
-    // The refusals of one round are one refusal.
+    // If several nodes are refused in one round, only the first refusal enters the history.
     let mut news = outcomes.to_vec();
     news.retain(|outcome| !(outcome.verdict.is_refused() && before(outcome).awaits_round));
     judging.learn(kv, books, rows, &news)?;
@@ -211,7 +201,7 @@ fn schedule(
     ruling: &Ruling,
 ) {
     let has = |verdict| outcomes.iter().any(|outcome| outcome.verdict == verdict);
-    let now = books.when.at;
+    let now = books.now;
     let has_rounds = books.level >= level::ROUNDS;
     if has(Verdict::InDoubt) {
         rows.queued.doubts = rows.queued.doubts.saturating_add(1);
@@ -232,35 +222,32 @@ fn schedule(
 /// These recipients were delivered, and may have ended otherwise meanwhile. Corrects their fates, and withdraws the
 /// notification if it is not written yet. Returns the recipients for which anything has changed.
 fn delivered_after_all(
-    kv: &mut dyn Kv,
-    books: &Books<'_>,
+    tx: &mut Tx<'_>,
     rows: &MessageRows<'_>,
     late: &[u32],
-    effects: &mut Vec<Effect>,
 ) -> Result<Vec<u32>, KvError> {
     if late.is_empty() {
         return Ok(Vec::new());
     }
-    let mut changed = pending_dsn::withdraw(kv, &rows.envelope, Kind::Failed, late)?;
+    let mut changed = pending_dsn::withdraw(tx.kv, &rows.envelope, Kind::Failed, late)?;
     let delivered = |to: &Ended| late.contains(&to.recipient).then_some(Fate::Delivered);
     let id = rows.envelope.id;
-    changed.extend(exit::revise(kv, books.when, id, delivered, effects)?);
+    changed.extend(exit::revise(tx, id, delivered)?);
     Ok(changed)
 }
 
 /// The cluster reports a delivery that the sender asked about, if the primary does not.
 fn notify_of_relays(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &Books<'_>,
     rows: &MessageRows<'_>,
     outcomes: &[&Outcome],
     settled: &[u32],
-    effects: &mut Vec<Effect>,
 ) -> Result<(), KvError> {
     if books.level < level::RELAYED || fate::is_forged(&rows.envelope, books.level) {
         return Ok(());
     }
-    let now = books.when.at;
+    let now = books.now;
     let is_news = |outcome: &&&Outcome| {
         let is_first = answer(&rows.queued, outcome.recipient).before() != proto::State::Delivered;
         outcome.verdict == Verdict::Relayed && settled.contains(&outcome.recipient) && is_first
@@ -274,6 +261,7 @@ fn notify_of_relays(
         };
         pending_dsn::recipient(&answer, proto::DsnReason::Relayed, &books.remote)
     });
-    let (envelope, relayed) = (&rows.envelope, relayed.collect());
-    pending_dsn::add(kv, books, envelope, Kind::Relayed, relayed, now, effects)
+    let envelope = &rows.envelope;
+    let relayed = relayed.collect();
+    pending_dsn::add(tx, books, envelope, Kind::Relayed, relayed, now)
 }

@@ -5,6 +5,7 @@ pub(crate) mod apply;
 use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
 
+use crate::wire::field::Field;
 use crate::{Seq, Undecodable, wire};
 
 /// The result for one recipient in one delivery attempt.
@@ -22,7 +23,7 @@ pub struct Outcome {
 pub enum Verdict {
     /// The primary accepted the message: 2xx after the final dot.
     Delivered,
-    /// The same, and the primary does not notify senders of it (RFC 3461).
+    /// Delivered to a server without DSN support, so the cluster sends a requested notice of success (RFC 3461).
     Relayed,
     /// To be tried again.
     Deferred,
@@ -30,17 +31,18 @@ pub enum Verdict {
     InDoubt,
     /// To be tried again, first by the other nodes: the answer is known to be about this node.
     Blocked,
-    /// The same, without a wait: the server throttles this node, cuts it off, or does not answer it.
+    /// Like `Blocked`, but without a wait: the server throttles this node, cuts it off, or does not answer it.
     Stalled,
-    /// The node has not asked the server in this round, because other messages have shown the result. The reply is empty
-    /// if those had got other answers than this one. From the node that was refused, it then says that a later one was accepted.
+    /// The node has skipped its attempt in this round, because other messages have shown the result. The reply is empty
+    /// if their answers differed from this message's. From the node that was refused, an empty reply means that the
+    /// server has accepted later mail.
     Spared,
     /// A refusal that no other node would escape, such as a certain "no such user".
     RefusedForAll,
     /// 5xx. The message is kept: a primary that comes back half-built must not cost mail that it would accept
     /// tomorrow.
     Refused,
-    /// The same, because of the message's content or reputation. A sender who is not proven does not hear of it.
+    /// Refused because of the message's content or reputation. A sender who is not proven does not hear of it.
     RefusedAsSpam,
 }
 
@@ -75,23 +77,13 @@ impl Verdict {
             Self::Refused | Self::RefusedAsSpam | Self::RefusedForAll
         )
     }
-
-    /// Whether it exists only from [`crate::level::ROUNDS`] on.
-    pub(crate) fn needs_rounds(self) -> bool {
-        matches!(self, Self::Stalled | Self::Spared | Self::RefusedForAll)
-    }
 }
 
 impl ReportOutcome {
     pub(crate) fn to_proto(&self) -> proto::ReportOutcome {
         proto::ReportOutcome {
             seq: self.seq.0,
-            fate: match self.fate {
-                ReportFate::Delivered => proto::ReportFate::Delivered,
-                ReportFate::Deferred => proto::ReportFate::Deferred,
-                ReportFate::Dropped => proto::ReportFate::Dropped,
-            }
-            .into(),
+            fate: self.fate.to_wire(),
             reply: self.reply.clone(),
         }
     }
@@ -99,12 +91,7 @@ impl ReportOutcome {
     pub(crate) fn from_proto(outcome: proto::ReportOutcome) -> Result<Self, Undecodable> {
         Ok(Self {
             seq: Seq(outcome.seq),
-            fate: match proto::ReportFate::try_from(outcome.fate) {
-                Ok(proto::ReportFate::Delivered) => ReportFate::Delivered,
-                Ok(proto::ReportFate::Deferred) => ReportFate::Deferred,
-                Ok(proto::ReportFate::Dropped) => ReportFate::Dropped,
-                _ => return Err(Undecodable::unknown("fate of a report")),
-            },
+            fate: Field::from_wire("fate", outcome.fate)?,
             reply: outcome.reply,
         })
     }

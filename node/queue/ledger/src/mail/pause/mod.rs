@@ -21,7 +21,7 @@ const LAST_CALL_MS: u64 = 3_600_000;
 pub struct Pause {
     pub since: Timestamp,
     pub until: Timestamp,
-    /// Its last event.
+    /// The last event that was announced about this.
     pub announced: Option<Timestamp>,
 }
 

@@ -5,26 +5,23 @@
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::apply::refuse;
-use crate::{Effect, Kv, KvError, NETWORKS_MAX, PickupAcl, Refusal, Reply, query, row, tables};
+use crate::{
+    Effect, Kv, KvError, NETWORKS_MAX, PickupAcl, Refusal, Reply, Tx, query, refuse, row, tables,
+};
 
-pub(crate) fn flush(
-    kv: &mut dyn Kv,
-    domain: &Domain,
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let counts: Option<proto::CountsRow> = row::get(kv, &tables::counts(domain))?;
+pub(crate) fn flush(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
+    let counts: Option<proto::CountsRow> = row::get(tx.kv, &tables::counts(domain))?;
     // An external domain exists only by its mail, and a host by its parent domain.
     if counts.is_none()
-        && !row::exists(kv, &tables::domain(domain))?
-        && query::parent_domain(kv, domain)?.is_none()
+        && !row::exists(tx.kv, &tables::domain(domain))?
+        && query::parent_domain(tx.kv, domain)?.is_none()
     {
         return refuse(Refusal::UnknownDomain);
     }
-    if let Some(stop) = query::may_leave(kv, domain, query::now(kv)?)?.stop() {
+    if let Some(stop) = query::may_leave(tx.kv, domain, query::now(tx.kv)?)?.stop() {
         return refuse(stop.refusal());
     }
-    effects.push(Effect::FlushRequested {
+    tx.effects.push(Effect::FlushRequested {
         domain: domain.clone(),
     });
     Ok(Reply::Flushed {

@@ -2,4 +2,5 @@
 
 pub(crate) mod acl;
 pub(crate) mod flush;
+pub(crate) mod queries;
 pub(crate) mod receive_session;

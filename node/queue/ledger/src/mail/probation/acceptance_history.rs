@@ -1,15 +1,17 @@
-//! Tells a primary that has begun to refuse everything from one that gets a run of spam and unknown names.
+//! The acceptance history distinguishes a primary that has begun to refuse everything from one that gets a run of spam
+//! and unknown names.
 //!
 //! Both refuse many messages in a row. But only the first one refuses *familiar* mail:
 //!
 //! - it does not know a mailbox that it has accepted mail for, or
 //! - it refuses the content of a sender that it has accepted mail from. A proven sender counts with its whole domain.
 //!
-//! One closed mailbox, or one sender who has begun to send spam, does not make it refuse everything.
+//! One closed mailbox, or one sender who has begun to send spam, does not count as refusing everything.
 //!
-//! Such a primary is *doubted* until it accepts mail like that which it refused: for a refused mailbox, or, after a refusal
-//! of content, from the same sender to the same mailbox. Its owner may also have closed these mailboxes. So the doubt
-//! ends too when the primary has accepted other mail for a day. An outage does not end it.
+//! A primary that refuses everything is *doubted* until it accepts mail like that which it refused: for a refused
+//! mailbox, or, after a refusal of content, from the same sender to the same mailbox. Its owner may also have closed
+//! these mailboxes. So the doubt ends too when the primary has accepted other mail for a day. An outage does not end
+//! it.
 //!
 //! Replicas must agree on all of this. So a change of a number, of the hash or of a rule needs a new feature level.
 
@@ -29,7 +31,7 @@ const NAMES_MAX: usize = 128;
 
 /// The mail that a primary usually accepts, and what it has refused since it last accepted any.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Habits(pub(crate) proto::Habits);
+pub struct AcceptanceHistory(pub(crate) proto::Habits);
 
 /// The refusal of a message for one recipient.
 #[derive(Clone, Copy, Debug)]
@@ -39,13 +41,13 @@ pub struct Refused<'a> {
     pub is_spam: bool,
 }
 
-impl Habits {
+impl AcceptanceHistory {
     /// The primary has accepted a message for this recipient.
     pub fn accepted(&mut self, from: &ReversePath, proof: Proof, to: &Address, now: Timestamp) {
         self.accepted_names(sender(from, proof), hash(to.local()), now);
     }
 
-    /// Takes over the last accepted mail that `other` knows of.
+    /// Copies the most recently accepted sender and mailbox from `other`.
     pub fn accepted_last_of(&mut self, other: &Self, at: Timestamp) {
         if let Some(mailbox) = other.0.mailboxes.last() {
             self.accepted_names(other.0.senders.last().copied(), *mailbox, at);
@@ -54,17 +56,17 @@ impl Habits {
 
     fn accepted_names(&mut self, sender: Option<u32>, mailbox: u32, now: Timestamp) {
         if self.doubted_since().is_some() {
-            let habits = &mut self.0;
-            if habits.other_mail_since_ms == 0 {
-                habits.other_mail_since_ms = now.0;
+            let history = &mut self.0;
+            if history.other_mail_since_ms == 0 {
+                history.other_mail_since_ms = now.0;
             }
             let kinds = [mailbox, content_kind(sender, mailbox)];
-            let is_mended = kinds.iter().any(|kind| habits.refused_mail.contains(kind));
-            if is_mended || now.since(Timestamp(habits.other_mail_since_ms)) >= OTHER_MAIL_FOR {
-                (habits.doubted_since_ms, habits.other_mail_since_ms) = (0, 0);
+            let is_mended = kinds.iter().any(|kind| history.refused_mail.contains(kind));
+            if is_mended || now.since(Timestamp(history.other_mail_since_ms)) >= OTHER_MAIL_FOR {
+                (history.doubted_since_ms, history.other_mail_since_ms) = (0, 0);
             }
         }
-        self.end_row();
+        self.end_streak();
         remember(&mut self.0.mailboxes, mailbox);
         if let Some(sender) = sender {
             remember(&mut self.0.senders, sender);
@@ -74,30 +76,30 @@ impl Habits {
     /// The primary has refused a message for the first time, for these recipients.
     pub fn refused(&mut self, from: &ReversePath, proof: Proof, refusals: &[Refused<'_>]) {
         let is_known_sender = self.knows_sender(from, proof);
-        let habits = &mut self.0;
-        habits.refused = habits.refused.saturating_add(1);
+        let history = &mut self.0;
+        history.refused = history.refused.saturating_add(1);
         let mut is_familiar = false;
         for refusal in refusals {
             let mailbox = hash(refusal.to.local());
             let (is_known, name, known) = if refusal.is_about_content() {
-                (is_known_sender, hash(from.as_str()), &habits.senders)
+                (is_known_sender, hash(from.as_str()), &history.senders)
             } else {
                 (
-                    habits.mailboxes.contains(&mailbox),
+                    history.mailboxes.contains(&mailbox),
                     mailbox,
-                    &habits.mailboxes,
+                    &history.mailboxes,
                 )
             };
             if !is_known {
                 continue;
             }
-            if habits.familiar == 0 && !is_familiar {
-                habits.first_name = name;
+            if history.familiar == 0 && !is_familiar {
+                history.first_name = name;
             }
-            habits.is_general |= name != habits.first_name || known.len() == 1;
+            history.is_general |= name != history.first_name || known.len() == 1;
             is_familiar = true;
         }
-        habits.familiar = habits.familiar.saturating_add(is_familiar.into());
+        history.familiar = history.familiar.saturating_add(is_familiar.into());
     }
 
     /// After [`Self::refused`]: notes which mail must be accepted to end a doubt. Without this, any mail ends it.
@@ -158,8 +160,8 @@ impl Habits {
         message.at() < Timestamp(self.0.newest_accepted_ms)
     }
 
-    /// Forgets the row of refusals, but neither what the primary usually accepts nor a doubt.
-    pub(crate) fn end_row(&mut self) {
+    /// Forgets the streak of refusals, but neither what the primary usually accepts nor a doubt.
+    pub(crate) fn end_streak(&mut self) {
         if self.doubted_since().is_none() {
             self.0.refused_mail.clear();
         }
@@ -175,8 +177,8 @@ impl Habits {
 }
 
 impl Refused<'_> {
-    /// The statuses are those for content and for policy (RFC 3463). `mail::answer` knows more, but it changes from
-    /// version to version.
+    /// Tests for the enhanced status codes of content and policy (RFC 3463). `holdfast_mail::answer` is more exact, but
+    /// changes between versions, and replicas must agree.
     fn is_about_content(&self) -> bool {
         let text = self.reply.get(4..).unwrap_or_default();
         self.is_spam || text.starts_with("5.6.") || text.starts_with("5.7.")
@@ -263,39 +265,40 @@ mod tests {
             (&usual, ["a@x.test ann", "b@x.test ann"], UNKNOWN, false),
             (&usual, ["a@x.test ann", "a@x.test bob"], POLICY, false),
         ] {
-            let mut habits = Habits::default();
+            let mut history = AcceptanceHistory::default();
             for (from, proof, to) in accepted.iter().copied().map(mail) {
-                habits.accepted(&from, proof, &to, hour(0));
+                history.accepted(&from, proof, &to, hour(0));
             }
             for (count, text) in (1..20).zip(refused.iter().cycle()) {
                 let (from, proof, to) = mail(text);
-                let (to, is_spam) = (&to, false);
-                habits.refused(&from, proof, &[Refused { to, reply, is_spam }]);
+                let to = &to;
+                let is_spam = false;
+                history.refused(&from, proof, &[Refused { to, reply, is_spam }]);
                 let expected = expected && count >= REFUSED_IN_A_ROW;
                 assert_eq!(
-                    habits.refuses_all(),
+                    history.refuses_all(),
                     expected,
                     "{count} of {refused:?}: {reply}"
                 );
             }
             let (from, proof, to) = mail(usual[0]);
-            habits.accepted(&from, proof, &to, hour(0));
-            assert!(!habits.refuses_all());
+            history.accepted(&from, proof, &to, hour(0));
+            assert!(!history.refuses_all());
         }
     }
 
     #[test]
     fn only_the_last_names_are_remembered() {
-        let mut habits = Habits::default();
+        let mut history = AcceptanceHistory::default();
         for number in 0..1_000 {
             let (from, proof, to) = mail(&format!("s{number}@x.test u{number}"));
-            habits.accepted(&from, proof, &to, hour(0));
+            history.accepted(&from, proof, &to, hour(0));
         }
         assert_eq!(
-            (habits.0.mailboxes.len(), habits.0.senders.len()),
+            (history.0.mailboxes.len(), history.0.senders.len()),
             (NAMES_MAX, NAMES_MAX)
         );
-        assert_eq!(habits.0.mailboxes.last(), Some(&hash("U999")));
+        assert_eq!(history.0.mailboxes.last(), Some(&hash("U999")));
     }
 
     fn hour(hours: u64) -> Timestamp {
@@ -316,25 +319,26 @@ mod tests {
             (UNKNOWN, &[(1, "a@x.test eve"), (24, "a@x.test eve")], true),
             (UNKNOWN, &[(1, "a@x.test eve"), (25, "a@x.test eve")], false),
         ] {
-            let mut habits = Habits::default();
+            let mut history = AcceptanceHistory::default();
             for (from, proof, to) in usual.map(mail) {
-                habits.accepted(&from, proof, &to, hour(0));
+                history.accepted(&from, proof, &to, hour(0));
             }
             let spam = (0..1_000).map(|number| mail(&format!("s@spam.test u{number}")));
             for (from, proof, to) in usual.repeat(2).into_iter().map(mail).chain(spam) {
-                let (to, is_spam) = (&to, false);
+                let to = &to;
+                let is_spam = false;
                 let refusals = [Refused { to, reply, is_spam }];
-                habits.refused(&from, proof, &refusals);
-                habits.await_mail_like(&from, proof, &refusals, hour(0));
+                history.refused(&from, proof, &refusals);
+                history.await_mail_like(&from, proof, &refusals, hour(0));
             }
             // An outage.
-            habits.end_row();
+            history.end_streak();
             for (hours, text) in accepted {
                 let (from, proof, to) = mail(text);
-                habits.accepted(&from, proof, &to, hour(*hours));
+                history.accepted(&from, proof, &to, hour(*hours));
             }
-            assert_eq!(habits.refuses_all(), is_doubted, "{reply}: {accepted:?}");
-            assert_eq!(habits.0.refused_mail.is_empty(), !is_doubted);
+            assert_eq!(history.refuses_all(), is_doubted, "{reply}: {accepted:?}");
+            assert_eq!(history.0.refused_mail.is_empty(), !is_doubted);
         }
     }
 }

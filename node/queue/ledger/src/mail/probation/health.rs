@@ -3,17 +3,16 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::Logged;
-use crate::{Habits, Health, Kv, KvError, level, query, row, tables};
+use crate::{AcceptanceHistory, Health, Kv, KvError, Tx, level, query, row, tables};
 
-pub(crate) fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, habits: Habits) {
+pub(crate) fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: AcceptanceHistory) {
     let row = proto::HealthRow {
         since_ms: health.since.0,
         last_ms: health.last.0,
         taken: health.taken,
         refused: health.refused,
         restarted_ms: health.restarted.0,
-        habits: (habits != Habits::default()).then_some(habits.0),
+        habits: (history != AcceptanceHistory::default()).then_some(history.0),
     };
     row::put(kv, &tables::health(domain), &row);
 }
@@ -24,32 +23,26 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) {
     kv.delete(&tables::rounds(domain));
 }
 
-/// The server may be another one now, or lack its users. So its earlier answers prove nothing.
-pub(crate) fn restart(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<(), KvError> {
-    if query::level(kv)? < level::HABITS {
-        kv.delete(&tables::health(domain));
+/// Restarts the probation. The server may have been replaced or have lost its users, so its earlier answers prove
+/// nothing.
+pub(crate) fn restart(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    if query::level(tx.kv)? < level::ACCEPTANCE_HISTORY {
+        tx.kv.delete(&tables::health(domain));
         return Ok(());
     }
-    kv.delete(&tables::rounds(domain));
-    let (_, mut habits) = query::health_and_history(kv, domain)?;
-    habits.end_row();
-    put(kv, domain, restarted_at(when.at), habits);
+    tx.kv.delete(&tables::rounds(domain));
+    let (_, mut history) = query::health_and_history(tx.kv, domain)?;
+    history.end_streak();
+    put(tx.kv, domain, restarted_at(tx.now), history);
     Ok(())
 }
 
 /// An outage has ended. Mail that the server has accepted before a node reported that still counts.
-pub(crate) fn came_back(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<(), KvError> {
-    if query::level(kv)? >= level::HABITS {
-        let (health, habits) = query::health_and_history(kv, domain)?;
-        put(
-            kv,
-            domain,
-            Health {
-                restarted: when.at,
-                ..health
-            },
-            habits,
-        );
+pub(crate) fn came_back(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    if query::level(tx.kv)? >= level::ACCEPTANCE_HISTORY {
+        let (mut health, history) = query::health_and_history(tx.kv, domain)?;
+        health.restarted = tx.now;
+        put(tx.kv, domain, health, history);
     }
     Ok(())
 }

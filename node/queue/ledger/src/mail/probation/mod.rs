@@ -14,26 +14,28 @@
 //! 3. has accepted mail for the domain's *probation* (10 minutes by default), or refused this recipient before, at
 //!    least that long ago, and since its last outage, pause or change.
 //!
-//! No refusal counts while the primary is doubted, because it refuses mail like that which it used to accept (`acceptance_history.rs`).
+//! No refusal counts while the primary is doubted, because it refuses mail like that which it used to accept
+//! (`acceptance_history.rs`).
 //!
-//! Otherwise the message is **kept**, and tried again automatically: first after the probation, then after twice
-//! that time, up to [`RETRY_MAX`]. So mail that a partly restored server refused is delivered once the server is
-//! complete, without an operator. Mail to an address that never existed is returned after the probation. Mail that
-//! is still refused at the end of its hold time expires like all mail.
+//! Otherwise the message is **kept**, and tried again automatically: first after the probation, then after twice that
+//! time, up to [`RETRY_MAX`]. So mail that a partly restored server refused is delivered once the server is complete,
+//! without an operator. Mail to an address that never existed is returned after the probation. Mail that is still
+//! refused at the end of its lifetime expires like all mail.
 //!
 //! With a probation of zero every refusal counts, and with an endless one none does.
 
 pub(crate) mod acceptance_history;
 pub(crate) mod health;
+pub(crate) mod queries;
 pub(crate) mod refusals;
 
 use std::time::Duration;
 
 use holdfast_mail::Timestamp;
 
-use super::domain::policy::{PROBATION_DEFAULT, Probation};
-use crate::level;
+use crate::mail::domain::policy::PROBATION_DEFAULT;
 use crate::query::Reach;
+use crate::{Probation, level};
 
 /// How long accepted mail proves that a primary works.
 pub const PROOF_KEPT: Duration = Duration::from_secs(30 * 60);
@@ -57,13 +59,13 @@ pub struct Health {
     pub refused: u64,
     /// When the probation last began again: at an outage, a pause, or a change of the server. Zero if it never has.
     pub restarted: Timestamp,
-    /// See [`crate::Habits::refuses_all`].
+    /// See [`crate::AcceptanceHistory::refuses_all`].
     pub refuses_all: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Judgement {
-    Believed,
+    Counts,
     Kept { retry_at: Option<Timestamp> },
 }
 
@@ -104,14 +106,14 @@ pub enum Doubt {
     RefusesAll,
 }
 
-/// What the primary has said no to.
+/// What the primary has refused.
 #[derive(Clone, Copy, Debug)]
 pub enum Question<'a> {
     /// A queued message.
     Delivery(Before),
-    /// A recipient that it was asked about.
+    /// A recipient, in address verification.
     Verification {
-        /// It has confirmed this recipient before.
+        /// The primary has confirmed this recipient before.
         is_known: bool,
         reach: Option<&'a Reach>,
         /// The cluster's feature level.
@@ -120,7 +122,8 @@ pub enum Question<'a> {
     /// A message whose sender waits for the answer.
     PassThrough {
         up_since: Timestamp,
-        /// By the sessions that this node has passed through. The ledger sees none of them.
+        /// Whether the primary refuses everything in the sessions that this node passes through. The ledger does not
+        /// see these.
         refuses_all: bool,
     },
 }
@@ -153,8 +156,9 @@ pub fn doubt(
         ) => {
             let back_at = match reach {
                 Some(reach) if reach.down.is_some() => now,
-                // The first check of a new domain looks like the end of an outage, so strangers do not wait for it.
-                Some(reach) if level < level::HABITS && is_known => reach.since,
+                // The first check of a new domain looks like the end of an outage, so this applies only to known
+                // recipients.
+                Some(reach) if level < level::ACCEPTANCE_HISTORY && is_known => reach.since,
                 _ if health.restarted == Timestamp::default() => return None,
                 _ => health.restarted,
             };
@@ -171,8 +175,8 @@ pub fn doubt(
                 refuses_all,
             },
         ) => {
-            // The ledger does not learn that passed mail is accepted again, so its doubt must end by itself.
-            // From level 8 on, each node carries that doubt on (`inbound/src/pass_through/acceptance_history.rs`).
+            // The ledger does not learn that passed mail is accepted again, so its doubt must end by itself. From level
+            // 8 on, each node continues that doubt in memory (`inbound/src/pass_through/acceptance_history.rs`).
             if refuses_all || health.refuses_all && now.since(health.last) <= PROOF_KEPT {
                 return Some(Doubt::RefusesAll);
             }
@@ -194,8 +198,9 @@ fn of_delivery(span: Duration, health: &Health, before: Before, now: Timestamp) 
     }
 }
 
-/// A primary that has been back for the time `back_for`. A doubted no keeps the mail for a known recipient, but makes the
-/// sender wait for any other. So that doubt ends with the clock, also if the probation has no end.
+/// Judges a refused verification, `back_for` after the primary came back. While it is doubted, mail for a known
+/// recipient is accepted, and other mail is deferred. So for unknown recipients the doubt ends after a time, even if
+/// the probation is endless.
 fn of_verification(
     probation: Probation,
     health: &Health,
@@ -214,7 +219,7 @@ fn of_verification(
 }
 
 impl Before {
-    /// Whether there is an earlier refusal. One from before the probation began again is none.
+    /// Whether there is an earlier refusal. Refusals from before the probation restarted do not count.
     pub(crate) fn is_since(self, restarted: Timestamp) -> bool {
         self.refusals > 0 && self.first >= restarted
     }
@@ -241,7 +246,7 @@ pub(crate) fn judge(
     now: Timestamp,
 ) -> Judgement {
     match doubt(probation, &health, Question::Delivery(before), now) {
-        None => Judgement::Believed,
+        None => Judgement::Counts,
         Some(_) => Judgement::Kept {
             retry_at: retry_at(probation, before, now),
         },
@@ -291,7 +296,7 @@ mod tests {
         let health = took((0..20).step_by(5), 1);
         assert_eq!(
             judge(TEN, health, Before::default(), at(15)),
-            Judgement::Believed
+            Judgement::Counts
         );
     }
 
@@ -327,7 +332,7 @@ mod tests {
         );
         assert_eq!(
             judge(TEN, health, refused_at(100), at(110)),
-            Judgement::Believed
+            Judgement::Counts
         );
         // The last accepted mail is too old.
         assert!(matches!(
@@ -347,22 +352,16 @@ mod tests {
         health.refused = 20;
         assert_eq!(
             judge(TEN, health, Before::default(), at(20)),
-            Judgement::Believed
+            Judgement::Counts
         );
     }
 
     #[test]
     fn a_refusal_from_before_the_probation_began_again_is_no_earlier_refusal() {
         let mut health = took([20], 5);
-        assert_eq!(
-            judge(TEN, health, refused_at(0), at(20)),
-            Judgement::Believed
-        );
+        assert_eq!(judge(TEN, health, refused_at(0), at(20)), Judgement::Counts);
         health.restarted = at(19);
-        assert_ne!(
-            judge(TEN, health, refused_at(0), at(20)),
-            Judgement::Believed
-        );
+        assert_ne!(judge(TEN, health, refused_at(0), at(20)), Judgement::Counts);
     }
 
     #[test]
@@ -390,7 +389,8 @@ mod tests {
             (Probation::Endless, working, 1_000, [false, true]),
         ] {
             let doubted = [false, true].map(|is_known| {
-                let (reach, level) = (None, level::NEWEST);
+                let reach = None;
+                let level = level::NEWEST;
                 let question = Question::Verification {
                     is_known,
                     reach,
@@ -440,7 +440,7 @@ mod tests {
         let none = Probation::For(Duration::ZERO);
         assert_eq!(
             judge(none, Health::default(), Before::default(), at(0)),
-            Judgement::Believed
+            Judgement::Counts
         );
         let health = took(0..20, 1);
         assert_eq!(

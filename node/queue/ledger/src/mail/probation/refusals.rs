@@ -1,6 +1,6 @@
 //! Judges the refusals of one Settle, by [`crate::mail::probation`].
 //!
-//! A long row of refusals may be spam, or a server that is broken. Whether they count or not, their mail can be
+//! A long streak of refusals may be spam, or a server that is broken. Whether they count or not, their mail can be
 //! delivered again for some days, and the customer is told.
 
 use std::time::Duration;
@@ -8,8 +8,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{Before, Health, Judgement, health, judge, retry_at};
-use crate::mail::domain::policy::Probation;
+use super::{Before, Judgement, health, judge, retry_at};
 use crate::mail::exit::How;
 use crate::mail::finished;
 use crate::mail::queue::books::Books;
@@ -18,20 +17,20 @@ use crate::mail::round::Standing;
 use crate::row::unreadable;
 use crate::wire::field::Field;
 use crate::{
-    Cause, Habits, Kv, KvError, Outcome, REFUSED_IN_A_ROW, Refused, Silence, Verdict, level, query,
-    row, tables, wire,
+    AcceptanceHistory, Cause, Health, Kv, KvError, Outcome, Probation, REFUSED_IN_A_ROW, Refused,
+    Silence, Verdict, level, query, tables, wire,
 };
 
-/// How long the content of mail in a long row of refusals is kept at least. The customer may be told only after a day,
-/// and then a weekend may come.
-const LONG_ROW_KEPT: Duration = Duration::from_secs(4 * 24 * 3600);
+/// How long the content of mail in a long streak of refusals is kept at least. The customer may be told only after a
+/// day, and then a weekend may come.
+const LONG_STREAK_KEPT: Duration = Duration::from_secs(4 * 24 * 3600);
 
 pub(crate) struct RefusalJudge {
     probation: Probation,
     health: Health,
-    habits: Habits,
-    has_habits: bool,
-    /// The entry has accepted mail, so its refusals are in no row.
+    history: AcceptanceHistory,
+    has_history: bool,
+    /// This Settle also reports a delivery, so its refusals are not part of a streak.
     has_taken: bool,
 }
 
@@ -42,26 +41,26 @@ impl RefusalJudge {
         books: &Books<'_>,
         outcomes: &[Outcome],
     ) -> Result<Self, KvError> {
-        let (mut health, mut habits) = query::health_and_history(kv, books.domain)?;
+        let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
         let is_external = query::is_external(kv, books.domain)?;
-        let has_habits = books.level >= level::HABITS && !is_external;
+        let has_history = books.level >= level::ACCEPTANCE_HISTORY && !is_external;
         // The end of a pause changes the domain's own row, but not those of its hosts.
         let resumed_at = books.policy.resumed_at;
         if books.domain != &books.owner && health.since.max(health.restarted) < resumed_at {
-            health = health::restarted_at(if has_habits {
+            health = health::restarted_at(if has_history {
                 resumed_at
             } else {
                 Timestamp::default()
             });
-            habits.end_row();
+            history.end_streak();
         }
         let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
         let taken = taken.count() as u64;
         if taken > 0 {
-            health.took(books.when.at, taken);
-            habits.end_row();
+            health.took(books.now, taken);
+            history.end_streak();
         }
-        health.refuses_all = habits.refuses_all();
+        health.refuses_all = history.refuses_all();
         // Refusals by an external server are final, because the problem is not a restored server, and the sender
         // should be told.
         let probation = if is_external {
@@ -72,8 +71,8 @@ impl RefusalJudge {
         Ok(Self {
             probation,
             health,
-            habits,
-            has_habits,
+            history,
+            has_history,
             has_taken: taken > 0,
         })
     }
@@ -86,12 +85,15 @@ impl RefusalJudge {
         rows: &MessageRows<'_>,
         outcomes: &[&Outcome],
     ) -> Result<(), KvError> {
-        if !self.has_habits {
+        if !self.has_history {
             return Ok(());
         }
-        let (envelope, mut refusals) = (&rows.envelope, Vec::new());
-        let (from, proof) = (&envelope.reverse_path, envelope.proof());
-        let (now, has_lasting_doubt) = (books.when.at, books.level >= level::LASTING_DOUBT);
+        let envelope = &rows.envelope;
+        let mut refusals = Vec::new();
+        let from = &envelope.reverse_path;
+        let proof = envelope.proof();
+        let now = books.now;
+        let has_lasting_doubt = books.level >= level::LASTING_DOUBT;
         for outcome in outcomes {
             let to = envelope.recipients.get(outcome.recipient as usize);
             let Some(to) = to.filter(|_| rows.queued.recipients.contains(&outcome.recipient))
@@ -99,10 +101,10 @@ impl RefusalJudge {
                 continue;
             };
             if outcome.verdict.is_delivered() {
-                self.habits.accepted(from, proof, &to.address, now);
-                self.health.refuses_all = self.habits.refuses_all();
+                self.history.accepted(from, proof, &to.address, now);
+                self.health.refuses_all = self.history.refuses_all();
                 if has_lasting_doubt {
-                    let newest = &mut self.habits.0.newest_accepted_ms;
+                    let newest = &mut self.history.0.newest_accepted_ms;
                     *newest = envelope.id.at().min(now).0.max(*newest);
                 }
             } else if outcome.verdict.is_refused()
@@ -118,27 +120,27 @@ impl RefusalJudge {
         if self.has_taken || refusals.is_empty() {
             return Ok(());
         }
-        self.habits.refused(from, proof, &refusals);
+        self.history.refused(from, proof, &refusals);
         if has_lasting_doubt {
-            self.habits.await_mail_like(from, proof, &refusals, now);
+            self.history.await_mail_like(from, proof, &refusals, now);
         }
-        self.health.refuses_all = self.habits.refuses_all();
-        if !self.is_long_row() {
-            self.habits.0.first_refused.push(envelope.id.to_wire());
+        self.health.refuses_all = self.history.refuses_all();
+        if !self.is_long_streak() {
+            self.history.0.first_refused.push(envelope.id.to_wire());
             return Ok(());
         }
         books.undelivered.refused += 1;
-        for id in std::mem::take(&mut self.habits.0.first_refused) {
+        for id in std::mem::take(&mut self.history.0.first_refused) {
             let id = wire::message_id(&id);
             let id = id.map_err(|error| unreadable(&tables::health(books.domain), error))?;
-            finished::apply::keep_until(kv, &books.owner, id, books.when.at.plus(LONG_ROW_KEPT))?;
+            finished::apply::keep_until(kv, &books.owner, id, books.now.plus(LONG_STREAK_KEPT))?;
             books.undelivered.refused += 1;
         }
         Ok(())
     }
 
-    fn is_long_row(&self) -> bool {
-        self.habits.0.refused >= REFUSED_IN_A_ROW
+    fn is_long_streak(&self) -> bool {
+        self.history.0.refused >= REFUSED_IN_A_ROW
     }
 
     /// Whether the probation lets this refusal count, if it is the next one.
@@ -147,7 +149,7 @@ impl RefusalJudge {
             refused: self.health.refused.saturating_add(1),
             ..self.health
         };
-        judge(self.probation, health, before(answer), books.when.at) == Judgement::Believed
+        judge(self.probation, health, before(answer), books.now) == Judgement::Counts
     }
 
     /// Ends a refused recipient, or keeps it for another attempt.
@@ -158,21 +160,21 @@ impl RefusalJudge {
         mut now: proto::Answer,
         standing: Standing,
     ) {
-        let at = books.when.at;
+        let at = books.now;
         let before = before(&now);
         self.health.refused = self.health.refused.saturating_add(1);
         let cause = Cause::Refused;
         let silence = Silence::of(&rows.envelope, now.recipient, cause, false, books.level);
         let retry_at = match judge(self.probation, self.health, before, at) {
             Judgement::Kept { retry_at } => retry_at,
-            Judgement::Believed if matches!(standing, Standing::AwaitsRound) => {
+            Judgement::Counts if matches!(standing, Standing::AwaitsRound) => {
                 retry_at(self.probation, before, at)
             }
             // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
-            Judgement::Believed if !books.has_fates() && silence == Some(Silence::Forged) => None,
-            Judgement::Believed => {
-                if self.is_long_row() {
-                    books.policy.keep_finished = books.policy.keep_finished.max(LONG_ROW_KEPT);
+            Judgement::Counts if !books.has_fates() && silence == Some(Silence::Forged) => None,
+            Judgement::Counts => {
+                if self.is_long_streak() {
+                    books.policy.keep_finished = books.policy.keep_finished.max(LONG_STREAK_KEPT);
                 }
                 let how = How::Failed {
                     cause,
@@ -191,14 +193,13 @@ impl RefusalJudge {
 
     pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
         // For a domain without a record, the data is deleted with its last message.
-        if !row::exists(kv, &tables::counts(domain))? && !row::exists(kv, &tables::domain(domain))?
-        {
+        if !query::has_record_or_mail(kv, domain)? {
             kv.delete(&tables::health(domain));
             return Ok(());
         }
-        let (health, habits) = query::health_and_history(kv, domain)?;
-        if self.health != health || self.habits != habits {
-            health::put(kv, domain, self.health, self.habits);
+        let (health, history) = query::health_and_history(kv, domain)?;
+        if self.health != health || self.history != history {
+            health::put(kv, domain, self.health, self.history);
         }
         Ok(())
     }

@@ -5,12 +5,12 @@ use std::ops::{AddAssign, Neg};
 use holdfast_mail::Domain;
 use holdfast_proto::ledger::CountsRow;
 
-use crate::apply::Logged;
 use crate::customers::usage;
 use crate::customers::usage::apply::Movement;
 use crate::mail::domain::host;
-use crate::row::{self, unreadable};
-use crate::{Kv, KvError, KvRead, Seq, level, query, tables};
+use crate::mail::probation::health;
+use crate::row::unreadable;
+use crate::{Kv, KvError, KvRead, Seq, Tx, level, query, row, tables};
 
 /// A change to counts. Negative for removed mail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -61,7 +61,7 @@ impl Change {
         }
     }
 
-    /// With what so many recipients take of the quota.
+    /// Adds the bytes of a large envelope that these recipients take of the quota.
     pub(crate) fn and_envelopes(self, recipient_bytes: u64, recipients: usize) -> Self {
         let bytes = recipient_bytes.saturating_mul(recipients as u64);
         Self {
@@ -70,7 +70,7 @@ impl Change {
         }
     }
 
-    /// If the domain has sent this mail to itself, it takes nothing of the quota. This comes after the envelopes.
+    /// If the domain has sent this mail to itself, it takes nothing of the quota. Call this after `and_envelopes`.
     pub(crate) fn and_own(self, is_own: bool) -> Self {
         if !is_own {
             return self;
@@ -80,11 +80,6 @@ impl Change {
             own_bytes: self.bytes.saturating_add(self.envelope_bytes),
             ..self
         }
-    }
-
-    /// The change for the parent domain. Its row counts hosts instead of pending messages.
-    fn of_hosts(self, hosts: i64) -> Self {
-        self.and_pending(hosts)
     }
 }
 
@@ -122,14 +117,15 @@ pub(crate) fn change(kv: &mut dyn Kv, key: &[u8], change: Change) -> Result<(), 
     if change == Change::default() {
         return Ok(());
     }
-    changed(kv, key, change)
+    let old: CountsRow = row::get(kv, key)?.unwrap_or_default();
+    put(kv, key, &sum(key, &old, change)?);
+    Ok(())
 }
 
 /// Changes a domain's counts and its usage. `messages` are those that were added or removed. The rows of the
 /// queue must be written before.
 pub(crate) fn change_domain(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     change: Change,
     messages: &[(Movement, u64)],
@@ -138,37 +134,37 @@ pub(crate) fn change_domain(
         return Ok(());
     }
     let key = tables::counts(domain);
-    let old: Option<CountsRow> = row::get(kv, &key)?;
+    let old: Option<CountsRow> = row::get(tx.kv, &key)?;
     let parent = match &old {
         Some(old) => host::parent_of(&key, old)?,
-        None => host::parent_domain(kv, domain)?,
+        None => host::parent_domain(tx.kv, domain)?,
     };
     let was = old.is_some();
     let old = old.unwrap_or_default();
     let new = CountsRow {
         parent_name: parent.as_ref().map_or(String::new(), Domain::to_string),
-        first_queued: first_queued(kv, domain, &old, change)?,
+        first_queued: first_queued(tx.kv, domain, &old, change)?,
         ..sum(&key, &old, change)?
     };
-    let is = put(kv, &key, &new);
-    if !is && !row::exists(kv, &tables::domain(domain))? && query::level(kv)? >= level::LEFTOVERS_GO
+    let is = put(tx.kv, &key, &new);
+    if !is
+        && !row::exists(tx.kv, &tables::domain(domain))?
+        && query::level(tx.kv)? >= level::LEFTOVERS_GO
     {
-        crate::mail::probation::health::forget(kv, domain);
+        health::forget(tx.kv, domain);
     }
     let before = old.bytes;
     let (payer, stored) = match &parent {
         Some(parent) => {
-            let before = query::charged(kv, parent)?.bytes;
+            let before = query::charged(tx.kv, parent)?.bytes;
             let hosts = i64::from(is) - i64::from(was);
-            self::change(
-                kv,
-                &tables::subdomain_counts(parent),
-                change.of_hosts(hosts),
-            )?;
-            (parent, (before, query::charged(kv, parent)?.bytes))
+            // The parent's row counts hosts instead of pending messages.
+            let of_parent = change.and_pending(hosts);
+            self::change(tx.kv, &tables::subdomain_counts(parent), of_parent)?;
+            (parent, (before, query::charged(tx.kv, parent)?.bytes))
         }
         None => {
-            let (hosts, _) = host::subdomain_counts(kv, domain)?;
+            let (hosts, _) = host::subdomain_counts(tx.kv, domain)?;
             let all = |own: u64| own.saturating_add(hosts.bytes);
             (domain, (all(before), all(new.bytes)))
         }
@@ -176,10 +172,10 @@ pub(crate) fn change_domain(
     if messages.is_empty() {
         return Ok(());
     }
-    usage::apply::count(kv, when, payer, stored, messages)
+    usage::apply::count(tx, payer, stored, messages)
 }
 
-/// The position of the first queued row after the change. A store steps over every deleted row, so readers of a
+/// The position of the first queued row after the change. A RocksDB scan steps over every deleted row, so readers of a
 /// queue begin here. 0: there is none, or it is not known.
 fn first_queued(
     kv: &dyn KvRead,
@@ -214,28 +210,21 @@ fn first_queued(
 }
 
 /// Moves a host's counts from the parent domain to the host, because the host has its own record from now on.
-pub(crate) fn leave_parent(kv: &mut dyn Kv, when: Logged, host: &Domain) -> Result<(), KvError> {
+pub(crate) fn leave_parent(tx: &mut Tx<'_>, host: &Domain) -> Result<(), KvError> {
     let key = tables::counts(host);
-    let Some(row) = row::get::<CountsRow>(kv, &key)? else {
+    let Some(row) = row::get::<CountsRow>(tx.kv, &key)? else {
         return Ok(());
     };
     let Some(parent) = host::parent_of(&key, &row)? else {
         return Ok(());
     };
-    let before = query::charged(kv, &parent)?.bytes;
+    let before = query::charged(tx.kv, &parent)?.bytes;
     let gone = -Change::all_of(&row).and_pending(1);
-    change(kv, &tables::subdomain_counts(&parent), gone)?;
-    let after = query::charged(kv, &parent)?.bytes;
-    usage::apply::count(kv, when, &parent, (before, after), &[])?;
+    change(tx.kv, &tables::subdomain_counts(&parent), gone)?;
+    let after = query::charged(tx.kv, &parent)?.bytes;
+    usage::apply::count(tx, &parent, (before, after), &[])?;
     let parent_name = String::new();
-    row::put(kv, &key, &CountsRow { parent_name, ..row });
-    Ok(())
-}
-
-fn changed(kv: &mut dyn Kv, key: &[u8], change: Change) -> Result<(), KvError> {
-    let old: CountsRow = row::get(kv, key)?.unwrap_or_default();
-    let new = sum(key, &old, change)?;
-    put(kv, key, &new);
+    row::put(tx.kv, &key, &CountsRow { parent_name, ..row });
     Ok(())
 }
 
@@ -250,7 +239,8 @@ fn sum(key: &[u8], old: &CountsRow, change: Change) -> Result<CountsRow, KvError
         bytes: sum(old.bytes, change.bytes)?,
         pending: sum(old.pending, change.pending)?,
         envelope_bytes: sum(old.envelope_bytes, change.envelope_bytes)?,
-        // After a merge of two names, a message may leave as the domain's own that did not come so.
+        // After a merge of two names, a message may be subtracted as the domain's own although it was never added as
+        // such.
         own_messages: old.own_messages.saturating_add_signed(change.own_messages),
         own_bytes: old.own_bytes.saturating_add_signed(change.own_bytes),
         ..CountsRow::default()

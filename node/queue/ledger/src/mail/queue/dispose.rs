@@ -7,14 +7,15 @@ use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::message_rows::{MessageRows, join};
-use crate::apply::{Logged, refuse};
 use crate::customers::allowance::Allowance;
 use crate::customers::audit;
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::How;
 use crate::mail::finished::redeliver;
 use crate::row::unreadable;
-use crate::{Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, row, tables, wire};
+use crate::{
+    Act, Cause, Effect, Kv, KvError, Refusal, Reply, State, Tx, query, refuse, row, tables, wire,
+};
 
 /// Messages that one Dispose may change, so that it does not delay the commands after it.
 pub const DISPOSE_MAX: usize = 256;
@@ -22,7 +23,7 @@ pub const DISPOSE_MAX: usize = 256;
 /// How long a deleted message can be restored.
 pub const UNDELETE_TIME: Duration = Duration::from_secs(24 * 3600);
 
-/// A manual change to mail.
+/// A change to mail that an operator or a customer asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Disposal {
     /// Try refused mail again, as if it had just arrived.
@@ -37,7 +38,7 @@ pub enum Disposal {
     Release,
     /// Keep the mail back from delivery, and drop it after [`UNDELETE_TIME`]. The sender is not notified.
     Delete,
-    /// Take Delete back.
+    /// Undo Delete.
     Undelete,
     /// Queue finished mail again.
     Redeliver,
@@ -48,8 +49,9 @@ pub enum Disposal {
 }
 
 impl Disposal {
-    /// The word in the audit.
-    pub(crate) fn word(self) -> &'static str {
+    /// The released keyword, in the audit and in traces.
+    #[must_use]
+    pub fn word(self) -> &'static str {
         match self {
             Self::Requeue => "requeue",
             Self::Discard => "discard",
@@ -64,7 +66,7 @@ impl Disposal {
         }
     }
 
-    /// The states of the recipients that it can change.
+    /// The states of the recipients that this action can change.
     #[must_use]
     pub fn states(self) -> &'static [State] {
         match self {
@@ -95,7 +97,7 @@ pub(crate) struct Request<'a> {
 }
 
 impl Request<'_> {
-    /// The states of the recipients that it changes.
+    /// The states of the recipients that this request changes.
     fn scope(&self) -> Vec<State> {
         let asked = match (self.states, self.how) {
             ([], Disposal::Discard | Disposal::Bounce) if !self.queued => &[State::Refused][..],
@@ -110,18 +112,12 @@ impl Request<'_> {
 }
 
 pub(crate) fn dispose(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     request: &Request<'_>,
-    effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
     let is_for_finished = request.how.is_for_finished_mail();
-    let is_known = row::exists(kv, &tables::domain(domain))?
-        || row::exists(kv, &tables::counts(domain))?
-        || is_for_finished;
-    if !is_known {
+    if !query::has_record_or_mail(tx.kv, domain)? && !is_for_finished {
         return refuse(Refusal::UnknownDomain);
     }
     if request.messages.len() > DISPOSE_MAX
@@ -131,24 +127,25 @@ pub(crate) fn dispose(
         return refuse(Refusal::Malformed);
     }
     if request.how == Disposal::Redeliver
-        && redeliver::is_any_retired(kv, domain, request.messages)?
+        && redeliver::is_any_retired(tx.kv, domain, request.messages)?
     {
         return refuse(Refusal::Retired);
     }
     let scope = request.scope();
     let (messages, mut more) = if request.messages.is_empty() {
-        all(kv, domain, &scope)?
+        all(tx.kv, domain, &scope)?
     } else {
         (request.messages.to_vec(), false)
     };
-    let mut books = Books::open(kv, when, seq, domain)?;
+    let mut books = Books::open(tx, domain)?;
     let mut done = Vec::new();
-    let account: Option<proto::AccountRow> = row::get(kv, &tables::account(request.by))?;
+    let account: Option<proto::AccountRow> = row::get(tx.kv, &tables::account(request.by))?;
     let is_bounded = matches!(request.how, Disposal::Discard | Disposal::Bounce)
         && account.is_some_and(|it| it.role == 0);
     for id in messages {
-        // Each turn of the queue would add to the finished mail that cannot give way.
-        if is_bounded && Allowance::of(kv, &books.owner)?.has_too_much_kept(&books.policy) {
+        // Finished mail is outside the quota. Without this limit, a customer could fill the disks by emptying the queue
+        // again and again.
+        if is_bounded && Allowance::of(tx.kv, &books.owner)?.has_too_much_kept(&books.policy) {
             if done.is_empty() {
                 return refuse(Refusal::PurgeFirst);
             }
@@ -156,15 +153,15 @@ pub(crate) fn dispose(
             break;
         }
         let is_changed = if is_for_finished {
-            redeliver::change(kv, &mut books, id, request.how, &scope, effects)?
+            redeliver::change(tx, &mut books, id, request.how, &scope)?
         } else {
-            change(kv, &mut books, id, request, &scope, effects)?
+            change(tx, &mut books, id, request, &scope)?
         };
         done.extend(is_changed.then_some(id));
     }
-    books.close(kv)?;
+    books.close(tx)?;
     if !done.is_empty() {
-        note(kv, when, seq, domain, request, &done)?;
+        note(tx, domain, request, &done)?;
     }
     Ok(Reply::Disposed {
         messages: done.len() as u64,
@@ -174,14 +171,13 @@ pub(crate) fn dispose(
 
 /// Changes the open recipients of one message that are in `scope`. Returns whether there are any.
 fn change(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     id: MessageId,
     request: &Request<'_>,
     scope: &[State],
-    effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let Some(mut rows) = MessageRows::find(kv, books.domain, id)? else {
+    let Some(mut rows) = MessageRows::find(tx.kv, books.domain, id)? else {
         return Ok(false);
     };
     let states: Vec<State> = scope.iter().copied().filter(|it| rows.has(*it)).collect();
@@ -190,13 +186,13 @@ fn change(
         return Ok(false);
     }
     for state in states {
-        change_state(books, &mut rows, state, request, effects);
+        change_state(books, &mut rows, state, request, tx.effects);
     }
     let movement = match request.how {
         Disposal::Bounce => Movement::Returned,
         _ => Movement::Discarded,
     };
-    rows.put(kv, books, movement, effects)?;
+    rows.put(tx, books, movement)?;
     Ok(true)
 }
 
@@ -207,7 +203,7 @@ fn change_state(
     request: &Request<'_>,
     effects: &mut Vec<Effect>,
 ) {
-    let now = books.when.at;
+    let now = books.now;
     match request.how {
         Disposal::Hold => {
             let row = rows.take(state);
@@ -235,7 +231,7 @@ fn change_state(
         }
         Disposal::Requeue => {
             let mut row = rows.take(state);
-            // A new beginning: earlier refusals no longer count.
+            // Earlier refusals no longer count.
             for answer in &mut row.answers {
                 (answer.refusals, answer.first_refused_ms) = (0, 0);
             }
@@ -296,15 +292,13 @@ fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>,
 }
 
 fn note(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     request: &Request<'_>,
     done: &[MessageId],
 ) -> Result<(), KvError> {
+    let act = Act::Disposed(request.how);
     let entry = proto::AuditRow {
-        at_ms: when.at.0,
         by: request.by.to_owned(),
         what: request.how.word().to_owned(),
         domain: domain.to_string(),
@@ -315,5 +309,5 @@ fn note(
             .collect(),
         ..proto::AuditRow::default()
     };
-    audit::apply::note(kv, audit::apply::DECISIONS, seq, entry)
+    audit::apply::note(tx, audit::apply::DECISIONS, &act, entry)
 }

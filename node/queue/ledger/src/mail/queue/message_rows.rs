@@ -11,21 +11,22 @@ use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::counts::Change;
-use crate::apply::REPLY_TEXT_OCTETS_MAX;
 use crate::customers::allowance;
 use crate::customers::submission::sent;
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::{self, Ending, How};
 use crate::mail::message::{self, damage};
 use crate::query::envelope_of;
-use crate::row::{self, unreadable};
-use crate::{Effect, GRACE_TIME, Kv, KvError, KvRead, Seq, State, tables, wire};
+use crate::row::unreadable;
+use crate::{
+    Effect, GRACE_TIME, KvError, KvRead, REPLY_TEXT_OCTETS_MAX, Seq, State, Tx, row, tables, wire,
+};
 
 /// A row without recipients is not stored.
 pub(crate) struct MessageRows<'a> {
     domain: &'a Domain,
     pub(crate) seq: Seq,
-    /// When the message was queued again after it had left the domain. Each of its rows has this.
+    /// The position of the command that redelivered the message. Each of the message's rows stores it.
     reopened: Option<Seq>,
     pub(crate) envelope: Envelope,
     pub(crate) queued: proto::QueueRow,
@@ -35,7 +36,7 @@ pub(crate) struct MessageRows<'a> {
     endings: Vec<Ending>,
     /// What each recipient takes of the quota.
     recipient_bytes: u64,
-    /// The domain that has sent the message.
+    /// The customer's domain that has submitted the message, if any.
     sender: Option<Domain>,
     pub(crate) is_damaged: bool,
     /// The bounces about the message that may still wait.
@@ -58,12 +59,14 @@ impl<'a> MessageRows<'a> {
             return Ok(None);
         };
         let seq = Seq(message.seq);
-        let (recipient_bytes, is_damaged) = (message.recipient_bytes, message.damaged);
+        let recipient_bytes = message.recipient_bytes;
+        let is_damaged = message.damaged;
         let sender = allowance::apply::named(&message.sent_by);
         let bounces = message.bounces.iter().copied().map(Seq).collect();
         let envelope = envelope_of(&key, message)?;
         // A recipient is in one row at most, and usually all are in the first.
-        let (mut stored, mut found) = (<[Option<proto::QueueRow>; 4]>::default(), 0);
+        let mut stored = <[Option<proto::QueueRow>; 4]>::default();
+        let mut found = 0;
         for (row, key) in stored.iter_mut().zip(keys(domain, seq)) {
             if found < envelope.recipients.len() {
                 *row = row::get(kv, &key)?;
@@ -135,7 +138,6 @@ impl<'a> MessageRows<'a> {
         self.row(state).map(mem::take).unwrap_or_default()
     }
 
-    /// Ends all recipients in a state.
     pub(crate) fn end_all(&mut self, state: State, how: &How) {
         let row = self.take(state);
         for recipient in &row.recipients {
@@ -188,9 +190,9 @@ impl<'a> MessageRows<'a> {
     ) {
         if books.has_fates() {
             from.round = None;
-            // Its lifetime may have ended meanwhile, and it must not expire before it is tried.
+            // The message's lifetime may have ended meanwhile, and it must not expire before it is tried.
             let time = (books.policy.hold).map_or(GRACE_TIME, |it| it.min(GRACE_TIME));
-            from.kept_until_ms = from.kept_until_ms.max(books.when.at.plus(time).0);
+            from.kept_until_ms = from.kept_until_ms.max(books.now.plus(time).0);
         }
         self.queue(from, effects);
     }
@@ -212,15 +214,15 @@ impl<'a> MessageRows<'a> {
     /// usage counts it as `movement`. From level 6 on, its fates decide.
     pub(crate) fn put(
         mut self,
-        kv: &mut dyn Kv,
+        tx: &mut Tx<'_>,
         books: &mut Books<'_>,
         movement: Movement,
-        effects: &mut Vec<Effect>,
     ) -> Result<(), KvError> {
         let is_damaged = self.is_damaged && !mutant("damaged-mail-is-not-held");
         let held = is_damaged.then(|| damage::hold(&mut self));
-        let (seq, counted) = (self.seq, self.counted());
-        let fates = exit::end(kv, books, (seq, &self.envelope), &self.endings, effects)?;
+        let seq = self.seq;
+        let counted = self.counted();
+        let fates = exit::end(tx, books, seq, &self.envelope, &self.endings)?;
         if !books.has_fates() && !self.deleted.recipients.is_empty() {
             let on_hold = mem::replace(&mut self.on_hold, mem::take(&mut self.deleted));
             self.on_hold.on_hold |= on_hold.on_hold;
@@ -232,7 +234,7 @@ impl<'a> MessageRows<'a> {
         }
         let [was_here, is_here] = [self.was_counted, counted].map(|it| it != Change::default());
         if is_here && !was_here {
-            self.reopened = Some(books.seq);
+            self.reopened = Some(tx.seq);
         }
         let rows = [self.queued, self.refused, self.on_hold, self.deleted];
         let keys = keys(self.domain, seq).into_iter().zip(self.was_stored);
@@ -240,18 +242,19 @@ impl<'a> MessageRows<'a> {
             if !row.recipients.is_empty() {
                 row.message = self.envelope.id.to_bytes().to_vec().into();
                 row.reopened_seq = self.reopened.map_or(0, |it| it.0);
-                let (recipients, answers) = (&row.recipients, &mut row.answers);
+                let recipients = &row.recipients;
+                let answers = &mut row.answers;
                 answers.retain(|answer| recipients.contains(&answer.recipient));
-                row::put(kv, &key, &row);
+                row::put(tx.kv, &key, &row);
             } else if was_stored {
-                kv.delete(&key);
+                tx.kv.delete(&key);
             }
         }
         books.in_domain += counted;
         books.in_domain += -self.was_counted;
         match &self.sender {
-            Some(sender) if was_here && !is_here => sent::has_left(kv, sender, seq, self.domain),
-            Some(sender) if is_here && !was_here => sent::waits(kv, sender, seq, self.domain)?,
+            Some(sender) if was_here && !is_here => sent::has_left(tx.kv, sender, seq, self.domain),
+            Some(sender) if is_here && !was_here => sent::waits(tx.kv, sender, seq, self.domain)?,
             _ => {}
         }
         let len = self.envelope.body.len;
@@ -260,22 +263,22 @@ impl<'a> MessageRows<'a> {
             let movement = by_fates.unwrap_or(movement);
             books.messages.push((movement, len));
             books.left.push((self.reopened.unwrap_or(seq), movement));
-            let let_go = if domains(&self.envelope).into_iter().eq([self.domain]) {
-                message::let_go_unqueued
+            let close = if domains(&self.envelope).into_iter().eq([self.domain]) {
+                message::close_unqueued
             } else {
-                message::let_go
+                message::close
             };
-            let total = let_go(kv, books.when, &self.envelope, seq, effects)?;
+            let total = close(tx, &self.envelope, seq)?;
             books.total += total;
             if mutant("counts-freed-twice") {
                 books.total += total;
             }
         } else if is_here && !was_here {
             books.messages.push((Movement::Accepted, len));
-            books.total += message::reopen(kv, &self.envelope)?;
+            books.total += message::reopen(tx.kv, &self.envelope)?;
         }
         match held {
-            Some(held) => damage::list(kv, books.when, self.envelope.id, held),
+            Some(held) => damage::list(tx, self.envelope.id, held),
             None => Ok(()),
         }
     }
@@ -328,7 +331,6 @@ pub(crate) fn in_queue(
     Ok(queued)
 }
 
-/// The last answer for a recipient.
 pub(crate) fn answer(queued: &proto::QueueRow, recipient: u32) -> proto::Answer {
     queued
         .answers
@@ -354,11 +356,7 @@ pub(crate) fn set_answer(queued: &mut proto::QueueRow, answer: proto::Answer) {
 
 /// The text, cut between two characters.
 pub(crate) fn shortened(reply: &str) -> String {
-    let mut end = reply.len().min(REPLY_TEXT_OCTETS_MAX);
-    while !reply.is_char_boundary(end) {
-        end -= 1;
-    }
-    reply[..end].to_owned()
+    reply[..reply.floor_char_boundary(REPLY_TEXT_OCTETS_MAX)].to_owned()
 }
 
 #[cfg(test)]

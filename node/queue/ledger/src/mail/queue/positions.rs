@@ -18,7 +18,7 @@ pub fn positions(
     let counts: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
     let mut found = Vec::new();
     for table in tables_of(states) {
-        // A store would step over the deleted rows of all mail that was delivered lately.
+        // A scan from the start of the queue would step over the deleted rows of all mail that was delivered lately.
         let first = match table {
             tables::QUEUED if counts.pending == 0 => continue,
             tables::QUEUED => Seq(counts.first_queued),

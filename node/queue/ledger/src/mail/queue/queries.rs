@@ -9,8 +9,10 @@ use crate::mail::accept::quota;
 use crate::mail::domain::host;
 use crate::mail::round::Round;
 use crate::query::{behind, time};
-use crate::row::{self, unreadable};
-use crate::{Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, tables, wire};
+use crate::row::unreadable;
+use crate::{
+    Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, query, row, tables, wire,
+};
 
 /// An amount of open mail: queued, refused, on hold or deleted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -99,16 +101,12 @@ pub fn quota_refusal(
 pub fn charged(kv: &dyn KvRead, domain: &Domain) -> Result<Counts, KvError> {
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
-    let (own, (hosts, _)) = (counts(kv, domain)?, host::subdomain_counts(kv, domain)?);
+    let own = counts(kv, domain)?;
+    let (hosts, _) = host::subdomain_counts(kv, domain)?;
     Ok(Counts {
         messages: own.messages.saturating_add(hosts.messages),
         bytes: own.bytes.saturating_add(hosts.bytes),
     })
-}
-
-/// The counts of the domain's hosts, and the number of hosts.
-pub fn subdomain_counts(kv: &dyn KvRead, domain: &Domain) -> Result<(Counts, u64), KvError> {
-    host::subdomain_counts(kv, domain)
 }
 
 /// All open messages. A message with recipients in two domains counts once here, because its body is stored once. It
@@ -157,10 +155,10 @@ pub fn domains_with_mail(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<Domain>, KvError> {
-    kv.scan(tables::COUNTS, &behind(tables::COUNTS, after), limit)?
-        .iter()
-        .map(|(key, _)| tables::domain_of(key))
-        .collect()
+    let from = behind(tables::COUNTS, after);
+    row::list(kv, tables::COUNTS, &from, limit, |key, _| {
+        tables::domain_of(key)
+    })
 }
 
 /// The domains with any mail, by name. Reads one row for each.
@@ -169,18 +167,16 @@ pub fn open_mail(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<OpenMail>, KvError> {
-    kv.scan(tables::COUNTS, &behind(tables::COUNTS, after), limit)?
-        .iter()
-        .map(|(key, value)| {
-            let row: proto::CountsRow = row::decode(key, value)?;
-            let is_known = row.first_queued != 0 && row.pending == row.messages;
-            Ok(OpenMail {
-                domain: tables::domain_of(key)?,
-                queued: row.pending,
-                oldest: is_known.then_some(Seq(row.first_queued)),
-            })
+    let from = behind(tables::COUNTS, after);
+    row::list(kv, tables::COUNTS, &from, limit, |key, value| {
+        let row: proto::CountsRow = row::decode(key, value)?;
+        let is_known = row.first_queued != 0 && row.pending == row.messages;
+        Ok(OpenMail {
+            domain: tables::domain_of(key)?,
+            queued: row.pending,
+            oldest: is_known.then_some(Seq(row.first_queued)),
         })
-        .collect()
+    })
 }
 
 /// The rows of a queue after `after`, for a reader that may stop early. `read` gets a position and a limit, as
@@ -212,7 +208,7 @@ pub fn queued(
     after: Option<Seq>,
     limit: usize,
 ) -> Result<Vec<QueueEntry>, KvError> {
-    // A store would step over the deleted rows of all mail that was delivered lately.
+    // A scan from the start of the queue would step over the deleted rows of all mail that was delivered lately.
     let counts: proto::CountsRow = row::get(kv, &tables::counts(domain))?.unwrap_or_default();
     if counts.pending == 0 {
         return Ok(Vec::new());
@@ -253,7 +249,6 @@ pub fn refused(kv: &dyn KvRead, domain: &Domain, limit: usize) -> Result<Vec<Que
     refused_after(kv, domain, None, limit)
 }
 
-/// The refused messages after `after`.
 pub fn refused_after(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -301,7 +296,7 @@ pub fn unnotified(
     };
     let key = tables::in_queue(table, domain, seq);
     let row: proto::QueueRow = row::get(kv, &key)?.unwrap_or_default();
-    let level = crate::query::level(kv)?;
+    let level = query::level(kv)?;
     let answers: BTreeMap<u32, _> = row.answers.iter().map(|it| (it.recipient, it)).collect();
     let silence = |&to: &u32| {
         let why = match answers.get(&to) {
@@ -323,10 +318,7 @@ fn queue(
     let from = after.map_or_else(Vec::new, |seq| {
         tables::after(tables::in_queue(table, domain, seq))
     });
-    kv.scan(&tables::of_domain(table, domain), &from, limit)?
-        .iter()
-        .map(|(key, value)| entry(key, value))
-        .collect()
+    row::list(kv, &tables::of_domain(table, domain), &from, limit, entry)
 }
 
 pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {

@@ -1,4 +1,4 @@
-//! Review: does everything with messages that depends on time.
+//! Review: the timers of messages. It expires mail, retries refused mail, ends deleted mail, and adds delay notices.
 //!
 //! Any node may request it at any time, and repeat it. The rows, the domain's policy and the logged time decide. So
 //! a changed policy also applies to queued mail, and no node's clock or memory matters.
@@ -11,12 +11,11 @@ use holdfast_proto::ledger as proto;
 
 use super::books::Books;
 use super::message_rows::{MessageRows, answer};
-use crate::apply::{Logged, refuse};
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::How;
 use crate::mail::notification::pending_dsn;
 use crate::mail::{fate, probation, round};
-use crate::{Cause, Effect, Kv, KvError, Refusal, Reply, Seq, State, query, row, tables};
+use crate::{Cause, Effect, KvError, Refusal, Reply, Seq, State, Tx, query, refuse, row, tables};
 
 /// Messages that one Review checks, so that it does not delay the commands after it.
 pub const REVIEW_MAX: usize = 256;
@@ -26,51 +25,44 @@ pub const REVIEW_MAX: usize = 256;
 /// no failure is reported.
 const EXPIRY_GRACE: Duration = Duration::from_secs(10 * 60);
 
-pub(crate) fn review(
-    kv: &mut dyn Kv,
-    when: Logged,
-    seq: Seq,
-    domain: &Domain,
-    seqs: &[Seq],
-    effects: &mut Vec<Effect>,
-) -> Result<Reply, KvError> {
-    let has_record = row::exists(kv, &tables::domain(domain))?;
-    if !has_record && !row::exists(kv, &tables::counts(domain))? {
+pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<Reply, KvError> {
+    let has_record = row::exists(tx.kv, &tables::domain(domain))?;
+    if !has_record && !row::exists(tx.kv, &tables::counts(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     if seqs.len() > REVIEW_MAX {
         return refuse(Refusal::Malformed);
     }
-    let mut books = Books::open(kv, when, seq, domain)?;
+    let mut books = Books::open(tx, domain)?;
     if !has_record {
         books.remote = domain.to_string();
     }
-    let is_leased = query::lease(kv, domain)?.is_some_and(|lease| lease.until > when.at);
+    let is_leased = query::lease(tx.kv, domain)?.is_some_and(|lease| lease.until > tx.now);
     let mut messages = 0;
     for queued in seqs {
-        let Some(mut rows) = MessageRows::at(kv, domain, *queued)? else {
+        let Some(mut rows) = MessageRows::at(tx.kv, domain, *queued)? else {
             continue;
         };
-        let purged = purge(&mut rows, when);
+        let purged = purge(&mut rows, tx.now);
         let mut movement = Movement::Discarded;
         if is_over(&books, &mut rows) {
-            if !round::apply::before_expiry(kv, &books, &mut rows, effects)? {
+            if !round::apply::before_expiry(tx, &books, &mut rows)? {
                 expire(&books, &mut rows, is_leased);
                 if !fate::is_forged(&rows.envelope, books.level) {
                     movement = Movement::Returned;
                 }
             }
         } else {
-            let retried = retry(&books, &mut rows, effects);
-            let notified = send_delay_notice(kv, &books, &mut rows, effects)?;
+            let retried = retry(&books, &mut rows, tx.effects);
+            let notified = send_delay_notice(tx, &books, &mut rows)?;
             if !purged && !retried && !notified {
                 continue;
             }
         }
-        rows.put(kv, &mut books, movement, effects)?;
+        rows.put(tx, &mut books, movement)?;
         messages += 1;
     }
-    books.close(kv)?;
+    books.close(tx)?;
     Ok(Reply::Disposed {
         messages,
         more: false,
@@ -87,11 +79,11 @@ fn expires_at(books: &Books<'_>, rows: &MessageRows<'_>) -> Option<Timestamp> {
 /// Whether the lifetime of queued or refused recipients is over. Mail on hold does not expire.
 fn is_over(books: &Books<'_>, rows: &mut MessageRows<'_>) -> bool {
     let waits = rows.has(State::Queued) || rows.has(State::Refused);
-    waits && expires_at(books, rows).is_some_and(|end| end <= books.when.at)
+    waits && expires_at(books, rows).is_some_and(|end| end <= books.now)
 }
 
 fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) {
-    let now = books.when.at;
+    let now = books.now;
     let is_queued = rows.has(State::Queued);
     let notify_from = if is_queued && is_leased {
         now.plus(EXPIRY_GRACE)
@@ -112,8 +104,8 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) {
 }
 
 /// Ends deleted recipients when their time is over.
-fn purge(rows: &mut MessageRows<'_>, when: Logged) -> bool {
-    let due = rows.has(State::Deleted) && rows.deleted.discard_at_ms <= when.at.0;
+fn purge(rows: &mut MessageRows<'_>, now: Timestamp) -> bool {
+    let due = rows.has(State::Deleted) && rows.deleted.discard_at_ms <= now.0;
     if due {
         let by = rows.deleted.deleted_by.clone();
         rows.end_all(State::Deleted, &How::Deleted { by });
@@ -125,7 +117,7 @@ fn purge(rows: &mut MessageRows<'_>, when: Logged) -> bool {
 fn retry(books: &Books<'_>, rows: &mut MessageRows<'_>, effects: &mut Vec<Effect>) -> bool {
     let at = query::time(rows.refused.retry_at_ms);
     let due = rows.has(State::Refused)
-        && probation::is_due_for_retry(books.policy.probation, at, books.level, books.when.at);
+        && probation::is_due_for_retry(books.policy.probation, at, books.level, books.now);
     if due {
         let refused = rows.take(State::Refused);
         rows.queue(refused, effects);
@@ -135,14 +127,13 @@ fn retry(books: &Books<'_>, rows: &mut MessageRows<'_>, effects: &mut Vec<Effect
 
 /// Sends one delay notice, if the domain's policy wants it.
 fn send_delay_notice(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
-    effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let now = books.when.at;
+    let now = books.now;
     let received_at = rows.envelope.received_at;
-    let delay = query::delay_notice(kv, books.domain, &books.policy)?;
+    let delay = query::delay_notice(tx.kv, books.domain, &books.policy)?;
     let due = delay.is_some_and(|delay| received_at.plus(delay) <= now);
     let ends_soon = rows.queued.round.is_some_and(|round| round.is_last);
     if !due || rows.queued.delay_notified || ends_soon || !rows.has(State::Queued) {
@@ -156,12 +147,13 @@ fn send_delay_notice(
         let answer = answer(&rows.queued, *recipient);
         pending_dsn::recipient(&answer, proto::DsnReason::Delayed, "")
     });
-    let (envelope, late) = (&rows.envelope, late.collect());
-    pending_dsn::add(kv, books, envelope, Kind::Delayed, late, now, effects)?;
+    let envelope = &rows.envelope;
+    let late = late.collect();
+    pending_dsn::add(tx, books, envelope, Kind::Delayed, late, now)?;
     let key = tables::pending_dsn(envelope.id, Kind::Delayed);
-    if let Some(mut pending) = row::get::<proto::PendingDsnRow>(kv, &key)? {
+    if let Some(mut pending) = row::get::<proto::PendingDsnRow>(tx.kv, &key)? {
         pending.until_ms = expires_at(books, rows).unwrap_or_default().0;
-        row::put(kv, &key, &pending);
+        row::put(tx.kv, &key, &pending);
     }
     Ok(true)
 }

@@ -7,9 +7,8 @@ use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_proto::ledger as proto;
 
 use super::lost_names::Loss;
-use crate::apply::{Logged, refuse};
 use crate::query::listed_name;
-use crate::{Kv, KvError, KvRead, Refusal, Reply, query, row, tables};
+use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// Names that one SetRecipients adds or removes, so that it does not delay the commands after it.
 pub const RECIPIENTS_PER_COMMAND_MAX: usize = 1_000;
@@ -19,60 +18,51 @@ pub const RECIPIENTS_PER_COMMAND_MAX: usize = 1_000;
 pub const RECIPIENTS_MAX: usize = 100_000;
 
 pub(crate) fn set(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     add: &[String],
     remove: &[String],
     clear: bool,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     if !fits(add, remove) {
         return refuse(Refusal::Malformed);
     }
-    let before = query::recipients_count(kv, domain)?;
+    let before = query::recipients_count(tx.kv, domain)?;
     let added: BTreeSet<String> = add.iter().map(|name| listed_name(name)).collect();
-    let gone = gone(kv, domain, &added, remove, clear)?;
+    let gone = gone(tx.kv, domain, &added, remove, clear)?;
     let mut names = before.saturating_sub(gone.len() as u64);
     for name in &added {
-        names += u64::from(!row::exists(kv, &tables::listed(domain, name))?);
+        names += u64::from(!row::exists(tx.kv, &tables::listed(domain, name))?);
     }
     // A list that was longer before there was a limit may still get shorter.
     if names > before && names > RECIPIENTS_MAX as u64 {
         return refuse(Refusal::TooManyRecipients);
     }
-    match Loss::of(kv, domain, before, &gone, &added)? {
-        Ok(loss) => loss.put(kv, when),
+    match Loss::of(tx.kv, domain, before, &gone, &added)? {
+        Ok(loss) => loss.put(tx),
         Err(refusal) => return refuse(refusal),
     }
     if clear {
-        forget(kv, domain)?;
+        forget(tx.kv, domain)?;
     }
     for name in remove {
-        kv.delete(&tables::listed(domain, &listed_name(name)));
+        tx.kv.delete(&tables::listed(domain, &listed_name(name)));
     }
     for name in add {
         let key = tables::listed(domain, &listed_name(name));
-        if !row::exists(kv, &key)? {
-            row::put(
-                kv,
-                &key,
-                &proto::RecipientRow {
-                    since_ms: when.at.0,
-                },
-            );
+        if !row::exists(tx.kv, &key)? {
+            let new_row = proto::RecipientRow { since_ms: tx.now.0 };
+            row::put(tx.kv, &key, &new_row);
         }
     }
-    row::put(
-        kv,
-        &tables::listed_count(domain),
-        &proto::RecipientsRow {
-            names,
-            importing_until_ms: 0,
-        },
-    );
+    let new_row = proto::RecipientsRow {
+        names,
+        importing_until_ms: 0,
+    };
+    row::put(tx.kv, &tables::listed_count(domain), &new_row);
     Ok(Reply::Done)
 }
 
@@ -105,9 +95,7 @@ fn gone(
 
 /// Deletes the whole list. This is rare, and a list has only thousands of rows.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for (key, _) in kv.scan(&tables::of_domain(tables::LISTED, domain), &[], usize::MAX)? {
-        kv.delete(&key);
-    }
+    row::delete_all(kv, &tables::of_domain(tables::LISTED, domain))?;
     kv.delete(&tables::listed_count(domain));
     Ok(())
 }

@@ -13,10 +13,9 @@ use holdfast_proto::ledger as proto;
 
 use super::apply;
 use super::lost_names::Loss;
-use crate::apply::{Logged, RECIPIENTS_MAX, refuse};
 use crate::mail::accept::tombstone;
 use crate::query::listed_name;
-use crate::{Kv, KvError, Refusal, Reply, query, row, tables};
+use crate::{Kv, KvError, RECIPIENTS_MAX, Refusal, Reply, Tx, query, refuse, row, tables};
 
 /// The longest time from one piece to the next one or the import. During this time, recipients who are not on the
 /// list are deferred.
@@ -26,28 +25,28 @@ const STEP_TIME_MAX: Duration = Duration::from_secs(60);
 const SWEEP_PIECES_MAX: usize = 256;
 
 pub(crate) fn stage(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
-    (import, piece): (MessageId, u32),
+    import: MessageId,
+    piece: u32,
     names: proto::StagedRow,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     if !apply::fits(&names.add, &names.remove) {
         return refuse(Refusal::Malformed);
     }
     // The command may be repeated after the import.
-    if row::exists(kv, &tables::import(import))? {
+    if row::exists(tx.kv, &tables::import(import))? {
         return Ok(Reply::Done);
     }
-    row::put(kv, &tables::staged(import, piece), &names);
+    row::put(tx.kv, &tables::staged(import, piece), &names);
     let list = proto::RecipientsRow {
-        names: query::recipients_count(kv, domain)?,
-        importing_until_ms: when.at.plus(STEP_TIME_MAX).0,
+        names: query::recipients_count(tx.kv, domain)?,
+        importing_until_ms: tx.now.plus(STEP_TIME_MAX).0,
     };
-    row::put(kv, &tables::listed_count(domain), &list);
+    row::put(tx.kv, &tables::listed_count(domain), &list);
     Ok(Reply::Done)
 }
 
@@ -59,20 +58,19 @@ pub(crate) struct Staged {
 }
 
 pub(crate) fn import(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     staged: &Staged,
     clear: bool,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     let import = tables::import(staged.import);
-    if row::exists(kv, &import)? {
+    if row::exists(tx.kv, &import)? {
         return Ok(Reply::Done);
     }
-    let pieces = kv.scan(&import, &[], usize::MAX)?;
+    let pieces = tx.kv.scan(&import, &[], usize::MAX)?;
     let mut names = proto::StagedRow::default();
     for (key, piece) in &pieces {
         let piece: proto::StagedRow = row::decode(key, piece)?;
@@ -87,8 +85,9 @@ pub(crate) fn import(
     let set = |names: &[String]| -> BTreeSet<String> {
         names.iter().map(|name| listed_name(name)).collect()
     };
-    let (add, remove) = (set(&names.add), set(&names.remove));
-    let listed = query::recipients(kv, domain, None, usize::MAX)?;
+    let add = set(&names.add);
+    let remove = set(&names.remove);
+    let listed = query::recipients(tx.kv, domain, None, usize::MAX)?;
     let listed: BTreeSet<String> = listed.into_iter().collect();
     let is_gone = |name: &&String| !add.contains(*name) && (clear || remove.contains(*name));
     let gone: BTreeSet<String> = listed.iter().filter(is_gone).cloned().collect();
@@ -98,32 +97,32 @@ pub(crate) fn import(
     if after > listed.len() && after > RECIPIENTS_MAX {
         return refuse(Refusal::TooManyRecipients);
     }
-    match Loss::of(kv, domain, listed.len() as u64, &gone, &add)? {
-        Ok(loss) => loss.put(kv, when),
+    match Loss::of(tx.kv, domain, listed.len() as u64, &gone, &add)? {
+        Ok(loss) => loss.put(tx),
         Err(refusal) => return refuse(refusal),
     }
     for name in &gone {
-        kv.delete(&tables::listed(domain, name));
+        tx.kv.delete(&tables::listed(domain, name));
     }
-    let since_ms = when.at.0;
+    let since_ms = tx.now.0;
     for name in new {
         let row = proto::RecipientRow { since_ms };
-        row::put(kv, &tables::listed(domain, name), &row);
+        row::put(tx.kv, &tables::listed(domain, name), &row);
     }
     let list = proto::RecipientsRow {
         names: after as u64,
         importing_until_ms: 0,
     };
-    row::put(kv, &tables::listed_count(domain), &list);
+    row::put(tx.kv, &tables::listed_count(domain), &list);
     for (key, _) in pieces {
-        kv.delete(&key);
+        tx.kv.delete(&key);
     }
-    kv.put(&import, &[]);
+    tx.kv.put(&import, &[]);
     Ok(Reply::Done)
 }
 
-/// The domain has another name from now on, and what is staged for it comes along. Where its list becomes one with
-/// that of `into`, an import of either would undo the other: it is dropped, and refused when its end comes.
+/// Moves staged imports to the domain's new name. If two lists are merged, an import for one would overwrite the other.
+/// Then the pieces are deleted, so that ImportRecipients is refused.
 pub(crate) fn rename_domain(
     kv: &mut dyn Kv,
     from: &Domain,
@@ -145,13 +144,6 @@ pub(crate) fn rename_domain(
 
 /// Ids begin with their time, so the stale ones come first. Returns whether there may be more.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<bool, KvError> {
-    let mut gone = 0;
-    for (key, _) in kv.scan(tables::STAGED, &[], SWEEP_PIECES_MAX)? {
-        if !tombstone::is_stale(tables::import_of(&key)?, now) {
-            break;
-        }
-        kv.delete(&key);
-        gone += 1;
-    }
-    Ok(gone == SWEEP_PIECES_MAX)
+    let is_old = |key: &[u8]| Ok(tombstone::is_stale(tables::import_of(key)?, now));
+    row::delete_while(kv, tables::STAGED, &[], SWEEP_PIECES_MAX, is_old)
 }

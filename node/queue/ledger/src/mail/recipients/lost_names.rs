@@ -1,4 +1,4 @@
-//! A long list of recipients that loses most of its names at once keeps accepting them.
+//! If a long recipient list loses most of its names at once, mail for these *lost names* is still accepted.
 //!
 //! The usual cause is an export that failed, and mail that is rejected with 550 does not come again. The lost names
 //! leave the list, so that the list is what was asked for, and are kept beside it. A name is no longer lost when it is
@@ -9,16 +9,18 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, RECIPIENTS_MAX, refuse};
-use crate::{Kv, KvError, KvRead, Refusal, Reply, level, query, row, tables};
+use crate::{
+    Kv, KvError, KvRead, RECIPIENTS_MAX, Refusal, Reply, Tx, level, query, refuse, row, tables,
+};
 
 /// A list with this many names is long. A shorter one is typed by hand, and changes much.
 pub const LONG_LIST: u64 = 20;
 
-/// Whether the `gone` of `listed` names become lost names. `lost` names were lost before, and `found` of them come back.
+/// Whether removing `gone` of `listed` names looks like a failed export. `lost` names were lost earlier, and the change
+/// adds `found` of them again.
 #[must_use]
 pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
-    // What one failed export has left of a list is as precious as the list.
+    // A list that is short only because of an earlier loss is still protected.
     let is_long = listed >= LONG_LIST || lost > 0;
     // The next good export brings most lost names back, and removes what the failed one has added.
     let mends = found > lost / 2 && found >= gone;
@@ -70,26 +72,26 @@ impl<'a> Loss<'a> {
         (self.before.names + self.lost.len() as u64).saturating_sub(self.found.len() as u64)
     }
 
-    pub(crate) fn put(self, kv: &mut dyn Kv, when: Logged) {
+    pub(crate) fn put(self, tx: &mut Tx<'_>) {
         if self.lost.is_empty() && self.found.is_empty() {
             return;
         }
         for name in &self.found {
-            kv.delete(&tables::lost(self.domain, name));
+            tx.kv.delete(&tables::lost(self.domain, name));
         }
         for name in &self.lost {
-            kv.put(&tables::lost(self.domain, name), &[]);
+            tx.kv.put(&tables::lost(self.domain, name), &[]);
         }
         let key = tables::lost(self.domain, "");
         let at_ms = if self.lost.is_empty() {
             self.before.at_ms
         } else {
             // A confirmation names this time, so each loss has its own.
-            when.at.0.max(self.before.at_ms + 1)
+            tx.now.0.max(self.before.at_ms + 1)
         };
         match self.names() {
-            0 => kv.delete(&key),
-            names => row::put(kv, &key, &proto::LostRow { names, at_ms }),
+            0 => tx.kv.delete(&key),
+            names => row::put(tx.kv, &key, &proto::LostRow { names, at_ms }),
         }
     }
 }
@@ -111,8 +113,5 @@ pub(crate) fn confirm(
 }
 
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for (key, _) in kv.scan(&tables::lost(domain, ""), &[], usize::MAX)? {
-        kv.delete(&key);
-    }
-    Ok(())
+    row::delete_all(kv, &tables::lost(domain, ""))
 }

@@ -1,12 +1,12 @@
-//! The recipients of a domain: its list, and the primary's cached answers.
+//! A domain's recipient list.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::mail::domain::host;
 use crate::query::policy;
-use crate::row::{self, unreadable};
-use crate::{CachedAnswer, KvError, KvRead, RecipientStatus, tables};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, query, row, tables};
 
 /// Whether mail for this recipient is accepted. An empty list refuses no recipient, and postmaster is never refused
 /// (RFC 5321 section 4.5.1).
@@ -57,7 +57,8 @@ pub fn loss(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Loss>, KvError> {
 
 /// The first domains with a [`Loss`], by name.
 pub fn losses(kv: &dyn KvRead, limit: usize) -> Result<Vec<(Domain, Loss)>, KvError> {
-    let (mut found, mut from) = (Vec::new(), Vec::new());
+    let mut found = Vec::new();
+    let mut from = Vec::new();
     // A domain's first row is that of its loss.
     while found.len() < limit
         && let Some((key, _)) = kv.scan(tables::LOST, &from, 1)?.pop()
@@ -88,10 +89,9 @@ pub fn is_list_in_doubt(kv: &dyn KvRead, domain: &Domain, now: Timestamp) -> Res
     let domain = parent.as_ref().unwrap_or(domain);
     let list: Option<proto::RecipientsRow> = row::get(kv, &tables::listed_count(domain))?;
     Ok(list.is_some_and(|list| now.0 < list.importing_until_ms)
-        || crate::query::source(kv, domain)?.is_some_and(|source| !source.is_current(now)))
+        || query::source(kv, domain)?.is_some_and(|source| !source.is_current(now)))
 }
 
-/// The number of listed recipients.
 pub fn recipients_count(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     match row::get::<proto::RecipientsRow>(kv, &tables::listed_count(domain))? {
         Some(counted) => Ok(counted.names),
@@ -127,72 +127,6 @@ fn names(
         .collect()
 }
 
-/// The primary's answer about a name, if it was asked. The empty name has the answer about a name that does not
-/// exist.
-pub fn cached_answer(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    name: &str,
-) -> Result<Option<CachedAnswer>, KvError> {
-    let key = tables::cached_answer(domain, &listed_name(name));
-    let row = if name.is_empty() {
-        row::get::<proto::VerifyCacheRow>(kv, &key)?.and_then(|all| all.anyone)
-    } else {
-        row::get(kv, &key)?
-    };
-    Ok(row.map(CachedAnswer::from_row))
-}
-
-/// All names that the primary was asked about, with its answers.
-pub fn cached_answers(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    after: Option<&str>,
-    limit: usize,
-) -> Result<Vec<(String, CachedAnswer)>, KvError> {
-    let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
-    let from = tables::after(tables::cached_answer(domain, after.unwrap_or_default()));
-    kv.scan(&prefix, &from, limit)?
-        .into_iter()
-        .map(|(key, value)| {
-            let (_, name) = tables::cached_answer_name(&key)?;
-            Ok((
-                name.to_owned(),
-                CachedAnswer::from_row(row::decode(&key, &value)?),
-            ))
-        })
-        .collect()
-}
-
-/// What to do with a recipient of a domain whose primary is asked. If the primary accepts a name that does not
-/// exist, it accepts all names, so its yes means nothing. It is never asked about postmaster, nor during
-/// a pause, when it may lack mailboxes.
-pub fn recipient_status(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    local: &str,
-    now: Timestamp,
-) -> Result<RecipientStatus, KvError> {
-    let policy = policy(kv, domain)?;
-    if !policy.verify || policy.stop.is_some() || local.eq_ignore_ascii_case("postmaster") {
-        return Ok(RecipientStatus::Taken);
-    }
-    let anyone = cached_answer(kv, domain, "")?.filter(|anyone| anyone.takes);
-    let of_name = cached_answer(kv, domain, local)?;
-    let status = |answer: Option<CachedAnswer>| {
-        answer.map_or(RecipientStatus::Unknown, |answer| {
-            answer.status(&policy, now)
-        })
-    };
-    Ok(match (status(anyone), status(of_name)) {
-        (RecipientStatus::Taken, _) => RecipientStatus::Taken,
-        (RecipientStatus::TakenUnlessRefused, RecipientStatus::Unknown) => {
-            RecipientStatus::TakenUnlessRefused
-        }
-        (_, of_name) => of_name,
-    })
-}
-
 /// The entry in a list that means all recipients.
 pub(crate) const EVERYONE: &str = "*";
 
@@ -200,9 +134,4 @@ pub(crate) const EVERYONE: &str = "*";
 /// uses that.
 pub(crate) fn listed_name(local: &str) -> String {
     local.to_lowercase()
-}
-
-/// Whether Sweep has checked only a part of the cached answers. The next one goes on there.
-pub fn is_sweeping_answers(kv: &dyn KvRead) -> Result<bool, KvError> {
-    Ok(row::exists(kv, tables::VERIFY_CACHE)? && !crate::query::is_rehearsal(kv)?)
 }

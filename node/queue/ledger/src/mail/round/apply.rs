@@ -1,8 +1,9 @@
 //! Begins, continues and ends the rounds of messages ([`crate::mail::round`]).
 //!
-//! A message stays queued during its round, also if it was refused. A refusal needs no round if it counts and its node
-//! is welcome. No round begins for an answer that all nodes got within a day, or for a message that had one within a
-//! day, except before the message expires.
+//! A message stays queued during its round, also if it was refused. A refusal needs no round if the probation lets it
+//! count and the node is *welcome*: the server has lately accepted other mail from that node. No round begins for an
+//! answer that all nodes got within a day, or for a message that had one within a day, except before the message
+//! expires.
 
 use std::time::Duration;
 
@@ -13,12 +14,12 @@ use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 use super::{
     Failure, GREYLISTING_TIME, RESULT_KEPT, Round, ServerRecord, Standing, TURN_TIME, WELCOME_TIME,
 };
-use crate::apply::{Logged, refuse};
+use crate::mail::probation::health;
 use crate::mail::queue::books::Books;
-use crate::mail::queue::message_rows::MessageRows;
+use crate::mail::queue::message_rows::{self, MessageRows};
 use crate::{
-    Effect, Kv, KvError, KvRead, Outcome, Probation, Refusal, Reply, State, Verdict, level, query,
-    row, tables,
+    Effect, Kv, KvError, KvRead, Outcome, Probation, Refusal, Reply, State, Tx, Verdict, level,
+    query, refuse, row, tables,
 };
 
 /// A round that still waits for a node begins again after this time. The server may accept one of the others by then.
@@ -47,14 +48,15 @@ pub(crate) struct RoundJudge {
     now: Timestamp,
     /// Empty if all attempts have succeeded, or if no other node could try.
     on_duty: Vec<NodeId>,
-    /// Customers have written this mail. Each message gets a whole round, and none is kept as refused.
+    /// The destination is an external domain, so customers have submitted this mail. Each message gets a whole round,
+    /// and none is kept as refused.
     is_external: bool,
     server: ServerRecord,
     stored: ServerRecord,
 }
 
 impl RoundJudge {
-    /// `None` below the feature level.
+    /// `None` below [`level::ROUNDS`].
     pub(crate) fn open(
         kv: &dyn KvRead,
         books: &Books<'_>,
@@ -70,7 +72,7 @@ impl RoundJudge {
         let server = ServerRecord::read(kv, books.domain)?;
         Ok(Some(Self {
             node,
-            now: books.when.at,
+            now: books.now,
             on_duty: if has_failures {
                 nodes_of_a_round(kv, books)?
             } else {
@@ -134,7 +136,7 @@ impl RoundJudge {
         round.failed.clear();
     }
 
-    /// The gravest outcome stands for the message.
+    /// The most severe outcome of any recipient decides for the whole message.
     fn not_delivered(
         &mut self,
         round: &mut Round,
@@ -205,11 +207,11 @@ impl RoundJudge {
 
     fn failed(&mut self, round: &mut Round, failure: Failure) -> Ruling {
         let was_welcome = self.server.has_accepted(self.node, WELCOME_TIME, self.now);
-        // The nodes that were only deferred or cut off have said nothing about a refusal.
-        let is_graver = failure > round.failure();
+        // A more severe failure restarts the round: nodes that were only deferred or cut off may not be refused.
+        let is_more_severe = failure > round.failure();
         if !round.is_open() {
             let had_round =
-                !is_graver && self.now.since(Timestamp(round.notes.ended_ms)) < RESULT_KEPT;
+                !is_more_severe && self.now.since(Timestamp(round.notes.ended_ms)) < RESULT_KEPT;
             if round.is_last() || had_round && !round.is_in_doubt() {
                 let counts = was_welcome && !round.notes.answers_differ;
                 return Ruling::now(if counts {
@@ -218,9 +220,10 @@ impl RoundJudge {
                     Standing::AwaitsRound
                 });
             }
-            // When rounds have been in vain, a refusal in new words gets its own only if it comes again.
+            // After several rounds in which all nodes failed, a refusal with a new text starts a round only when it is
+            // repeated.
             let is_new_refusal =
-                failure == Failure::Refused && is_graver && !self.is_common(round.likeness());
+                failure == Failure::Refused && is_more_severe && !self.is_common(round.likeness());
             if is_new_refusal && !self.server.allows_round(self.now) {
                 round.notes.set_failure(failure);
                 round.notes.ended_ms = 0;
@@ -229,15 +232,16 @@ impl RoundJudge {
         }
         let is_outdated =
             round.failed.contains(&self.node) && self.now.since(round.since) >= OPEN_MAX;
-        if !round.is_open() || is_graver || is_outdated && !round.is_last() {
+        if !round.is_open() || is_more_severe || is_outdated && !round.is_last() {
             round.begin(failure);
         }
         round.notes.is_mixed |= failure != round.failure();
         round.notes.has_welcome_node |= was_welcome;
-        self.go_on(round)
+        self.end_turn(round)
     }
 
-    /// The node has not asked the server. `reply` is what it got for other messages, or empty if it does not know.
+    /// The node has skipped its attempt. `reply` is the answer that it got for similar messages, or empty if it has
+    /// none.
     fn spared(&mut self, round: &mut Round, reply: &str) -> Ruling {
         if !round.is_open() {
             return Ruling {
@@ -246,16 +250,16 @@ impl RoundJudge {
             };
         }
         if round.notes.tried_by == self.node.0 && reply.is_empty() {
-            // It has delivered other mail since its refusal.
+            // The node has delivered other mail since it was refused, so the refusal is about the message.
             round.failed.clear();
             return Ruling::now(Standing::Counts);
         }
         round.notes.is_mixed |= reply.is_empty();
-        self.go_on(round)
+        self.end_turn(round)
     }
 
-    /// This node has had its turn.
-    fn go_on(&mut self, round: &mut Round) -> Ruling {
+    /// Records this node's failure, and decides whether the round ends or waits for the next node.
+    fn end_turn(&mut self, round: &mut Round) -> Ruling {
         if !round.failed.contains(&self.node) {
             round.failed.push(self.node);
             round.since = self.now;
@@ -264,7 +268,7 @@ impl RoundJudge {
         let is_complete = next.untried.is_empty();
         let is_refusal = round.failure() == Failure::Refused;
         let is_common = self.is_common(round.likeness()) && !round.is_in_doubt();
-        // The same words can mean an unknown mailbox for one node, and a closed door for another.
+        // The same words can mean an unknown mailbox for one node, and a block for another.
         let welcome = self.server.last_accepted(self.now);
         let lacks_welcome_node = is_refusal && welcome.is_some() && !round.notes.has_welcome_node;
         let is_known = is_common && !lacks_welcome_node && !round.is_last();
@@ -301,16 +305,11 @@ impl RoundJudge {
     }
 
     pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        if self.server != self.stored && has_row(kv, domain)? {
+        if self.server != self.stored && query::has_record_or_mail(kv, domain)? {
             row::put(kv, &tables::rounds(domain), &self.server.0);
         }
         Ok(())
     }
-}
-
-/// The row of a domain without a record is deleted with its last message.
-fn has_row(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    Ok(row::exists(kv, &tables::domain(domain))? || row::exists(kv, &tables::counts(domain))?)
 }
 
 /// Empty if only one node can deliver, as over a connection that the customer has made.
@@ -318,7 +317,7 @@ fn nodes_of_a_round(kv: &dyn KvRead, books: &Books<'_>) -> Result<Vec<NodeId>, K
     let on_duty = query::on_duty(kv)?;
     let session = query::receive_session(kv, books.domain)?;
     let is_reversed =
-        session.is_some_and(|session| session.over.is_some() && books.when.at < session.until);
+        session.is_some_and(|session| session.over.is_some() && books.now < session.until);
     let is_alone = on_duty.len() < 2 || is_reversed || mutant("refusal-needs-no-round");
     Ok(if is_alone { Vec::new() } else { on_duty })
 }
@@ -326,12 +325,11 @@ fn nodes_of_a_round(kv: &dyn KvRead, books: &Books<'_>) -> Result<Vec<NodeId>, K
 /// Begins a last round for a message whose lifetime is over, if it needs one. A primary counts as down only after all
 /// nodes have tried it.
 pub(crate) fn before_expiry(
-    kv: &dyn KvRead,
+    tx: &mut Tx<'_>,
     books: &Books<'_>,
     rows: &mut MessageRows<'_>,
-    effects: &mut Vec<Effect>,
 ) -> Result<bool, KvError> {
-    let now = books.when.at;
+    let now = books.now;
     let is_queued = rows.has(State::Queued);
     let mut round = Round::of(if is_queued {
         &rows.queued
@@ -344,10 +342,10 @@ pub(crate) fn before_expiry(
     if round.notes.tried_by == 0 || had_round || !can_leave || mutant("expiry-needs-no-round") {
         return Ok(false);
     }
-    let is_down = query::reach(kv, &books.owner)?.is_some_and(|reach| reach.down.is_some());
-    let is_welcome = ServerRecord::read(kv, books.domain)?.is_welcome(tried_by, now);
-    let nodes = nodes_of_a_round(kv, books)?.len();
-    // The nodes take turns at a message in doubt.
+    let is_down = query::reach(tx.kv, &books.owner)?.is_some_and(|reach| reach.down.is_some());
+    let is_welcome = ServerRecord::read(tx.kv, books.domain)?.is_welcome(tried_by, now);
+    let nodes = nodes_of_a_round(tx.kv, books)?.len();
+    // Each attempt with an unknown result is made by another node, so by now all nodes have tried.
     let all_were_in_doubt = round.is_in_doubt() && rows.queued.doubts as usize >= nodes;
     if nodes == 0 || is_down || is_welcome && !round.is_open() || all_were_in_doubt {
         return Ok(false);
@@ -357,7 +355,7 @@ pub(crate) fn before_expiry(
         .answers
         .iter_mut()
         .for_each(|answer| answer.awaits_round = true);
-    crate::mail::queue::message_rows::join(&mut rows.queued, refused);
+    message_rows::join(&mut rows.queued, refused);
     round.begin(if is_queued {
         round.failure()
     } else {
@@ -373,7 +371,7 @@ pub(crate) fn before_expiry(
     }
     rows.queued.kept_until_ms = round.since.plus(TURN_TIME).0;
     round.store(&mut rows.queued);
-    effects.push(Effect::Requeued {
+    tx.effects.push(Effect::Requeued {
         domain: books.domain.clone(),
     });
     Ok(true)
@@ -381,38 +379,37 @@ pub(crate) fn before_expiry(
 
 /// NotePassed: the primary has accepted a message that the node has passed through.
 pub(crate) fn note_passed(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     node: NodeId,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::member(node))? {
+    if !row::exists(tx.kv, &tables::member(node))? {
         return refuse(Refusal::UnknownNode);
     }
-    if !has_row(kv, domain)? {
+    if !query::has_record_or_mail(tx.kv, domain)? {
         return refuse(Refusal::UnknownDomain);
     }
-    let mut server = ServerRecord::read(kv, domain)?;
-    server.accepted(node, when.at);
-    row::put(kv, &tables::rounds(domain), &server.0);
+    let mut server = ServerRecord::read(tx.kv, domain)?;
+    server.accepted(node, tx.now);
+    row::put(tx.kv, &tables::rounds(domain), &server.0);
     Ok(Reply::Done)
 }
 
 /// Restarts the probation for an outage. The common answers stay: a server that bans the nodes for their refused spam
 /// looks down, and must not get a new round each time.
-pub(crate) fn went_down(kv: &mut dyn Kv, when: Logged, domain: &Domain) -> Result<(), KvError> {
-    let mut server = ServerRecord::read(kv, domain)?;
-    crate::mail::probation::health::restart(kv, when, domain)?;
+pub(crate) fn went_down(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    let mut server = ServerRecord::read(tx.kv, domain)?;
+    health::restart(tx, domain)?;
     server.end_welcomes();
     if server != ServerRecord::default() {
-        row::put(kv, &tables::rounds(domain), &server.0);
+        row::put(tx.kv, &tables::rounds(domain), &server.0);
     }
     Ok(())
 }
 
 /// The rounds of feature level 7: only for answers that are known to be about the node, and again after four hours.
 pub(crate) fn block_at_level_7(books: &Books<'_>, rows: &mut MessageRows<'_>, node: NodeId) {
-    let now = books.when.at;
+    let now = books.now;
     let mut round = Round::of(&rows.queued);
     let has_failed = round.failed.contains(&node);
     if !round.is_open() || has_failed && now.since(round.since) >= OPEN_MAX {

@@ -1,4 +1,4 @@
-//! Who tries next when a server takes nothing from one node.
+//! Which node tries next when a server accepts nothing from one node.
 //!
 //! The fault may be that of the node alone: its address is on a blocklist, or missing from an allow list. The words of
 //! the answer cannot tell, because servers use the same ones for an unknown mailbox. So the other nodes try. That is a
@@ -24,7 +24,7 @@ pub const TURN_TIME: Duration = Duration::from_secs(15 * 60);
 /// How long a node repeats a deferred message before another node tries. Greylisting wants the same address again.
 pub const GREYLISTING_TIME: Duration = Duration::from_secs(10 * 60);
 
-/// How long the result of a round holds.
+/// How long the result of a round stays valid.
 pub const RESULT_KEPT: Duration = Duration::from_secs(24 * 3600);
 
 /// What follows the failure of a node.
@@ -36,7 +36,7 @@ pub struct Next {
     pub may_end: bool,
 }
 
-/// The one rule that moves work. `waited`: for how long no further node has tried.
+/// Decides which nodes still have to try. `waited` is the time since the last node failed.
 #[must_use]
 pub fn next(on_duty: &[NodeId], failed: &[NodeId], waited: Duration) -> Next {
     let mut untried = on_duty.to_vec();
@@ -53,7 +53,6 @@ pub(crate) enum Standing {
     AwaitsRound,
 }
 
-/// The round of one message.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Round {
     /// The nodes that have failed. Empty: no round is open.
@@ -80,7 +79,7 @@ impl Round {
         self.is_open() && !self.failed.contains(&node) && !self.is_in_doubt()
     }
 
-    /// The server may have the message, so its time of retry holds for all nodes.
+    /// The server may have the message, so its retry time applies to all nodes.
     #[must_use]
     pub fn is_in_doubt(&self) -> bool {
         self.notes.is_in_doubt
@@ -92,7 +91,7 @@ impl Round {
         self.notes.is_last
     }
 
-    /// The gravest failure of the round.
+    /// The most severe failure of the round.
     #[must_use]
     pub fn failure(&self) -> Failure {
         self.notes.failure()

@@ -1,13 +1,14 @@
-//! What a domain's server has lately done with each node, and the answers that it gives to all of them.
+//! How a domain's server has lately treated each node, and its *common answers*: failures that all nodes got in a
+//! round.
 
 use std::time::Duration;
 
 use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
-use proto::rounds_row::{CommonAnswer, Node};
 
 use super::RESULT_KEPT;
 use crate::{KvError, KvRead, PROOF_KEPT, row, tables};
+use proto::rounds_row::{CommonAnswer, Node};
 
 /// How long an accepted message shows that a server takes mail from a node.
 pub const WELCOME_TIME: Duration = PROOF_KEPT;
@@ -59,7 +60,7 @@ impl ServerRecord {
         answers.any(|answer| answer.likeness == likeness && now.0 < answer.until_ms)
     }
 
-    /// The node that goes on after the last round, and when that round ended.
+    /// The node that should deliver after the last round, and when that round ended.
     #[must_use]
     pub fn preferred(&self, now: Timestamp) -> Option<(NodeId, Timestamp)> {
         is_within(self.0.preferred_ms, RESULT_KEPT, now)
@@ -100,7 +101,7 @@ impl ServerRecord {
         self.entry(node, now).stalled_ms = now.0;
     }
 
-    /// Another node has delivered what the server did not take from these.
+    /// Ends the welcome of these nodes, because another node has delivered a message that they could not.
     pub(crate) fn shuts_out(&mut self, nodes: &[NodeId]) {
         self.0
             .nodes
@@ -112,7 +113,7 @@ impl ServerRecord {
         self.0.preferred_ms = now.0;
     }
 
-    /// A node that was passed over may be back soon, so a round that is not complete holds for an hour only.
+    /// A node that was passed over may be back soon, so a round that is not complete is valid for an hour only.
     pub(crate) fn add_common(&mut self, likeness: u32, is_complete: bool, now: Timestamp) {
         let common = &mut self.0.common;
         common.retain(|answer| now.0 < answer.until_ms);
@@ -124,12 +125,12 @@ impl ServerRecord {
         common.drain(..common.len().saturating_sub(COMMON_MAX));
     }
 
-    /// The server has accepted a message that it answered so before, so it has changed.
+    /// Forgets a common answer, because the server has now accepted a message that got this answer before.
     pub(crate) fn remove_common(&mut self, likeness: u32) {
         self.0.common.retain(|answer| answer.likeness != likeness);
     }
 
-    /// After an outage, the server may have another list of the nodes.
+    /// After an outage, the server may have another allow list.
     pub(crate) fn end_welcomes(&mut self) {
         self.0.nodes.clear();
     }

@@ -1,15 +1,18 @@
 //! CacheAnswer and ForgetAnswers: the cached answers of the primary about its recipients.
 //!
-//! Senders choose the names that are checked, so the rows of a domain are limited, and a no never replaces a yes.
+//! Senders choose the names that are checked, so the rows of a domain are limited, and a negative answer never evicts a
+//! positive one.
 
-use holdfast_mail::Domain;
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use crate::apply::{Logged, RECIPIENTS_PER_COMMAND_MAX, refuse};
 use crate::mail::queue::message_rows::shortened;
-use crate::query::{self, listed_name};
-use crate::{CachedAnswer, Kv, KvError, Policy, Refusal, Reply, row, tables};
+use crate::query::listed_name;
+use crate::{
+    CachedAnswer, Kv, KvError, Policy, RECIPIENTS_PER_COMMAND_MAX, Refusal, Reply, Tx, query,
+    refuse, row, tables,
+};
 
 /// Cached names of one domain, about 200 bytes each.
 pub const CACHED_ANSWERS_MAX: u64 = 10_000;
@@ -21,13 +24,12 @@ const LOOKED_AT_MAX: usize = 64;
 pub const SWEEP_ANSWERS_MAX: usize = 1_000;
 
 pub(crate) fn store(
-    kv: &mut dyn Kv,
-    when: Logged,
+    tx: &mut Tx<'_>,
     domain: &Domain,
     name: &str,
     answer: proto::CachedAnswerRow,
 ) -> Result<Reply, KvError> {
-    if !row::exists(kv, &tables::domain(domain))? {
+    if !row::exists(tx.kv, &tables::domain(domain))? {
         return refuse(Refusal::UnknownDomain);
     }
     if name.len() > LOCAL_PART_OCTETS_MAX {
@@ -38,51 +40,45 @@ pub(crate) fn store(
         ..answer
     };
     let of_domain = tables::cached_answer(domain, "");
-    let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+    let mut all: proto::VerifyCacheRow = row::get(tx.kv, &of_domain)?.unwrap_or_default();
     if name.is_empty() {
         all.anyone = Some(answer);
-        row::put(kv, &of_domain, &all);
+        row::put(tx.kv, &of_domain, &all);
         return Ok(Reply::Done);
     }
     let key = tables::cached_answer(domain, &listed_name(name));
-    if !row::exists(kv, &key)? {
+    if !row::exists(tx.kv, &key)? {
         if all.names >= CACHED_ANSWERS_MAX {
-            let gone = make_room(kv, when, domain, &key, answer.takes)?;
+            let gone = make_room(tx, domain, &key, answer.takes)?;
             if gone == 0 {
                 return refuse(Refusal::VerifyCacheFull);
             }
             all.names = all.names.saturating_sub(gone);
         }
         all.names += 1;
-        row::put(kv, &of_domain, &all);
+        row::put(tx.kv, &of_domain, &all);
     }
-    row::put(kv, &key, &answer);
+    row::put(tx.kv, &key, &answer);
     Ok(Reply::Done)
 }
 
 /// Deletes the expired rows among those after `key`. If there are none, deletes the oldest no, or for a new yes the
 /// oldest yes. Returns the number of deleted rows.
-fn make_room(
-    kv: &mut dyn Kv,
-    when: Logged,
-    domain: &Domain,
-    key: &[u8],
-    for_yes: bool,
-) -> Result<u64, KvError> {
+fn make_room(tx: &mut Tx<'_>, domain: &Domain, key: &[u8], for_yes: bool) -> Result<u64, KvError> {
     let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
-    let mut rows = kv.scan(&prefix, key, LOOKED_AT_MAX)?;
+    let mut rows = tx.kv.scan(&prefix, key, LOOKED_AT_MAX)?;
     if rows.len() < LOOKED_AT_MAX {
         // Continues from the first name, after the domain's own row.
         let first = tables::after(prefix.clone());
-        rows.extend(kv.scan(&prefix, &first, LOOKED_AT_MAX - rows.len())?);
+        rows.extend(tx.kv.scan(&prefix, &first, LOOKED_AT_MAX - rows.len())?);
     }
-    let policy = query::policy(kv, domain)?;
+    let policy = query::policy(tx.kv, domain)?;
     let mut gone = 0;
     let mut oldest: Option<(bool, u64, Vec<u8>)> = None;
     for (key, value) in rows {
         let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
-        if is_useless(&cached, when, &policy) {
-            kv.delete(&key);
+        if is_useless(&cached, tx.now, &policy) {
+            tx.kv.delete(&key);
             gone += 1;
         } else if for_yes || !cached.takes {
             let this = (cached.takes, cached.at_ms, key);
@@ -94,7 +90,7 @@ fn make_room(
     if gone == 0
         && let Some((_, _, key)) = oldest
     {
-        kv.delete(&key);
+        tx.kv.delete(&key);
         gone = 1;
     }
     Ok(gone)
@@ -133,18 +129,11 @@ pub(crate) fn forget_answers(
 
 /// Deletes all answers of a domain. This is rare, and there are at most [`CACHED_ANSWERS_MAX`] rows.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for (key, _) in kv.scan(
-        &tables::of_domain(tables::VERIFY_CACHE, domain),
-        &[],
-        usize::MAX,
-    )? {
-        kv.delete(&key);
-    }
-    Ok(())
+    row::delete_all(kv, &tables::of_domain(tables::VERIFY_CACHE, domain))
 }
 
-/// Handles a new primary, which may have more names. Each yes stays, because a new server often replaces a failed
-/// one and has its mailboxes.
+/// Forgets the negative answers, because a new primary may have more names. Positive ones stay, because a new server
+/// often replaces a failed one and has its mailboxes.
 pub(crate) fn doubt(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     let of_domain = tables::cached_answer(domain, "");
     let Some(mut all) = row::get::<proto::VerifyCacheRow>(kv, &of_domain)? else {
@@ -163,13 +152,13 @@ pub(crate) fn doubt(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
 }
 
 /// Checks the next part of the table, and starts again at its end.
-pub(crate) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<(), KvError> {
-    let swept: Option<proto::SweptRow> = row::get(kv, tables::VERIFY_CACHE)?;
+pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), KvError> {
+    let swept: Option<proto::SweptRow> = row::get(tx.kv, tables::VERIFY_CACHE)?;
     let from = match &swept {
         Some(swept) => tables::after(swept.last.to_vec()),
         None => tables::after(tables::VERIFY_CACHE.to_vec()),
     };
-    let rows = kv.scan(tables::VERIFY_CACHE, &from, SWEEP_ANSWERS_MAX)?;
+    let rows = tx.kv.scan(tables::VERIFY_CACHE, &from, SWEEP_ANSWERS_MAX)?;
     let last = (rows.len() == SWEEP_ANSWERS_MAX)
         .then(|| rows.last().map(|(key, _)| key.clone()))
         .flatten();
@@ -179,26 +168,25 @@ pub(crate) fn sweep(kv: &mut dyn Kv, when: Logged) -> Result<(), KvError> {
             continue;
         }
         let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
-        if is_useless(&cached, when, &query::policy(kv, &domain)?) {
-            kv.delete(&key);
+        if is_useless(&cached, tx.now, &query::policy(tx.kv, &domain)?) {
+            tx.kv.delete(&key);
             let of_domain = tables::cached_answer(&domain, "");
-            let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+            let mut all: proto::VerifyCacheRow = row::get(tx.kv, &of_domain)?.unwrap_or_default();
             all.names = all.names.saturating_sub(1);
-            row::put(kv, &of_domain, &all);
+            row::put(tx.kv, &of_domain, &all);
         }
     }
     match last {
-        Some(last) => row::put(
-            kv,
-            tables::VERIFY_CACHE,
-            &proto::SweptRow { last: last.into() },
-        ),
-        None if swept.is_some() => kv.delete(tables::VERIFY_CACHE),
+        Some(last) => {
+            let swept = proto::SweptRow { last: last.into() };
+            row::put(tx.kv, tables::VERIFY_CACHE, &swept);
+        }
+        None if swept.is_some() => tx.kv.delete(tables::VERIFY_CACHE),
         None => {}
     }
     Ok(())
 }
 
-fn is_useless(cached: &proto::CachedAnswerRow, when: Logged, policy: &Policy) -> bool {
-    CachedAnswer::from_row(cached.clone()).is_useless(policy, when.at)
+fn is_useless(cached: &proto::CachedAnswerRow, now: Timestamp, policy: &Policy) -> bool {
+    CachedAnswer::from_row(cached.clone()).is_useless(policy, now)
 }

@@ -1,6 +1,7 @@
 //! The cached answers of a primary about its recipients.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 use std::time::Duration;
 
@@ -19,7 +20,6 @@ pub struct CachedAnswer {
     /// Whether the primary accepts mail for the name.
     pub takes: bool,
     pub at: Timestamp,
-    /// The text of the answer.
     pub reply: String,
     /// The node that asked.
     pub node: NodeId,

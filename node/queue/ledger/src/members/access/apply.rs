@@ -2,11 +2,10 @@
 
 use holdfast_proto::ledger as proto;
 
-use super::{GRANTS_MAX, is_person_name};
-use crate::apply::refuse;
+use super::is_person_name;
 use crate::{
-    Kv, KvError, NETWORKS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, Refusal, Reply, query, row,
-    tables,
+    GRANTS_MAX, Kv, KvError, NETWORKS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, Refusal, Reply,
+    query, refuse, row, tables,
 };
 
 /// If the name already has access, its old certificate becomes invalid.

@@ -1,18 +1,20 @@
 //! The operators with remote access to the API, and their roles.
 
 pub(crate) mod apply;
+pub(crate) mod queries;
 
 use std::fmt;
 
 use holdfast_proto::ledger as proto;
 
 use crate::Undecodable;
+
 pub use proto::OperatorToken;
 
-/// Operators' tokens. Each request reads all of them.
+/// The most API tokens that operators can have. Each request reads all of them.
 pub const OPERATOR_TOKENS_MAX: usize = 100;
 
-/// The largest number of entries. No operator team is larger, and one answer can list them all.
+/// The most operators with access. No operator team is larger, and one answer can list them all.
 pub const GRANTS_MAX: usize = 1_000;
 
 /// The longest name. With its prefix, it is a label in a certificate's DNS name.

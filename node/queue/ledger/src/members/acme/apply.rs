@@ -3,17 +3,16 @@
 use holdfast_proto::ledger as proto;
 
 use super::{ACME_NAMES_MAX, AcmeChange};
-use crate::apply::{Logged, refuse};
-use crate::{Kv, KvError, Refusal, Reply, row, tables};
+use crate::{Kv, KvError, Refusal, Reply, Tx, refuse, row, tables};
 
-pub(crate) fn change(kv: &mut dyn Kv, when: Logged, change: &AcmeChange) -> Result<Reply, KvError> {
+pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvError> {
     if !change.is_sound() {
         return refuse(Refusal::Malformed);
     }
-    let known: Option<proto::AcmeRow> = row::get(kv, tables::ACME)?;
+    let known: Option<proto::AcmeRow> = row::get(tx.kv, tables::ACME)?;
     if let AcmeChange::Use(directory) = change {
-        forget_answers(kv)?;
-        let directory = directory.to_proto();
+        forget_answers(tx.kv)?;
+
         let next_key = known.as_ref().and_then(|known| known.next_key.clone());
         let credentials = known
             .filter(|known| {
@@ -23,13 +22,13 @@ pub(crate) fn change(kv: &mut dyn Kv, when: Logged, change: &AcmeChange) -> Resu
             })
             .map_or_else(Default::default, |known| known.credentials);
         let row = proto::AcmeRow {
-            directory: Some(directory),
+            directory: Some(directory.clone()),
             credentials,
-            since_ms: when.at.0,
+            since_ms: tx.now.0,
             next_key,
             ..proto::AcmeRow::default()
         };
-        row::put(kv, tables::ACME, &row);
+        row::put(tx.kv, tables::ACME, &row);
         return Ok(Reply::Done);
     }
     let Some(mut known) = known else {
@@ -40,24 +39,24 @@ pub(crate) fn change(kv: &mut dyn Kv, when: Logged, change: &AcmeChange) -> Resu
         // Handled above, because there may be no row yet.
         AcmeChange::Use(_) => {}
         AcmeChange::Stop => {
-            forget_answers(kv)?;
-            kv.delete(tables::ACME);
-            kv.delete(tables::ACME_ISSUED);
+            forget_answers(tx.kv)?;
+            tx.kv.delete(tables::ACME);
+            tx.kv.delete(tables::ACME_ISSUED);
         }
         AcmeChange::Try { tries } => {
             if known.tries != *tries {
                 return refuse(Refusal::TryAgain);
             }
-            forget_answers(kv)?;
+            forget_answers(tx.kv)?;
             known.tries = known.tries.saturating_add(1);
-            known.tried_at_ms = when.at.0;
+            known.tried_at_ms = tx.now.0;
             known.why = String::new();
-            row::put(kv, tables::ACME, &known);
+            row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::Failed { why } => {
-            forget_answers(kv)?;
+            forget_answers(tx.kv)?;
             known.why.clone_from(why);
-            row::put(kv, tables::ACME, &known);
+            row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::Account {
             directory,
@@ -67,40 +66,41 @@ pub(crate) fn change(kv: &mut dyn Kv, when: Logged, change: &AcmeChange) -> Resu
                 return refuse(Refusal::NoAcme);
             }
             known.credentials = credentials.clone().into();
-            row::put(kv, tables::ACME, &known);
+            row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::Answer {
             token,
             key_authorization,
         } => {
             let key = tables::acme_answer(token);
-            let full = kv.scan(tables::ACME_ANSWERS, &[], ACME_NAMES_MAX)?.len() == ACME_NAMES_MAX;
-            if full && !row::exists(kv, &key)? {
+            let full =
+                tx.kv.scan(tables::ACME_ANSWERS, &[], ACME_NAMES_MAX)?.len() == ACME_NAMES_MAX;
+            if full && !row::exists(tx.kv, &key)? {
                 return refuse(Refusal::Malformed);
             }
             let row = proto::AcmeAnswerRow {
                 key_authorization: key_authorization.clone(),
             };
-            row::put(kv, &key, &row);
+            row::put(tx.kv, &key, &row);
         }
         AcmeChange::Issued(issued) => {
             // Another directory was chosen in the meantime.
             if url != Some(&issued.directory) {
                 return refuse(Refusal::NoAcme);
             }
-            forget_answers(kv)?;
+            forget_answers(tx.kv)?;
             let row = proto::AcmeIssuedRow {
                 directory: issued.directory.clone(),
                 chain: issued.chain.clone(),
                 key: issued.key.clone(),
                 names: issued.names.clone(),
-                issued_at_ms: when.at.0,
+                issued_at_ms: tx.now.0,
             };
-            row::put(kv, tables::ACME_ISSUED, &row);
+            row::put(tx.kv, tables::ACME_ISSUED, &row);
             known.tries = 0;
             known.why = String::new();
             known.next_key = known.next_key.filter(|next| next.key != issued.key);
-            row::put(kv, tables::ACME, &known);
+            row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::NextKey(next) => {
             let announced = known.next_key.unwrap_or_else(|| next.to_proto());
@@ -108,15 +108,12 @@ pub(crate) fn change(kv: &mut dyn Kv, when: Logged, change: &AcmeChange) -> Resu
                 use_at_ms: next.use_at.0,
                 ..announced
             });
-            row::put(kv, tables::ACME, &known);
+            row::put(tx.kv, tables::ACME, &known);
         }
     }
     Ok(Reply::Done)
 }
 
 fn forget_answers(kv: &mut dyn Kv) -> Result<(), KvError> {
-    for (key, _) in kv.scan(tables::ACME_ANSWERS, &[], usize::MAX)? {
-        kv.delete(&key);
-    }
-    Ok(())
+    row::delete_all(kv, tables::ACME_ANSWERS)
 }

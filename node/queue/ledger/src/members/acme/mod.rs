@@ -13,6 +13,8 @@ use holdfast_proto::ledger as proto;
 
 use crate::Undecodable;
 
+pub use proto::AcmeDirectory;
+
 /// Octets of the directory's URL. HTTP servers accept request lines of at least 8,000 octets (RFC 9110 section
 /// 4.1), and directory URLs are short.
 pub const ACME_URL_OCTETS_MAX: usize = 2_000;
@@ -53,7 +55,6 @@ pub const ACME_KEY_OCTETS_MAX: usize = 16 << 10;
 /// Octets of the reason why an order failed. People read it in one line.
 pub const ACME_WHY_OCTETS_MAX: usize = 1_000;
 
-/// The changes to the order.
 #[derive(Clone, PartialEq, Eq)]
 pub enum AcmeChange {
     /// Order from this directory. Another directory or other contacts need a new account. After a failed order, a
@@ -68,7 +69,9 @@ pub enum AcmeChange {
         tries: u32,
     },
     /// Why the attempt gave no certificate.
-    Failed { why: String },
+    Failed {
+        why: String,
+    },
     /// The account from the directory.
     Account {
         directory: String,
@@ -80,35 +83,19 @@ pub enum AcmeChange {
         token: String,
         key_authorization: String,
     },
-    /// The certificate has been issued.
     Issued(AcmeIssued),
     /// Replace the certificate's private key at this time. A key that was announced before stays, because its TLSA
     /// records may be published already, and only the time changes.
     NextKey(AcmeNextKey),
 }
 
-/// The directory of an ACME authority.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct AcmeDirectory {
-    /// An `https:` URL (RFC 8555 section 7.1.1).
-    pub url: String,
-    /// `mailto:` URLs. May be empty.
-    pub contacts: Vec<String>,
-    /// The authorities that may have signed the directory's own certificate, as PEM. Empty: those that the machine
-    /// trusts.
-    pub authorities: String,
-}
-
-/// An issued certificate.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AcmeIssued {
-    /// The directory that issued it.
     pub directory: String,
     /// The chain as PEM, the certificate first.
     pub chain: String,
     /// PEM.
     pub key: String,
-    /// The names in the certificate.
     pub names: Vec<String>,
 }
 
@@ -125,7 +112,7 @@ impl AcmeChange {
     /// Whether the values are valid and small enough.
     pub(crate) fn is_sound(&self) -> bool {
         match self {
-            Self::Use(directory) => directory.is_sound(),
+            Self::Use(directory) => is_sound_directory(directory),
             Self::Stop | Self::Try { .. } => true,
             Self::Failed { why } => why.len() <= ACME_WHY_OCTETS_MAX,
             Self::Account { credentials, .. } => {
@@ -168,7 +155,7 @@ impl AcmeChange {
     pub(crate) fn to_proto(&self) -> proto::acme::Change {
         use proto::acme::Change;
         match self {
-            Self::Use(directory) => Change::Use(directory.to_proto()),
+            Self::Use(directory) => Change::Use(directory.clone()),
             Self::Stop => Change::Stop(true),
             Self::Try { tries } => Change::Try(*tries),
             Self::Failed { why } => Change::Failed(why.clone()),
@@ -199,7 +186,7 @@ impl AcmeChange {
     pub(crate) fn from_proto(change: proto::acme::Change) -> Result<Self, Undecodable> {
         use proto::acme::Change;
         Ok(match change {
-            Change::Use(directory) => Self::Use(AcmeDirectory::from_proto(directory)),
+            Change::Use(directory) => Self::Use(directory),
             Change::Stop(_) => Self::Stop,
             Change::Try(tries) => Self::Try { tries },
             Change::Failed(why) => Self::Failed { why },
@@ -222,33 +209,16 @@ impl AcmeChange {
     }
 }
 
-impl AcmeDirectory {
-    fn is_sound(&self) -> bool {
-        let is_contact = |contact: &String| {
-            contact.starts_with("mailto:") && contact.len() <= ACME_CONTACT_OCTETS_MAX
-        };
-        self.url.starts_with("https://")
-            && self.url.len() <= ACME_URL_OCTETS_MAX
-            && self.contacts.len() <= ACME_CONTACTS_MAX
-            && self.contacts.iter().all(is_contact)
-            && self.authorities.len() <= ACME_AUTHORITIES_OCTETS_MAX
-    }
-
-    pub(crate) fn to_proto(&self) -> proto::AcmeDirectory {
-        proto::AcmeDirectory {
-            url: self.url.clone(),
-            contacts: self.contacts.clone(),
-            authorities: self.authorities.clone(),
-        }
-    }
-
-    pub(crate) fn from_proto(directory: proto::AcmeDirectory) -> Self {
-        Self {
-            url: directory.url,
-            contacts: directory.contacts,
-            authorities: directory.authorities,
-        }
-    }
+/// The directory needs an `https:` URL (RFC 8555 section 7.1.1).
+fn is_sound_directory(directory: &AcmeDirectory) -> bool {
+    let is_contact = |contact: &String| {
+        contact.starts_with("mailto:") && contact.len() <= ACME_CONTACT_OCTETS_MAX
+    };
+    directory.url.starts_with("https://")
+        && directory.url.len() <= ACME_URL_OCTETS_MAX
+        && directory.contacts.len() <= ACME_CONTACTS_MAX
+        && directory.contacts.iter().all(is_contact)
+        && directory.authorities.len() <= ACME_AUTHORITIES_OCTETS_MAX
 }
 
 impl AcmeIssued {

@@ -5,10 +5,9 @@ use holdfast_proto::ledger as proto;
 
 use super::{AcmeDirectory, AcmeIssued, AcmeNextKey};
 use crate::query::time;
-use crate::row::{self, unreadable};
-use crate::{KvError, KvRead, tables, wire};
+use crate::row::unreadable;
+use crate::{KvError, KvRead, row, tables, wire};
 
-/// The state of the ACME orders.
 pub struct Acme {
     pub directory: AcmeDirectory,
     /// The account in the format of the client library. It has a private key.
@@ -39,9 +38,7 @@ pub fn acme(kv: &dyn KvRead) -> Result<Option<Acme>, KvError> {
     };
     let directory = wire::present("directory", row.directory);
     Ok(Some(Acme {
-        directory: directory
-            .map(AcmeDirectory::from_proto)
-            .map_err(|e| unreadable(tables::ACME, e))?,
+        directory: directory.map_err(|e| unreadable(tables::ACME, e))?,
         credentials: (!row.credentials.is_empty()).then(|| row.credentials.into()),
         since: Timestamp(row.since_ms),
         tries: row.tries,

@@ -58,7 +58,6 @@ pub const KINDS: [(DrillKind, &str); 7] = [
     (DrillKind::NodeBlocked, "node-blocked"),
 ];
 
-/// The kind with this name.
 #[must_use]
 pub fn kind(name: &str) -> Option<DrillKind> {
     let known = KINDS.iter().find(|(_, known)| *known == name);
@@ -71,7 +70,6 @@ pub fn kind_name(kind: DrillKind) -> &'static str {
     known.map_or("unknown", |(_, name)| name)
 }
 
-/// A drill as stored in the ledger.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Drill {
     /// A new id from the node that runs the drill. Ids sort by time.
@@ -99,39 +97,24 @@ impl Drill {
 }
 
 /// The stored drills, the oldest first.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn drills(kv: &dyn KvRead) -> Result<Vec<Drill>, KvError> {
-    let rows = kv.scan(tables::DRILLS, &[], usize::MAX)?;
-    rows.iter()
-        .map(|(key, value)| {
-            let row: proto::DrillRow = row::decode(key, value)?;
-            Ok(Drill {
-                id: tables::drill_of(key)?,
-                plan: row.plan.unwrap_or_default(),
-                began_at: Timestamp(row.began_at_ms),
-                events: row.events,
-                report: row.report,
-            })
+    row::list(kv, tables::DRILLS, &[], usize::MAX, |key, value| {
+        let row: proto::DrillRow = row::decode(key, value)?;
+        Ok(Drill {
+            id: tables::id_of(key)?,
+            plan: row.plan.unwrap_or_default(),
+            began_at: Timestamp(row.began_at_ms),
+            events: row.events,
+            report: row.report,
         })
-        .collect()
+    })
 }
 
 /// The schedules by name.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn schedules(kv: &dyn KvRead) -> Result<Vec<(String, DrillSchedule)>, KvError> {
-    let rows = kv.scan(tables::SCHEDULES, &[], usize::MAX)?;
-    rows.iter()
-        .map(|(key, value)| Ok((tables::schedule_of(key)?, row::decode(key, value)?)))
-        .collect()
-}
-
-/// Whether the schedule has a field that versions below [`crate::level::DRILL_TIMES`] would drop.
-pub(crate) fn has_times(schedule: &DrillSchedule) -> bool {
-    schedule.time.is_some() || !schedule.not_run.is_empty() || schedule.not_run_at_ms != 0
+    row::list(kv, tables::SCHEDULES, &[], usize::MAX, |key, value| {
+        Ok((tables::name_of(key)?.to_owned(), row::decode(key, value)?))
+    })
 }
 
 /// Whether the time of day exists, and the texts are short enough to be stored.

@@ -12,16 +12,18 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use crate::customers::{cancellation, usage};
 use crate::level::{NEWEST, USAGE_WITHOUT_PLANS};
 use crate::{
-    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, apply, query, row, tables,
+    Command, Disposal, Kv, KvError, KvRead, Logged, Member, Reply, Tx, apply, members, query, row,
+    tables,
 };
+
 pub use other_copy::{Taken, take_domains, take_messages};
 
-/// As the last reply of mail that a restore has put on hold. The operator releases it by that, and no other mail.
+/// The last reply of mail that a restore has put on hold. Operators filter by this text to release only that mail.
 const RESTORED: &str = "restored from a copy; the old cluster may have delivered it";
 
-/// The data of the new cluster.
 #[derive(Clone, Debug)]
 pub struct Founding {
     pub cluster_id: [u8; 16],
@@ -35,12 +37,11 @@ pub struct Founding {
     pub purpose: Purpose,
 }
 
-/// Why a cluster is founded from a copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// It takes the place of the old one.
+    /// The new cluster replaces the old one.
     Recovery,
-    /// It only shows that the copy is good. The old cluster may still run.
+    /// The new cluster only shows that the backup is good. The old cluster may still run.
     Rehearsal,
 }
 
@@ -76,11 +77,9 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,
     ] {
-        for (key, _) in kv.scan(table, &[], usize::MAX)? {
-            kv.delete(&key);
-        }
+        row::delete_all(kv, table)?;
     }
-    // Their access may have been revoked since the copy was made.
+    // Operators' accounts are deleted, because their access may have been revoked since the copy was made.
     for account in query::accounts(kv, None, usize::MAX)? {
         if account.role.is_some() {
             kv.delete(&tables::account(&account.name));
@@ -95,31 +94,27 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
     row::put(kv, tables::CLUSTER, &cluster);
     let is_rehearsal = founding.purpose == Purpose::Rehearsal;
     let at_ms = founding.at.max(query::now(kv)?).0;
-    row::put(
-        kv,
-        tables::RESTORED,
-        &proto::RestoredRow {
-            at_ms,
-            is_rehearsal,
-        },
-    );
-    apply::begin_cancellations_again(kv, Timestamp(at_ms))?;
+    let new_row = proto::RestoredRow {
+        at_ms,
+        is_rehearsal,
+    };
+    row::put(kv, tables::RESTORED, &new_row);
+    cancellation::apply::begin_again(kv, Timestamp(at_ms))?;
     // An older version does not know rehearsals, and would send mail. It cannot run at this level.
     let level = if is_rehearsal { NEWEST } else { founding.level };
     row::put(kv, tables::LEVEL, &proto::LevelRow { level });
     if level >= USAGE_WITHOUT_PLANS {
         let now = query::now(kv)?;
-        apply::begin_usage(kv, now)?;
+        usage::apply::begin(kv, now)?;
     }
     for old in &old_members {
-        apply::remember_name(kv, old)?;
+        members::apply::remember_name(kv, old)?;
     }
     let member = founding.first.to_proto();
     row::put(kv, &tables::member(founding.first.id), &member);
     Ok(())
 }
 
-/// The result of sorting the mail.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Sorted {
     /// Queued messages that were put on hold until an operator decides.
@@ -133,9 +128,6 @@ pub struct Sorted {
 
 /// Drops messages without a body, and puts queued mail on hold unless `keep_queued` is set, because the old cluster
 /// may have delivered it. `by` is the name in the audit.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn sort_mail(
     kv: &mut dyn Kv,
     when: &mut Logged,
@@ -143,7 +135,7 @@ pub fn sort_mail(
     keep_queued: bool,
     has_body: &dyn Fn(MessageId) -> bool,
 ) -> Result<Sorted, KvError> {
-    let without_content = give_up(kv, when, by, has_body)?;
+    let without_content = drop_lost_mail(kv, when, by, has_body)?;
     let put_on_hold = if keep_queued {
         0
     } else {
@@ -156,18 +148,18 @@ pub fn sort_mail(
     })
 }
 
-fn give_up(
+fn drop_lost_mail(
     kv: &mut dyn Kv,
     when: &mut Logged,
     by: &str,
     has_body: &dyn Fn(MessageId) -> bool,
 ) -> Result<Vec<Envelope>, KvError> {
-    let mut given_up = Vec::new();
+    let mut dropped = Vec::new();
     let mut after = None;
     loop {
         let page = query::bodies(kv, after, PAGE)?;
         let Some(last) = page.last() else {
-            return Ok(given_up);
+            return Ok(dropped);
         };
         after = Some(last.id);
         for body in page.iter().filter(|body| !has_body(body.id)) {
@@ -177,12 +169,12 @@ fn give_up(
             let is_open = query::is_open(kv, body.id)?;
             // A pending or queued notification is in no domain's queue, and its domain may be external, so Dispose
             // could not remove it.
-            for domain in apply::give_up(kv, *when, body.id)? {
+            for domain in lost::abandon(&mut Tx::new(kv, *when, &mut Vec::new()), body.id)? {
                 dispose(kv, when, &domain, Disposal::Discard, &[body.id], by)?;
             }
-            apply::give_up(kv, *when, body.id)?;
+            lost::abandon(&mut Tx::new(kv, *when, &mut Vec::new()), body.id)?;
             // The loss of a finished message is in its row.
-            given_up.extend(is_open.then_some(envelope));
+            dropped.extend(is_open.then_some(envelope));
         }
     }
 }
@@ -198,11 +190,8 @@ fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvEr
         };
         for domain in domains {
             let prefix = tables::of_domain(tables::ON_HOLD, &domain);
-            let before = BTreeSet::from_iter(
-                kv.scan(&prefix, &[], usize::MAX)?
-                    .into_iter()
-                    .map(|(key, _)| key),
-            );
+            let rows = kv.scan(&prefix, &[], usize::MAX)?;
+            let before = BTreeSet::from_iter(rows.into_iter().map(|(key, _)| key));
             let mut more = true;
             while more {
                 let done = dispose(kv, when, &domain, Disposal::Hold, &[], by)?;
@@ -215,14 +204,11 @@ fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvEr
                 .filter(|(key, _)| !before.contains(key))
             {
                 let held: proto::QueueRow = row::decode(&key, &value)?;
-                row::put(
-                    kv,
-                    &key,
-                    &proto::QueueRow {
-                        last_reply: RESTORED.to_owned(),
-                        ..held
-                    },
-                );
+                let new_row = proto::QueueRow {
+                    last_reply: RESTORED.to_owned(),
+                    ..held
+                };
+                row::put(kv, &key, &new_row);
             }
         }
         after = Some(last);

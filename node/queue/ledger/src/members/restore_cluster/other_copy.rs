@@ -1,20 +1,22 @@
-//! Adds the domains and the mail that only another survivor has.
+//! Adds the domains and the mail that only another surviving node has.
 //!
-//! The other log may be a beginning of this one. But after a disk was set back, it may also have entries that this log
-//! never had, and the rows do not show which is the case. So only what is known to have ended here is left out.
+//! The other node's log may be a prefix of this one. But after a disk was rolled back, it may also have entries that
+//! this log never had, and the rows do not show which is the case. So only what is known to have ended here is left
+//! out.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_mail::{Domain, Envelope, MessageId, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{PAGE, dispose};
-use crate::{DISPOSE_MAX, Disposal, Kv, KvError, KvRead, Logged, Seq, apply, query, row, tables};
+use super::{PAGE, dispose, survivor};
+use crate::mail::accept::tombstone;
+use crate::mail::queue::message_rows::domains;
+use crate::{DISPOSE_MAX, Disposal, Kv, KvError, KvRead, Logged, Seq, Tx, query, row, tables};
 
-/// As the last reply of mail that is taken in doubt. The operator releases it by the first word.
+/// The last reply of copied mail that may have been delivered already. Operators filter by its first word.
 const IN_DOUBT: &str = "older-copy: the newest copy has delivered this message, or never had it";
 
-/// The result of adding another survivor's messages.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Taken {
     /// Messages that were unknown.
@@ -27,9 +29,6 @@ pub struct Taken {
 
 /// Adds the domains of another survivor that were never removed here, and returns their names. Without its domain, a
 /// message would count as mail to an external server.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn take_domains(
     kv: &mut dyn Kv,
     when: Logged,
@@ -44,7 +43,8 @@ pub fn take_domains(
         // The accounts of another customer's order must not get this domain.
         let is_anothers = query::reference(kv, name)?.is_some_and(|it| it != record.reference);
         if !is_known && !is_anothers && !query::is_erasing(other, name)? {
-            apply::take_over_domain(kv, when, &record, other)?;
+            let effects = &mut Vec::new();
+            survivor::take_over_domain(&mut Tx::new(kv, when, effects), &record, other)?;
             taken.push(record.name);
         }
     }
@@ -53,9 +53,6 @@ pub fn take_domains(
 
 /// Adds the messages of another survivor, by their ids, with the recipients that are left there. Messages that are
 /// known, delivered or cancelled here stay unchanged.
-///
-/// # Errors
-/// The rows cannot be read.
 pub fn take_messages(
     kv: &mut dyn Kv,
     when: &mut Logged,
@@ -82,19 +79,19 @@ pub fn take_messages(
             {
                 continue;
             }
-            // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do. By the
-            // wall clock, all mail would be too old if the new cluster is founded a day later.
-            let is_old = apply::is_stale(body.id, known_until);
+            // The message may have been delivered, and its tombstone removed. This uses logged time, as tombstones do.
+            // By the wall clock, all mail would be too old if the new cluster is founded a day later.
+            let is_old = tombstone::is_stale(body.id, known_until);
             if is_old && has_customer_gone(kv, other, &envelope)? {
                 taken.refused += 1;
                 continue;
             }
             when.step();
-            let position = u16::try_from(when.position).unwrap_or(u16::MAX);
-            let seq = Seq::new(when.index, position);
-            apply::take_over(kv, *when, seq, &envelope, other, was)?;
+            let seq = when.seq();
+            let effects = &mut Vec::new();
+            survivor::take_over(&mut Tx::new(kv, *when, effects), &envelope, other, was)?;
             taken.taken += 1;
-            for domain in recipient_domains(&envelope) {
+            for domain in domains(&envelope) {
                 if is_old && would_be_tried(kv, domain, seq)? {
                     old.entry(domain.clone()).or_default().push((body.id, seq));
                 }
@@ -107,12 +104,8 @@ fn is_erased_since(kv: &dyn KvRead, domain: &Domain, since: Timestamp) -> Result
     Ok(query::erasure(kv, domain)?.is_some_and(|it| it.began_at >= since))
 }
 
-fn recipient_domains(envelope: &Envelope) -> BTreeSet<&Domain> {
-    let recipients = envelope.recipients.iter();
-    recipients.filter_map(|it| it.address.domain()).collect()
-}
-
-/// Whether the sender's domain was erased here, or a recipient's domain was removed, erased or given to another customer.
+/// Whether the sender's domain was erased here, or a recipient's domain was removed, erased or given to another
+/// customer.
 fn has_customer_gone(
     kv: &dyn KvRead,
     other: &dyn KvRead,
@@ -125,7 +118,7 @@ fn has_customer_gone(
     {
         return Ok(true);
     }
-    for domain in recipient_domains(envelope) {
+    for domain in domains(envelope) {
         let Some(there) = query::accepting_domain(other, domain)? else {
             continue;
         };

@@ -383,7 +383,8 @@ fn a_message_of_another_survivor_is_taken_as_it_stands_there() {
 
 #[test]
 fn a_damaged_message_of_another_survivor_goes_on_when_a_copy_is_found() {
-    let (mut old, mut other) = (Old::new(), Old::new());
+    let mut old = Old::new();
+    let mut other = Old::new();
     other.submit(1, &["external.example"]);
     let messages = vec![message(1).id];
     other.enter(Command::MarkDamaged {
@@ -411,7 +412,8 @@ fn a_message_that_may_be_delivered_and_forgotten_waits_for_its_own_release() {
     for keep_queued in [false, true] {
         let mut other = Old::new();
         other.submit(1, &["external.example"]);
-        let (mut kv, mut when) = (Old::new().kv, LATER);
+        let mut kv = Old::new().kv;
+        let mut when = LATER;
         forget_tombstones(&mut kv);
         let taken = take_messages(&mut kv, &mut when, &other.kv).unwrap();
         assert_eq!((taken.taken, taken.in_doubt, taken.refused), (1, 1, 0));
@@ -425,7 +427,8 @@ fn a_message_that_may_be_delivered_and_forgotten_waits_for_its_own_release() {
 
 #[test]
 fn a_domain_that_only_another_survivor_has_comes_with_its_settings() {
-    let (mut old, mut other) = (Old::new(), Old::new());
+    let mut old = Old::new();
+    let mut other = Old::new();
     let new = domain("new.example");
     other.enter(Command::SetDomain {
         domain: new.clone(),
@@ -452,7 +455,8 @@ fn a_domain_that_only_another_survivor_has_comes_with_its_settings() {
 
 #[test]
 fn an_older_copy_brings_back_no_customer_who_has_gone() {
-    let (mut old, mut other) = (Old::new(), Old::new());
+    let mut old = Old::new();
+    let mut other = Old::new();
     other.enter(Command::Accept {
         envelope: message(1),
     });
@@ -491,7 +495,8 @@ fn rows_of_no_cluster_are_refused() {
 
 #[test]
 fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
-    let (at, day) = (Timestamp(2_000), std::time::Duration::from_secs(24 * 3600));
+    let at = Timestamp(2_000);
+    let day = std::time::Duration::from_secs(24 * 3600);
     for (purpose, old_level, level, after_a_day, after_the_command) in [
         (Purpose::Recovery, NEWEST, NEWEST, false, false),
         (Purpose::Recovery, 6, 6, false, true),
@@ -523,7 +528,8 @@ fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
 
 #[test]
 fn a_restore_begins_the_day_of_a_cancellation_again() {
-    let (day, name) = (crate::CANCELLATION_TIME, domain("example.org"));
+    let day = crate::CANCELLATION_TIME;
+    let name = domain("example.org");
     let restore = |old: &mut Old| {
         old.when.at = old.when.at.plus(30 * day);
         let founding = Founding {

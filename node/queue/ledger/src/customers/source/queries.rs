@@ -1,0 +1,26 @@
+//! The sources of recipient lists.
+
+use holdfast_mail::Domain;
+
+use crate::query::behind;
+use crate::{KvError, KvRead, SourceRecord, row, tables};
+
+pub fn source(kv: &dyn KvRead, domain: &Domain) -> Result<Option<SourceRecord>, KvError> {
+    let row = row::get(kv, &tables::source(domain))?;
+    Ok(row.map(|row| SourceRecord::from_row(domain.clone(), row)))
+}
+
+/// Sources by domain.
+pub fn sources(
+    kv: &dyn KvRead,
+    after: Option<&Domain>,
+    limit: usize,
+) -> Result<Vec<SourceRecord>, KvError> {
+    let from = behind(tables::SOURCES, after);
+    row::list(kv, tables::SOURCES, &from, limit, |key, value| {
+        Ok(SourceRecord::from_row(
+            tables::domain_of(key)?,
+            row::decode(key, value)?,
+        ))
+    })
+}

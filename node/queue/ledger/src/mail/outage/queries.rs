@@ -1,0 +1,40 @@
+//! Whether a primary is up, and its past outages.
+
+use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::query::counts;
+use crate::{KvError, KvRead, Outage, row, tables};
+
+/// Whether a primary is up, according to the cluster's last check.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    /// Why it is down. `None`: it is up.
+    pub down: Option<String>,
+    /// When it went up or down.
+    pub since: Timestamp,
+    /// The time of the last check.
+    pub at: Timestamp,
+    pub node: NodeId,
+}
+
+/// `None`: there was no check yet.
+pub fn reach(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Reach>, KvError> {
+    let row: Option<proto::ReachRow> = row::get(kv, &tables::reach(domain))?;
+    Ok(row.map(|row| Reach {
+        down: (!row.up).then_some(row.why),
+        since: Timestamp(row.since_ms),
+        at: Timestamp(row.at_ms),
+        node: NodeId(row.node),
+    }))
+}
+
+/// The oldest first.
+pub fn outages(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Outage>, KvError> {
+    let row: proto::OutagesRow = row::get(kv, &tables::outages(domain))?.unwrap_or_default();
+    let mut all: Vec<Outage> = row.outages.iter().map(Outage::from).collect();
+    if let Some(running) = all.last_mut().filter(|it| it.until.is_none()) {
+        running.waiting = counts(kv, domain)?.messages;
+    }
+    Ok(all)
+}
