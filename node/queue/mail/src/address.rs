@@ -40,7 +40,6 @@ pub enum ReversePath {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Domain(Box<str>);
 
-/// Why a text is not an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum AddressError {
     #[error("the address has no domain")]
@@ -79,7 +78,6 @@ impl Address {
     /// Reads a mailbox from the cluster's log or state, where versions up to feature level 4 kept the domain as it
     /// was written. It converts nothing, because every version must read the same text.
     pub fn from_stored(text: &str) -> Result<Self, AddressError> {
-        // The last `@` outside a quoted string, because a domain never contains one.
         if text.eq_ignore_ascii_case("postmaster") {
             return Ok(Self {
                 raw: text.into(),
@@ -87,6 +85,7 @@ impl Address {
                 domain: None,
             });
         }
+        // A quoted local part may contain an `@`, but a domain never does.
         let at = text.rfind('@').ok_or(AddressError::NoDomain)?;
         let (local, domain) = (&text[..at], &text[at + 1..]);
         if !is_dot_string(local) && !is_quoted_string(local) {
@@ -122,7 +121,6 @@ impl Address {
         to_unicode(&self.raw)
     }
 
-    /// An address with this local part in another domain.
     #[must_use]
     pub fn in_domain(&self, domain: &Domain) -> Self {
         Self {
@@ -167,7 +165,8 @@ impl Domain {
         }
         let in_dns = |text: &str| {
             let text = text.strip_suffix('.').unwrap_or(text);
-            let (any_hyphens, any_length) = (Hyphens::Allow, DnsLength::Ignore);
+            let any_hyphens = Hyphens::Allow;
+            let any_length = DnsLength::Ignore;
             let ascii = Uts46::new()
                 .to_ascii(text.as_bytes(), AsciiDenyList::URL, any_hyphens, any_length)
                 .ok()?;
@@ -195,14 +194,10 @@ impl Domain {
             .strip_prefix('[')
             .and_then(|rest| rest.strip_suffix(']'));
         let valid = match literal {
-            Some(inside) => {
-                let v6 = inside.len() > 5 && inside.starts_with("ipv6:");
-                if v6 {
-                    inside[5..].parse::<std::net::Ipv6Addr>().is_ok()
-                } else {
-                    inside.parse::<std::net::Ipv4Addr>().is_ok()
-                }
-            }
+            Some(inside) => match inside.strip_prefix("ipv6:") {
+                Some(address) => address.parse::<std::net::Ipv6Addr>().is_ok(),
+                None => inside.parse::<std::net::Ipv4Addr>().is_ok(),
+            },
             None => !text.is_empty() && text.split('.').all(is_label),
         };
         if !valid {
@@ -271,12 +266,12 @@ fn is_label(label: &str) -> bool {
 
 /// RFC 6531 section 3.3 allows any non-ASCII character. C1 controls and separators are refused here, because a
 /// later program could read them as the end of a line.
-fn is_u_char(c: char) -> bool {
+pub fn is_u_char(c: char) -> bool {
     !c.is_ascii() && !c.is_control() && !c.is_whitespace()
 }
 
-/// Atoms between dots. RFC 5321 section 4.1.2 does not allow empty atoms, but large providers gave out such
-/// addresses (`joe.@`, `a..b@`) for years, so they are accepted.
+/// Atoms between dots. RFC 5321 section 4.1.2 does not allow empty atoms, but large providers issued such addresses
+/// (`joe.@`, `a..b@`) for years, so they are accepted.
 fn is_dot_string(local: &str) -> bool {
     let is_atext =
         |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c) || is_u_char(c);
@@ -292,9 +287,6 @@ fn is_quoted_string(local: &str) -> bool {
     else {
         return false;
     };
-    if local.len() < 2 {
-        return false;
-    }
     let mut chars = inside.chars();
     while let Some(c) = chars.next() {
         let quoted = if c == '\\' { chars.next() } else { Some(c) };

@@ -14,8 +14,8 @@ pub struct Envelope {
     /// In the order of the RCPT commands; never empty.
     pub recipients: Vec<Recipient>,
     pub body: BodyRef,
-    /// When the receiving node read the final dot, by its own clock. For an accepted message: the logged time of
-    /// that moment.
+    /// When the receiving node read the final dot, by its own clock. For an accepted message: that moment in the
+    /// cluster's time, as the Raft log records it.
     pub received_at: Timestamp,
     pub body_type: BodyType,
     /// MAIL carried SMTPUTF8 (RFC 6531 section 3.4).
@@ -88,7 +88,6 @@ impl Envelope {
         results.unwrap_or_default() + self.signature.as_deref().unwrap_or_default()
     }
 
-    /// The domains of the recipients.
     #[must_use]
     pub fn domains(&self) -> BTreeSet<Domain> {
         self.recipients
@@ -104,18 +103,18 @@ impl Envelope {
 pub enum Proof {
     /// SPF or a signature says so, or the client is the domain's own server.
     Proven,
-    /// Nothing says yes, and nothing says no.
+    /// The checks neither prove nor disprove the sender.
     Unknown,
     /// The DNS gave no answer. The sender is checked again before a notification is written.
     DnsFailed,
-    /// SPF says `fail`, and no signature of the domain holds.
+    /// SPF says `fail`, and no signature of the domain verifies.
     Forged,
 }
 
 /// What SPF, DKIM and DMARC say about the sender of a message, and what filters say about the message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Authentication {
-    /// Proven also if the sender was not checked.
+    /// A sender that was not checked counts as proven.
     pub proof: Proof,
     /// The value of the `Authentication-Results` field (RFC 8601), on one line. Empty: the sender was not checked.
     pub results: String,
@@ -124,7 +123,7 @@ pub struct Authentication {
 }
 
 impl Authentication {
-    /// Of a message whose client logged in. Nothing else is checked.
+    /// The result for a submitted message, whose sender is proven by the login alone.
     #[must_use]
     pub fn by_login() -> Self {
         Self {
@@ -145,7 +144,6 @@ impl Authentication {
     }
 }
 
-/// The data of one RCPT command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipient {
     pub address: Address,
@@ -156,7 +154,6 @@ pub struct Recipient {
 }
 
 impl Recipient {
-    /// A recipient without parameters.
     #[must_use]
     pub fn new(address: Address) -> Self {
         Self {

@@ -53,8 +53,8 @@ impl fmt::Display for MessageId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut text = [0u8; 26];
         let mut rest = self.0;
-        for place in text.iter_mut().rev() {
-            *place = ALPHABET[(rest & 31) as usize];
+        for digit in text.iter_mut().rev() {
+            *digit = ALPHABET[(rest & 31) as usize];
             rest >>= 5;
         }
         f.write_str(std::str::from_utf8(&text).unwrap_or_default())
@@ -67,7 +67,6 @@ impl fmt::Debug for MessageId {
     }
 }
 
-/// The text is not 26 characters of Crockford's base 32.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not a message id: 26 characters of 0-9 and A-Z without I, L, O and U are expected")]
 pub struct NotAMessageId;
@@ -76,7 +75,7 @@ impl FromStr for MessageId {
     type Err = NotAMessageId;
 
     fn from_str(text: &str) -> Result<Self, NotAMessageId> {
-        // 26 characters hold 130 bits: the first may carry only three of its five.
+        // 26 characters have 130 bits: the first may carry only three of its five.
         if text.len() != 26 || text.as_bytes()[0] > b'7' {
             return Err(NotAMessageId);
         }

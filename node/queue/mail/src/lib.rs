@@ -1,33 +1,40 @@
-//! The data types and rules of mail: addresses, envelopes, statuses, identifiers, time, answers of mail servers,
-//! notifications.
+//! The data types and rules of mail. The crate is pure: it has no clock, randomness, socket or storage.
 //!
-//! Pure: no clock, no randomness, no socket, no storage. Time and identity come in as arguments.
-//!
-//! | question | file |
+//! | path | |
 //! |---|---|
-//! | What do SPF and DMARC say? | `auth/spf/`, `auth/dmarc.rs`, `member/src/sender_check/authors.rs` |
-//! | What does a primary's answer mean? | `answer/mod.rs` |
-//! | How is a number, a duration or a size written for people? | `readable.rs` |
-//! | What does a sender read in a bounce? | `dsn/explanation.rs`, `merged.rs` there |
-//! | Does a zone protect its domain, and when is it read? | `checkup/protection.rs`, `operations/src/watch/zones.rs` |
+//! | `address.rs`, `envelope.rs`, `ids.rs`, `status.rs`, `time.rs` | the types that all other crates use |
+//! | `answer/` | what an SMTP reply is about: the mailbox, the message, the server or this cluster |
+//! | `auth/` | SPF, DKIM and DMARC; `transport/src/sender_check/` applies them |
+//! | `checkup/` | what is wrong with a domain's DNS records, and which records it should have |
+//! | `content/` | header fields, and those that the cluster adds |
+//! | `dsn/` | bounces and other notifications to senders |
+//! | `ip/`, `routing/` | networks and blocklists; the order of MX hosts, MTA-STS and retry delays |
+//! | `advised.rs`, `down_reason.rs`, `readable.rs` | fixes, reasons and numbers for people to read |
+//! | `released/` | the one place that parses Holdfast's own sentences |
+//! | `mutant.rs` | deliberate bugs that the tests must find |
 
 pub mod address;
+mod advised;
 pub mod answer;
 pub mod auth;
 pub mod checkup;
 pub mod content;
+mod down_reason;
 pub mod dsn;
 pub mod envelope;
 pub mod ids;
 pub mod ip;
 pub mod mutant;
 pub mod readable;
+pub mod released;
 pub mod routing;
 pub mod status;
 pub mod time;
 
 pub use address::{Address, AddressError, Domain, ReversePath};
+pub use advised::Advised;
 pub use content::summary::Summary;
+pub use down_reason::DownReason;
 pub use envelope::{Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret};
 pub use ids::{MessageId, NodeId};
 pub use ip::network::Network;

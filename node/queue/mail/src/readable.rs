@@ -132,70 +132,9 @@ pub fn exact_bytes(bytes: u64) -> String {
     }
 }
 
-/// A sentence that was written for operators, in the words that customers know. Names of hosts stay as they are.
-#[must_use]
-pub fn for_customers(text: &str) -> String {
-    const PHRASES: [(&str, &str); 15] = [
-        ("the lines of `domain dns`", "the records on the page DNS"),
-        ("`domain dns`", "the page DNS"),
-        ("`domain setup`", "the page Your server"),
-        ("with `domain route`", "through your provider"),
-        ("no quorum of the nodes", "too few of our servers"),
-        ("a quorum of the nodes", "most of our servers"),
-        ("no quorum", "too few of our servers"),
-        ("a quorum", "most of our servers"),
-        ("one of our nodes", "one of our servers"),
-        ("the nodes", "our servers"),
-        ("The nodes", "Our servers"),
-        ("the cluster's", "our servers'"),
-        ("this cluster", "this service"),
-        ("the cluster", "this service"),
-        ("The cluster", "This service"),
-    ];
-    let text = PHRASES
-        .iter()
-        .fold(text.to_owned(), |text, (theirs, ours)| {
-            text.replace(theirs, ours)
-        });
-    let mut pieces = text.split(" (os error ");
-    let mut plain = pieces.next().unwrap_or_default().to_owned();
-    plain.extend(pieces.map(|it| {
-        let rest = it.trim_start_matches(|c: char| c.is_ascii_digit());
-        rest.strip_prefix(')').unwrap_or(rest)
-    }));
-    let word = |word: &str| match word
-        .trim_end_matches(|c: char| c.is_whitespace() || ".,:;)".contains(c))
-    {
-        "node" | "nodes" | "node's" | "nodes'" => word.replacen("node", "backup server", 1),
-        _ => word.to_owned(),
-    };
-    plain.split_inclusive(' ').map(word).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn customers_read_no_node_no_quorum_and_no_number_of_an_error() {
-        for (theirs, ours) in [
-            (
-                "no connection to node.example: refused (os error 111); mail is kept",
-                "no connection to node.example: refused; mail is kept",
-            ),
-            ("down (refused (os error 111)).", "down (refused)."),
-            (
-                "no MX record names one of our nodes: add a node.",
-                "no MX record names one of our servers: add a backup server.",
-            ),
-            (
-                "include:nodes.ours.example is missing",
-                "include:nodes.ours.example is missing",
-            ),
-        ] {
-            assert_eq!(for_customers(theirs), ours);
-        }
-    }
 
     #[test]
     fn a_noun_follows_its_number() {

@@ -39,11 +39,10 @@ impl Status {
         };
         let subject = number(parts.next()?)?;
         let detail = number(parts.next()?)?;
-        parts.next().is_none().then_some(Self {
-            class,
-            subject,
-            detail,
-        })
+        parts
+            .next()
+            .is_none()
+            .then_some(Self::new(class, subject, detail))
     }
 }
 

@@ -1,4 +1,4 @@
-//! Whose problem a deferral says that it is.
+//! Classifies a temporary failure (`4xx`) by whose problem it is.
 
 use super::mailbox::{FULL, OF_THE_SENDER, UNKNOWN};
 use super::phrases::{has_any, prose, words};
@@ -18,7 +18,7 @@ pub enum Deferral {
 }
 
 impl Deferral {
-    /// Reads a recorded answer, or what has happened instead of one.
+    /// Reads a recorded answer. A text without a reply code describes a failed connection.
     #[must_use]
     pub fn of(reply: &str) -> Self {
         let Some((code, text)) = split(reply) else {

@@ -1,8 +1,8 @@
 //! Finds the refusals that may be about the forwarding host, although no known phrase or status code says so.
 //!
-//! A server can welcome a node and still refuse some mail only because the node forwards it. No other node fares better,
-//! so no result tells this from a refusal of the message. So a mere mention of relaying, of authentication or of the
-//! connecting host keeps the mail, unless the answer also gives a reason in the mailbox or the message.
+//! A server can accept most mail from a node, and refuse some only because it is forwarded. Every node gets the same
+//! refusal, so trying another node does not reveal the cause. Therefore any mention of relaying, of authentication or
+//! of the connecting host keeps the mail queued, unless the answer also blames the mailbox or the message.
 
 use std::net::IpAddr;
 
@@ -32,7 +32,7 @@ const RELAYING: &[&str] = &[
     " no relay ",
 ];
 
-/// About the recipient's domain, unless the answer speaks of the sender.
+/// These phrases mean the recipient's domain, unless the answer mentions the sender.
 const FOREIGN_DOMAIN: &[&str] = &[
     " no domain ",
     " no such domain ",

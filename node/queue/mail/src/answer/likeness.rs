@@ -2,13 +2,14 @@
 
 use crate::Status;
 
-/// A long answer is cut when it is recorded. The place depends on the addresses in it, so its end must not count.
+/// Only the first words count, because a long answer is stored cut, at a point that depends on the addresses in it.
 const WORDS_MAX: usize = 32;
 
 const IN_A_DATE: &str =
     "mon tue wed thu fri sat sun jan feb mar apr may jun jul aug sep oct nov dec am pm";
 
-/// A hash of a recorded answer's codes and words. Addresses, host names, identifiers and times do not count. Never zero.
+/// A hash of a recorded answer's codes and words. Addresses, host names, identifiers and times do not count. Never
+/// zero.
 ///
 /// The ledger computes and stores these values, so any change of them needs a feature level. For the same reason, this
 /// function uses no table of phrases and no table of Unicode.

@@ -1,4 +1,4 @@
-//! Whether an answer to RCPT says that the mailbox is unknown or full. Such an answer holds for every sender.
+//! Whether an answer to RCPT says that the mailbox is unknown or full. Such an answer applies to every sender.
 
 use super::phrases::{has_any, prose};
 use super::{Stage, Subject, split};
@@ -8,7 +8,7 @@ use crate::Status;
 pub enum MailboxState {
     /// There is certainly no such mailbox.
     Unknown,
-    /// The mailbox is closed, or the answer is a usual one for an unknown mailbox and does not say so.
+    /// The mailbox is disabled, or it is probably unknown but the answer does not say so clearly.
     Unavailable,
     Full,
 }
@@ -76,7 +76,7 @@ const OF_A_MAILBOX: &[&str] = &[
     " undeliverable ",
 ];
 
-/// The answer may be about who writes, or about who connects.
+/// With these phrases, the answer may be about the sender or the client, and not about the mailbox.
 const OF_ACCESS: &[&str] = &[
     " bounces ",
     " policy ",
@@ -97,8 +97,8 @@ pub fn names_unknown_mailbox(reply: &str) -> bool {
 }
 
 impl MailboxState {
-    /// Reads a recorded answer, which begins with its code. `None`: another sender, another node or a later message may get
-    /// another answer.
+    /// Reads a recorded answer, which begins with its code. `None`: another sender, another node or a later message may
+    /// get another answer.
     #[must_use]
     pub fn of(reply: &str) -> Option<Self> {
         let (code, text) = split(reply)?;
@@ -118,7 +118,8 @@ impl MailboxState {
         let is_plain = !has(OF_THE_SENDER) && !has(OF_ACCESS);
         match status {
             _ if code < 500 => None,
-            // Exchange has 5.1.10 for an unknown mailbox. A status alone is not certain: a rule of access can have any.
+            // Exchange has 5.1.10 for an unknown mailbox. A status alone is not certain: an access rule can return any
+            // status.
             Some((1, 1 | 10)) if is_plain && (has(OF_A_MAILBOX) || has(UNAVAILABLE)) => {
                 Some(Self::Unknown)
             }

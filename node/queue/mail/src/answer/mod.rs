@@ -1,12 +1,13 @@
-//! What a mail server's answer is about.
+//! Classifies an SMTP reply of another server by its subject: the mailbox, the message, the server or this cluster.
 //!
 //! A reply code says whether an answer is temporary or permanent, not what it is about. A server answers `550` for
 //! a mailbox that does not exist, and also for a sender whose address is on a blocklist. Only an answer about the
 //! mailbox or the message is a reason to stop trying. Other problems pass or are fixed, and the mail waits.
 //!
 //! An enhanced status code (RFC 3463) decides if it has one meaning. Servers use `5.7.1` and some others for
-//! everything. Then phrases in the text decide, and last the command that was answered. A refusal that only mentions the
-//! forwarding host ends no mail (`forwarder.rs`). `node/queue/mail/answers.txt` has examples, which were written for these rules.
+//! everything. Then phrases in the text decide, and last the command that was answered. A refusal that only mentions
+//! the forwarding host bounces no mail (`forwarder.rs`). `node/queue/mail/answers.txt` has examples, which were written
+//! for these rules.
 
 mod deferral;
 mod forwarder;
@@ -29,7 +30,6 @@ use tables::{
     SPAM, STATUSES, UNKNOWN_DOMAIN,
 };
 
-/// What an answer is about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Subject {
     /// This mailbox: unknown, closed, full.
@@ -64,7 +64,8 @@ pub enum Demand {
     Login,
     /// The server ties senders to logins, and the cluster's login must be allowed to use all of them.
     AnySender,
-    /// The server takes its own domain as a sender only after a login. People write from that domain in an outage.
+    /// The server accepts senders of its own domain only after a login. That affects the mail that the domain's users
+    /// write through this cluster during an outage.
     OwnSender,
     Tls,
     /// The answer mentions the forwarding host, and gives no known reason.
@@ -78,15 +79,13 @@ pub enum Stage {
     Recipient,
     /// DATA, or the end of the content.
     Content,
-    /// It is not known any more, or came before MAIL.
+    /// The command was not recorded, or it came before MAIL.
     Unknown,
 }
 
-/// What an answer is the answer to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Context {
     pub stage: Stage,
-    /// The session has a login.
     pub has_login: bool,
 }
 
@@ -130,7 +129,7 @@ impl Subject {
         Some(Self::of(Context { stage, has_login }, code, text))
     }
 
-    /// Whether a refusal may end a message for a recipient.
+    /// Whether a `5xx` with this subject can be a reason to bounce. With any other subject, the mail stays queued.
     #[must_use]
     pub fn may_end_mail(self) -> bool {
         matches!(self, Self::Mailbox | Self::Message)
@@ -143,13 +142,13 @@ impl Subject {
             Self::Mailbox | Self::Message | Self::Recipients | Self::MailboxRate => false,
             // These depend on the sender's domain.
             Self::Us(SenderPolicy | Connector | AnySender | Demand::OwnSender) => false,
-            // A guess must not hold up other mail.
+            // A guess must not delay other mail.
             Self::Us(Demand::Unclear) => false,
             Self::Rate | Self::Server | Self::Us(_) => true,
         }
     }
 
-    /// Whether a server that ends the session with this answer counts as away. One that limits the rate is up.
+    /// Whether a server that ends the session with this answer counts as down. A server that limits the rate is up.
     #[must_use]
     pub fn is_outage(self) -> bool {
         self != Self::Rate && self.concerns_all_mail()
@@ -157,7 +156,7 @@ impl Subject {
 }
 
 impl Demand {
-    /// What the server does, to be read after "the server".
+    /// The end of a sentence that begins with "the server".
     #[must_use]
     pub fn meaning(self) -> &'static str {
         match self {
@@ -204,7 +203,7 @@ impl Demand {
 
 /// Whether a refusal says that the message is spam or malware. `reply` begins with its code.
 ///
-/// A sender who is not proven is not notified of such a refusal. So an answer that leaves a doubt is not one.
+/// An unproven sender gets no bounce for such a refusal. So the result is false if the answer leaves a doubt.
 #[must_use]
 pub fn is_spam(reply: &str) -> bool {
     let Some(text) = reply.get(3..).filter(|_| reply.starts_with('5')) else {
@@ -233,7 +232,7 @@ pub fn is_about_the_sender(reply: &str) -> bool {
     has_its_status || has_any(&words, OWN_SENDER) || has_any(&words, SENDER_OF_ANOTHER_LOGIN)
 }
 
-/// Whether an answer to MAIL is about the session, which has had its number of messages. Then another session helps.
+/// Whether an answer to MAIL says that the session has reached its limit of messages. Then a new session helps.
 #[must_use]
 pub fn is_about_the_session(text: &str) -> bool {
     let phrases = [
@@ -245,7 +244,7 @@ pub fn is_about_the_session(text: &str) -> bool {
     has_any(&words(text), &phrases)
 }
 
-/// The code and the text of a recorded answer that accepts nothing.
+/// The code and the text of a recorded `4xx` or `5xx` answer.
 fn split(reply: &str) -> Option<(u16, &str)> {
     let (code, text) = reply.split_at_checked(3)?;
     let code = code.parse().ok().filter(|code| (400..600).contains(code))?;
@@ -296,7 +295,7 @@ fn by_phrase(stage: Stage, code: u16, status: Option<Status>, words: &str) -> Op
         && !has_any(words, LISTED_SENDING_HOST);
     Some(match about {
         Rate if of_a_mailbox => MailboxRate,
-        // A server that has read the content and keeps the session may mean this message only. Other mail shows it.
+        // After the content, and without a 421, the limit may apply to this message only. Later messages will show it.
         Rate if stage == Stage::Content && code != 421 => Server,
         Us(Reputation) if of_content => Message,
         about => *about,

@@ -2,7 +2,7 @@
 //!
 //! Phrases may make a decision quicker, but mail must be safe without them. To show that, a build with the feature
 //! `mutants` can empty all tables: in a process that has the environment variable `HOLDFAST_NO_PHRASES`, or in a thread
-//! that holds a `NoPhrases`.
+//! that owns a `NoPhrases`.
 
 use crate::Status;
 

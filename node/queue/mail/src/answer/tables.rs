@@ -1,4 +1,4 @@
-//! The status codes and phrases by which an answer is known.
+//! The status codes and phrases by which an answer is classified.
 
 use super::Demand::{Connector, HostName, Login, OwnDomain, Reputation, SenderPolicy, Tls};
 use super::Subject::{self, Mailbox, MailboxRate, Message, Rate, Recipients, Server, Us};
@@ -125,7 +125,7 @@ pub(super) const PHRASES: &[(Subject, &[&str])] = &[
     ),
     // Exchange: only known senders may write to this mailbox or group.
     (Mailbox, &[" resolver rst "]),
-    // Before the rate limits, because greylisting is temporary by nature.
+    // This row comes before the rate limits, so that greylisting does not count as one.
     (Message, &[" greylist", " graylist", " null mx "]),
     (
         Rate,
@@ -225,7 +225,7 @@ pub(super) const PHRASES: &[(Subject, &[&str])] = &[
             " invalid helo ",
         ],
     ),
-    // Blocklists also have domains of senders.
+    // This row comes before the blocklists, because they also list the domains of senders.
     (
         Message,
         &[

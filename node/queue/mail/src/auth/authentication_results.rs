@@ -37,7 +37,9 @@ fn is_by(field: &[u8], hosts: &[Domain]) -> bool {
 
 /// The first word of a value, without comments and quotes (RFC 5322 section 3.2).
 fn first_word(value: &[u8]) -> String {
-    let (mut word, mut depth, mut is_quoted) = (Vec::new(), 0_usize, false);
+    let mut word = Vec::new();
+    let mut depth = 0_usize;
+    let mut is_quoted = false;
     let mut bytes = value.iter().copied();
     while let Some(byte) = bytes.next() {
         match byte {
@@ -93,7 +95,7 @@ mod tests {
             ("X-Authentication-Results: mx1.example; spf=pass\r\n", false),
             ("Authentication-Results\r\n", false),
         ] {
-            // Twice, and once in the body, where it is only text.
+            // The field is twice in the header, and once in the body, where it is only text.
             let rest = format!("Subject: a\r\n b\r\n{field}To: b\r\n\r\n{field}");
             let mut content = format!("{field}{rest}").into_bytes();
             remove_forged(&mut content, &ours);
@@ -119,7 +121,7 @@ mod tests {
                 "To: b\r\nAuthentication-Results: mx1.example; none",
                 "To: b\r\n",
             ),
-            // Only an empty line ends it.
+            // Only an empty line ends the header section.
             (
                 "\x0c\r\nAuthentication-Results: mx1.example; none\r\n",
                 "\x0c\r\n",

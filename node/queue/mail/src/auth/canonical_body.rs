@@ -2,9 +2,9 @@
 //!
 //! The body is read in pieces, and the result is given out in pieces, so that a long message is never in memory.
 //! `mail-auth` needs the whole message. Its signer also hashes lines of blanks at the end of a body, which RFC 6376 and
-//! rspamd ignore, so such a signature would not hold.
+//! rspamd ignore, so such a signature would not verify.
 
-/// Empty lines count only when text follows, and then millions of them may be due at once.
+/// Pending empty lines are written in blocks, because there may be millions when text follows them.
 static LINE_ENDS: [[u8; 2]; 1024] = [*b"\r\n"; 1024];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,6 @@ impl CanonicalBody {
         }
     }
 
-    /// Reads the next piece of the body.
     pub fn read(&mut self, piece: &[u8], mut out: impl FnMut(&[u8])) {
         let is_relaxed = self.form == Form::Relaxed;
         let mut rest = piece;
@@ -76,7 +75,6 @@ impl CanonicalBody {
         }
     }
 
-    /// The body is complete.
     pub fn finish(self, mut out: impl FnMut(&[u8])) {
         if self.has_text || self.form == Form::Simple {
             out(b"\r\n");

@@ -8,7 +8,7 @@ use crate::checkup::TxtRecord;
 pub enum Found {
     Key,
     Nothing,
-    /// A record with which a signature of the key does not hold.
+    /// The record has another key, or is invalid.
     Other,
     /// A verifier may read any of them (section 3.6.2.2).
     Several,

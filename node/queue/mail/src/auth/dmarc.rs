@@ -11,10 +11,9 @@
 use super::dns::{Dns, DnsFailed, is_within};
 use crate::Domain;
 
-/// Above the domain itself, only names with so many labels are asked for a record (section 4.10).
+/// Above the domain itself, only names with at most this many labels are asked for a record (section 4.10).
 const LABELS_MAX: usize = 7;
 
-/// The method that proves a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Method {
     Spf,
@@ -29,18 +28,18 @@ pub enum Request {
     Reject,
 }
 
-/// What holds for mail from one domain.
+/// The DMARC policy that applies to one From domain.
 #[derive(Clone, Debug)]
 pub struct Policy {
     from: Domain,
     /// The names that belong to the same owner are below this one.
     organization: String,
-    /// If only RFC 9989 has this policy, all names below this one count too, as they do there.
+    /// The top of the tree walk, if RFC 7489 would not have found this policy. Names below it are aligned too.
     tree: Option<String>,
     record: Record,
     /// The owner asks to reject all mail that is not proven.
     pub rejects: bool,
-    /// What the record says, also if the owner only tries it.
+    /// The policy in the record, even if the record is in test mode.
     pub request: Request,
 }
 
@@ -88,7 +87,7 @@ impl Record {
         ["p", "sp", "np"].into_iter().all(is_valid)
     }
 
-    /// The owner tries the policy, on no mail or on a part of it.
+    /// Whether the policy is in test mode (`t=y`), or applies only to a part of the mail (`pct`).
     fn is_on_trial(&self) -> bool {
         let percent = self.tag("pct").and_then(|it| it.parse::<u8>().ok());
         self.tag("t") == Some("y") || percent.is_some_and(|it| it < 100)
@@ -105,7 +104,7 @@ impl Record {
 /// The records at a domain and above it (section 4.10).
 #[derive(Default)]
 struct Walk<'a> {
-    /// The lowest first.
+    /// The record with the longest name comes first.
     records: Vec<(&'a str, Record)>,
     /// The organization, if a record names it with `psd`.
     boundary: Option<&'a str>,
@@ -146,9 +145,6 @@ impl<'a> Walk<'a> {
 
 impl Policy {
     /// Looks for the policy at the domain and above it (section 4.10.1). `None`: there is none.
-    ///
-    /// # Errors
-    /// The DNS does not answer.
     pub async fn discover(dns: &impl Dns, from: &Domain) -> Result<Option<Self>, DnsFailed> {
         let domain = from.as_str();
         let registered = registered(domain);

@@ -1,4 +1,4 @@
-//! The questions that the checks of a sender have for the DNS. The caller answers them.
+//! The DNS look-ups that SPF and DMARC need. The caller implements them, because this crate does no I/O.
 
 use std::net::IpAddr;
 
@@ -40,7 +40,7 @@ pub(crate) fn is_within(name: &str, domain: &str) -> bool {
     })
 }
 
-/// A zone and its cases, as text.
+/// Reads test cases and their DNS records from a text file.
 #[cfg(test)]
 pub(crate) mod cases {
     use std::pin::pin;
@@ -103,7 +103,7 @@ pub(crate) mod cases {
         }
     }
 
-    /// A [`Zone`] answers at once.
+    /// Runs the check without a runtime, which works because a [`Zone`] answers at once.
     pub(crate) fn finish<T>(check: impl Future<Output = T>) -> T {
         match pin!(check).poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(result) => result,

@@ -1,19 +1,18 @@
 //! Whether senders can bring a domain's mail to the cluster.
 
-use super::{
-    Evidence, Finding, Mail, Mode, Sts, fault, former_node, no_node, not_in_policy, untrusted,
-    usable_records,
-};
+use super::rules::{former_node, no_node, not_in_policy, untrusted, usable_records};
+use super::{Evidence, Finding, Mail, Sts};
+use crate::routing::sts::Mode;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Protection {
     /// The nodes that senders can use, by their own names.
     pub nodes: Vec<String>,
-    /// Why there are none, or what else sends mail astray.
+    /// Why senders can use no node, or why mail may go to a former node.
     pub fault: Option<Finding>,
 }
 
-/// Reads only what the evidence says about the DNS and the certificates.
+/// Judges only the DNS records and the certificates, not whether the nodes or the primary are up.
 ///
 /// # Errors
 /// The DNS did not say enough.
@@ -24,11 +23,14 @@ pub fn protection(evidence: &Evidence) -> Result<Protection, String> {
     let list = match usable_records(evidence) {
         Ok(list) => list,
         Err(fault) => {
-            let (nodes, fault) = (Vec::new(), Some(fault));
+            let nodes = Vec::new();
+            let fault = Some(fault);
             return Ok(Protection { nodes, fault });
         }
     };
-    let (mut nodes, mut obstacle, mut unverified) = (Vec::new(), None, None);
+    let mut nodes = Vec::new();
+    let mut obstacle = None;
+    let mut unverified = None;
     for (host, node) in evidence.named_nodes() {
         match obstacle_at(evidence, host) {
             None if evidence.unverified.iter().any(|it| it == host) => unverified = Some(host),
@@ -65,7 +67,7 @@ pub fn protection(evidence: &Evidence) -> Result<Protection, String> {
 fn obstacle_at(evidence: &Evidence, host: &str) -> Option<Finding> {
     if evidence.addresses(host).is_empty() {
         let what = format!("the MX host {host} has no address");
-        return Some(fault(
+        return Some(Finding::fault(
             what,
             "the operator must add an A or AAAA record for it",
         ));

@@ -1,5 +1,14 @@
 use super::*;
 
+/// Also checks that each finding is classified as one from a node of 0.3.0 is. Otherwise it would be listed twice.
+fn judge(evidence: &Evidence) -> Vec<Finding> {
+    let found = rules::judge(evidence);
+    for finding in &found {
+        assert_eq!(finding.about, crate::released::finding_about(&finding.what));
+    }
+    found
+}
+
 fn mx(list: &[(u16, &str)]) -> Mail {
     let exchanger = |(preference, host): &(u16, &str)| Exchanger {
         preference: *preference,
@@ -8,12 +17,27 @@ fn mx(list: &[(u16, &str)]) -> Mail {
     Mail::Exchangers(list.iter().map(exchanger).collect())
 }
 
-fn good() -> Evidence {
-    let host = |address: &str| Host {
-        alias_of: None,
+fn host(address: &str) -> Host {
+    Host {
         addresses: vec![address.parse().unwrap()],
         ..Host::default()
-    };
+    }
+}
+
+fn silent_host() -> Host {
+    Host {
+        unknown: Some("timed out".to_owned()),
+        ..Host::default()
+    }
+}
+
+fn changed(change: impl FnOnce(&mut Evidence)) -> Evidence {
+    let mut evidence = good();
+    change(&mut evidence);
+    evidence
+}
+
+fn good() -> Evidence {
     Evidence {
         domain: Domain::parse("a.example").unwrap(),
         primary: Some("mail.a.example".to_owned()),
@@ -45,9 +69,7 @@ fn good() -> Evidence {
 #[test]
 fn a_domain_is_protected_by_the_nodes_that_senders_can_use() {
     let judged = |change: &dyn Fn(&mut Evidence)| {
-        let mut evidence = good();
-        change(&mut evidence);
-        let found = protection(&evidence)?;
+        let found = protection(&changed(change))?;
         let fault = found.fault.map(|it| it.what).unwrap_or_default();
         Ok::<_, String>((found.nodes.len(), fault))
     };
@@ -88,11 +110,7 @@ fn a_domain_is_protected_by_the_nodes_that_senders_can_use() {
         "has no address",
     );
     // What the DNS does not say is neither good nor bad.
-    let silent = Host {
-        unknown: Some("timeout".to_owned()),
-        ..Host::default()
-    };
-    assert!(judged(&|it| drop(it.hosts.insert(node(), silent.clone()))).is_err());
+    assert!(judged(&|it| drop(it.hosts.insert(node(), silent_host()))).is_err());
     assert!(judged(&|it| it.mail = Mail::Unknown("timeout".to_owned())).is_err());
     assert!(judged(&|it| it.mta_sts = Sts::Unknown("timeout".to_owned())).is_err());
 }
@@ -130,15 +148,11 @@ fn a_good_domain_has_no_faults() {
 fn each_fault_is_found_and_has_a_fix() {
     let alias = Host {
         alias_of: Some("real.a.example".to_owned()),
-        addresses: vec!["192.0.2.1".parse().unwrap()],
-        ..Host::default()
+        ..host("192.0.2.1")
     };
     let with_host = |host| {
         let hosts = [("mail.a.example".to_owned(), host)];
-        Evidence {
-            hosts: good().hosts.into_iter().chain(hosts).collect(),
-            ..good()
-        }
+        changed(|it| it.hosts = good().hosts.into_iter().chain(hosts).collect())
     };
     let with_mail = |mail| Evidence { mail, ..good() };
     for (evidence, said) in [
@@ -176,24 +190,15 @@ fn each_fault_is_found_and_has_a_fix() {
         (with_host(alias), "is an alias (CNAME) of real.a.example"),
         (with_host(Host::default()), "mail.a.example has no address"),
         (
-            Evidence {
-                greeted: Err("refused".into()),
-                ..good()
-            },
+            changed(|it| it.greeted = Err("refused".into())),
             "does not answer: refused",
         ),
         (
-            Evidence {
-                me: "mx3.ours.example".into(),
-                ..good()
-            },
+            changed(|it| it.me = "mx3.ours.example".into()),
             "mx3.ours.example has no address",
         ),
         (
-            Evidence {
-                hosts_wanted: 3,
-                ..good()
-            },
+            changed(|it| it.hosts_wanted = 3),
             "only 1 of our nodes are MX hosts of a.example, and 2 should be",
         ),
         (
@@ -207,38 +212,25 @@ fn each_fault_is_found_and_has_a_fix() {
             "leads back to x.isp.example",
         ),
         (
-            Evidence {
-                mta_sts: sts("enforce", "mx: mail.a.example"),
-                ..good()
-            },
+            changed(|it| it.mta_sts = sts("enforce", "mx: mail.a.example")),
             "does not name mx1.ours.example: senders",
         ),
         (
-            Evidence {
-                mta_sts: sts("testing", "mx: *.ours.example"),
-                ..good()
-            },
+            changed(|it| it.mta_sts = sts("testing", "mx: *.ours.example")),
             "does not name mail.a.example: once",
         ),
         (
-            Evidence {
-                my_pointers: vec![("192.0.2.2".parse().unwrap(), Err("timed out".into()))],
-                ..good()
-            },
+            changed(|evidence| {
+                evidence.my_pointers = vec![("192.0.2.2".parse().unwrap(), Err("timed out".into()))]
+            }),
             "192.0.2.2 cannot be looked up in the DNS: timed out",
         ),
         (
-            Evidence {
-                mta_sts: Sts::Unknown("timed out".into()),
-                ..good()
-            },
+            changed(|it| it.mta_sts = Sts::Unknown("timed out".into())),
             "the DNS cannot be asked for the record _mta-sts.a.example: timed out",
         ),
         (
-            Evidence {
-                mta_sts: Sts::Unusable("404 Not Found".into()),
-                ..good()
-            },
+            changed(|it| it.mta_sts = Sts::Unusable("404 Not Found".into())),
             "no policy that senders could use: 404",
         ),
     ] {
@@ -252,58 +244,42 @@ fn each_fault_is_found_and_has_a_fix() {
 
 #[test]
 fn hosts_are_told_apart_by_their_addresses_and_not_only_by_their_names() {
-    let host = |address: &str| Host {
-        addresses: vec![address.parse().unwrap()],
-        ..Host::default()
-    };
-    let silent = Host {
-        unknown: Some("timed out".to_owned()),
-        ..Host::default()
-    };
-    let with = |first: &str, found: Host, primary: Option<&str>| {
+    let with = |found: Host, primary: Option<&str>| {
+        let first = "mx.a.example";
         let mut evidence = good();
         evidence.mail = mx(&[(10, first), (20, "mx1.ours.example")]);
         evidence.hosts.insert(first.to_owned(), found);
         evidence.primary = primary.map(str::to_owned);
         evidence
     };
-    for (first, found, primary, said) in [
+    for (found, primary, said) in [
         // The primary's address under another name.
+        (host("192.0.2.1"), Some("mail.a.example"), None),
+        (host("192.0.2.1"), Some("192.0.2.1"), None),
+        (host("192.0.2.9"), None, None),
         (
-            "mx.a.example",
-            host("192.0.2.1"),
-            Some("mail.a.example"),
-            None,
-        ),
-        ("mx.a.example", host("192.0.2.1"), Some("192.0.2.1"), None),
-        ("mx.a.example", host("192.0.2.9"), None, None),
-        (
-            "mx.a.example",
             host("192.0.2.9"),
             Some("192.0.2.1"),
             Some("queued mail goes to 192.0.2.1: another server"),
         ),
         (
-            "mx.a.example",
             host("192.0.2.9"),
             Some("mail.a.example"),
             Some("queued mail goes to mail.a.example: another server"),
         ),
         (
-            "mx.a.example",
-            silent,
+            silent_host(),
             Some("192.0.2.1"),
             Some("did not say whether the first MX"),
         ),
         // The customer's name for one of the cluster's nodes.
         (
-            "mx.a.example",
             host("192.0.2.3"),
             Some("mail.a.example"),
             Some("name only our nodes"),
         ),
     ] {
-        let reported = faults(&with(first, found, primary));
+        let reported = faults(&with(found, primary));
         match said {
             None => assert_eq!(reported, Vec::<String>::new(), "{primary:?}"),
             Some(said) => assert!(
@@ -316,22 +292,14 @@ fn hosts_are_told_apart_by_their_addresses_and_not_only_by_their_names() {
 
 #[test]
 fn a_host_that_cannot_be_looked_up_may_be_one_of_our_nodes() {
-    let silent = || Host {
-        unknown: Some("timed out".to_owned()),
-        ..Host::default()
-    };
     for silent_one in ["backup.a.example", "mx1.ours.example"] {
         let mut evidence = good();
         evidence.mail = mx(&[(10, "mail.a.example"), (20, "backup.a.example")]);
-        let known = || Host {
-            addresses: vec!["192.0.2.2".parse().unwrap()],
-            ..Host::default()
-        };
         evidence
             .hosts
-            .insert("backup.a.example".to_owned(), known());
+            .insert("backup.a.example".to_owned(), host("192.0.2.2"));
         assert_eq!(faults(&evidence), Vec::<String>::new());
-        evidence.hosts.insert(silent_one.to_owned(), silent());
+        evidence.hosts.insert(silent_one.to_owned(), silent_host());
         let reported = judge(&evidence);
         assert!(
             reported.iter().all(|it| it.weight != Weight::Fault),
@@ -378,16 +346,10 @@ fn a_domain_without_a_reachable_server_may_pass() {
         assert!(faults(&fetched)[0].contains("name only our nodes"));
     }
     // A server with its own host name keeps its address.
-    let at_host = Evidence {
-        leaves: Leaves::SignedInAtHost,
-        ..good()
-    };
+    let at_host = changed(|it| it.leaves = Leaves::SignedInAtHost);
     assert_eq!(faults(&at_host), Vec::<String>::new());
     // A changing address may belong to another customer later.
-    let signed_in_only = Evidence {
-        leaves: Leaves::SignedIn,
-        ..good()
-    };
+    let signed_in_only = changed(|it| it.leaves = Leaves::SignedIn);
     assert!(faults(&signed_in_only)[0].contains("its address now belongs to another customer"));
 }
 
@@ -404,10 +366,7 @@ fn a_zone_needs_a_node_that_takes_mail_and_no_name_that_was_given_up() {
     let two = down(mx(&[primary, mx1, (20, "mx2.ours.example")]));
     assert!(judge(&two).iter().all(|it| it.weight != Weight::Fault));
 
-    let mut old = Evidence {
-        mail: mx(&[primary, mx1, (20, "mx0.ours.example")]),
-        ..good()
-    };
+    let mut old = changed(|it| it.mail = mx(&[primary, mx1, (20, "mx0.ours.example")]));
     assert!(faults(&old)[0].contains("mx0.ours.example is no node of ours any more"));
     let mx2 = old.hosts["mx2.ours.example"].clone();
     old.hosts.insert("mx0.ours.example".to_owned(), mx2);
@@ -432,25 +391,9 @@ fn the_nodes_may_be_first_if_the_domain_has_chosen_that() {
 
 #[test]
 fn protection_is_not_known_while_the_policy_or_the_certificate_cannot_be_read() {
-    let one_node = || Evidence {
-        mail: mx(&[(10, "mail.a.example"), (20, "mx1.ours.example")]),
-        ..good()
-    };
-    assert_eq!(protection(&one_node()).map(|it| it.fault), Ok(None));
+    assert_eq!(protection(&good()).map(|it| it.fault), Ok(None));
     let mta_sts = Sts::Unusable("no answer in time".into());
-    assert!(
-        protection(&Evidence {
-            mta_sts,
-            ..one_node()
-        })
-        .is_err()
-    );
+    assert!(protection(&changed(|it| it.mta_sts = mta_sts)).is_err());
     let unverified = vec!["mx1.ours.example".to_owned()];
-    assert!(
-        protection(&Evidence {
-            unverified,
-            ..one_node()
-        })
-        .is_err()
-    );
+    assert!(protection(&changed(|it| it.unverified = unverified)).is_err());
 }

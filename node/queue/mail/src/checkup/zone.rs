@@ -1,6 +1,6 @@
 //! The lines that a customer adds to a domain's zone.
 
-use std::fmt::{self, Write as _};
+use std::fmt;
 use std::net::IpAddr;
 
 use super::{Leaves, same};
@@ -12,7 +12,6 @@ use crate::routing::route::Exchanger;
 pub(super) const PREFERENCE_OF_PRIMARY: u16 = 10;
 const PREFERENCE_OF_OURS: u16 = 20;
 
-/// The numbers for the MX records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Preferences {
     /// `None`: the nodes are first, and the domain's own server needs no record.
@@ -21,8 +20,8 @@ pub struct Preferences {
 }
 
 impl Preferences {
-    /// Puts the nodes behind all `others`, the records of the zone that name no node. `ours`, the best number that a
-    /// node has in the zone, stays if it is behind the domain's server.
+    /// Gives the nodes a worse preference than all `others`, the MX records that name no node. `ours` is the best
+    /// preference that a node has in the zone now. It stays if it is worse than the primary's.
     #[must_use]
     pub fn behind(others: &[Exchanger], primary: Option<&str>, ours: Option<u16>) -> Self {
         let numbers = || others.iter().map(|mx| mx.preference);
@@ -39,7 +38,7 @@ impl Preferences {
         }
     }
 
-    /// Puts the nodes before all `others`, as far as there is a number for that.
+    /// Gives the nodes a better preference than all `others`, unless one of those has 0.
     #[must_use]
     pub fn before(others: &[Exchanger], ours: Option<u16>) -> Self {
         let best = others.iter().map(|mx| mx.preference).min();
@@ -138,9 +137,9 @@ impl Zone<'_> {
         vec![address, mx]
     }
 
-    /// The lines to add, in the format of BIND, with comments.
+    /// The lines to add, in the format of BIND. `names_commands`: the comments may refer to the command line.
     #[must_use]
-    pub fn lines(&self) -> String {
+    pub fn lines(&self, names_commands: bool) -> String {
         let Self {
             domain,
             ours,
@@ -148,10 +147,7 @@ impl Zone<'_> {
             ..
         } = self;
         let mut text = self.primary_lines();
-        // Writing to a string does not fail.
-        let mut line = |line: String| {
-            let _infallible = writeln!(text, "{line}");
-        };
+        let mut line = |line: String| text.push_str(&(line + "\n"));
         for record in self.node_records() {
             line(record.to_string());
         }
@@ -163,7 +159,9 @@ impl Zone<'_> {
         );
         line(format!(";   {domain}. TXT \"v=spf1 mx{hosts} ~all\""));
         line("; its own server must know the nodes, or it refuses their mail, slows it down or takes it for spam: the".to_owned());
-        line("; steps are in `domain setup` and in the portal".to_owned());
+        let command = names_commands.then_some("in `domain setup` and ");
+        let command = command.unwrap_or_default();
+        line(format!("; steps are {command}in the portal"));
         line("; MTA-STS: if you publish a policy, name them in it:".to_owned());
         for name in *ours {
             line(format!(";   mx: {name}"));
@@ -186,7 +184,8 @@ impl Zone<'_> {
 
     /// The records of the domain's own server, unless it has none that senders can connect to.
     fn primary_lines(&self) -> String {
-        let (domain, ours) = (self.domain, self.preferences.ours);
+        let domain = self.domain;
+        let ours = self.preferences.ours;
         if self.preferences.primary.is_none() {
             return format!(
                 "; mail for {domain}: to these, and on to its own server, which needs no MX record\n\
@@ -286,7 +285,7 @@ mod tests {
             senders: &ours,
         };
         let records = |zone: Zone<'_>| -> Vec<String> {
-            let text = zone.lines();
+            let text = zone.lines(true);
             let lines = text.lines().filter(|line| !line.starts_with(';'));
             lines.map(str::to_owned).collect()
         };
@@ -327,13 +326,17 @@ mod tests {
             ..zone
         };
         assert_eq!(records(first)[0], "a.example. MX 10 mx1.ours.example.");
-        assert!(first.lines().contains("v=spf1 mx a:mail.a.example a:mx1"));
+        assert!(
+            first
+                .lines(true)
+                .contains("v=spf1 mx a:mail.a.example a:mx1")
+        );
         // Any node sends submitted mail, also one that is no MX host of the domain.
         let text = Zone {
             ours: &ours[..1],
             ..zone
         }
-        .lines();
+        .lines(true);
         let spf = ";   a.example. TXT \"v=spf1 mx a:mx1.ours.example a:mx2.ours.example ~all\"\n";
         assert!(text.contains(spf), "{text}");
     }

@@ -18,8 +18,8 @@ pub fn named<'a>(mut content: &'a [u8], name: &'a str) -> impl Iterator<Item = &
     })
 }
 
-/// How many fields with this name a DKIM signature of `content` covers at most. If the message has fewer, a further
-/// one breaks the signature too (RFC 6376 section 5.4.2).
+/// How often the `h=` of a DKIM signature in `content` lists this name, at most. If the message has fewer such fields,
+/// adding one breaks the signature (RFC 6376 section 5.4.2).
 #[must_use]
 pub fn times_signed(content: &[u8], name: &str) -> usize {
     let times = |field: &[u8]| {
@@ -83,21 +83,22 @@ pub fn folded(mut content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// The first `kept` octets stay together. No line that is made has only blanks, so a long run of them stays too.
+/// Never folds within the first `kept` octets, and never makes a line that has only blanks.
 fn fold_line(line: &[u8], kept: usize, out: &mut Vec<u8>) {
     let is_blank = |at: usize| matches!(line[at], b' ' | b'\t');
-    let (end, mut from) = (line.trim_ascii_end().len(), 0);
+    let end = line.trim_ascii_end().len();
+    let mut from = 0;
     // One octet is for a blank that begins the line.
     while end - from > LINE_OCTETS_MAX - usize::from(from > 0) {
         let word = (from..end).find(|at| !is_blank(*at)).unwrap_or(end);
         let (first, last) = (kept.max(word + 1), from + LINE_OCTETS_MAX - 1);
-        let places = || (first..=last).rev();
-        let place = places().find(|at| is_blank(*at));
-        let place =
-            place.or_else(|| places().find(|at| matches!(line[at - 1], b',' | b';' | b'>')));
-        // Not inside a character of UTF-8.
-        let place = place.or_else(|| places().find(|at| line[*at] & 0xc0 != 0x80));
-        let Some(at) = place.or(Some(first.max(last))).filter(|at| *at < end) else {
+        let candidates = || (first..=last).rev();
+        let fold_at = candidates().find(|at| is_blank(*at));
+        let fold_at =
+            fold_at.or_else(|| candidates().find(|at| matches!(line[at - 1], b',' | b';' | b'>')));
+        // As a last resort, fold anywhere between two UTF-8 characters.
+        let fold_at = fold_at.or_else(|| candidates().find(|at| line[*at] & 0xc0 != 0x80));
+        let Some(at) = fold_at.or(Some(first.max(last))).filter(|at| *at < end) else {
             break;
         };
         out.extend_from_slice(&line[from..at]);

@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn a_soft_line_break_makes_no_boundary() {
         for before in 0..2 * LINE_OCTETS_MAX {
-            let (mut quoted, mut out) = (Quoted::default(), Vec::new());
+            let mut quoted = Quoted::default();
+            let mut out = Vec::new();
             quoted.text(format!("x{}--b", "x".repeat(before)).as_bytes(), &mut out);
             assert!(!String::from_utf8(out).unwrap().contains("\n-"), "{before}");
         }
@@ -61,7 +62,8 @@ mod tests {
     /// the trailing CRLF".
     #[test]
     fn lines_are_short_and_keep_their_trailing_blanks() {
-        let (mut quoted, mut out) = (Quoted::default(), Vec::new());
+        let mut quoted = Quoted::default();
+        let mut out = Vec::new();
         quoted.text("ü".repeat(60).as_bytes(), &mut out);
         quoted.text(b" ", &mut out);
         quoted.line_end(&mut out);

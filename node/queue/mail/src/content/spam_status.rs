@@ -11,10 +11,9 @@ const NAME: &str = "X-Spam-Status";
 const TESTS_MAX: usize = 10;
 const TEST_OCTETS_MAX: usize = 80;
 
-/// Scores beyond it would only make the line longer.
+/// A larger score would only make the line longer.
 const SCORE_MAX: f64 = 9999.0;
 
-/// What the filters say about a message.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SpamStatus {
     pub is_spam: bool,

@@ -1,6 +1,6 @@
 //! What a list of mail shows of a message.
 
-/// From the header of a message, decoded. It is the sender's word, and proves nothing.
+/// Decoded header fields of a message. The sender has written them, so they prove nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Summary {
     pub from_name: String,

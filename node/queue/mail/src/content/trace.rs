@@ -4,7 +4,6 @@ use std::net::IpAddr;
 
 use crate::{Domain, MessageId, Timestamp};
 
-/// The contents of the `Received` line for one arrival.
 #[derive(Clone, Copy, Debug)]
 pub struct Arrival<'a> {
     /// The argument of HELO or EHLO. It has no control characters.
@@ -29,7 +28,7 @@ pub struct Arrival<'a> {
 #[must_use]
 pub fn received(a: &Arrival<'_>) -> String {
     let literal = match a.client.parse().map(|client: IpAddr| client.to_canonical()) {
-        // An IPv4 client of an IPv6 socket is one too. SPF would fail for the mapped address.
+        // An IPv4-mapped address is written as IPv4, because SPF would fail for the mapped form.
         Ok(IpAddr::V4(client)) => format!("[{client}]"),
         Ok(IpAddr::V6(client)) => format!("[IPv6:{client}]"),
         Err(_) => format!("[{}]", a.client),

@@ -1,4 +1,4 @@
-//! The first part: what happened, and what to do, in plain words.
+//! The first MIME part of a notification: what happened, and what to do, in plain words.
 
 use super::returned::quoted_printable;
 use super::{Kind, Report, Reported, Why, enhanced_status, is_smtp_reply, words};
@@ -13,7 +13,7 @@ const PROSE_OCTETS_MAX: usize = 72;
 pub(super) fn write(report: &Report<'_>, out: &mut String) {
     let mut text = String::new();
     for reported in report.recipients.iter().take(NAMED_MAX) {
-        one(report, reported, &mut text);
+        explain_recipient(report, reported, &mut text);
     }
     if report.recipients.len() > NAMED_MAX {
         let more = format!(
@@ -44,7 +44,7 @@ pub(super) fn write(report: &Report<'_>, out: &mut String) {
     part(text, out);
 }
 
-/// The last paragraph, which ends with who has written the notification.
+/// Appends the last paragraph, which names the server that has written the notification.
 pub(super) fn closing(end: &str, reporting: &str, out: &mut String) {
     let end = format!(
         "{end} The backup mail server {reporting} sent this notice. It keeps mail while the recipient's own \
@@ -53,7 +53,7 @@ pub(super) fn closing(end: &str, reporting: &str, out: &mut String) {
     prose(&end, out);
 }
 
-/// A text with the header fields that describe it, in seven bits.
+/// Writes `text` as a 7-bit MIME part with its header fields.
 pub(super) fn part(text: String, out: &mut String) {
     let (charset, encoding, text) = if text.is_ascii() {
         ("us-ascii", "7bit", text)
@@ -71,7 +71,7 @@ pub(super) fn part(text: String, out: &mut String) {
     ));
 }
 
-fn one(report: &Report<'_>, reported: &Reported<'_>, out: &mut String) {
+fn explain_recipient(report: &Report<'_>, reported: &Reported<'_>, out: &mut String) {
     let address = reported.recipient.address.to_unicode();
     let server = reported.remote.unwrap_or("the recipient's mail server");
     let age = span_in_words(report.at.since(report.original.received_at));
@@ -128,7 +128,6 @@ fn one(report: &Report<'_>, reported: &Reported<'_>, out: &mut String) {
     }
 }
 
-/// The advice to the sender.
 fn advice(reported: &Reported<'_>) -> &'static str {
     match (
         reported.why,
@@ -170,13 +169,12 @@ fn advice(reported: &Reported<'_>) -> &'static str {
     }
 }
 
-/// A paragraph.
+/// Appends `text` as a wrapped paragraph.
 pub(super) fn prose(text: &str, out: &mut String) {
     out.push_str(&wrapped(text, "\r\n"));
     out.push_str("\r\n\r\n");
 }
 
-/// Lines broken at spaces.
 pub(super) fn wrapped(text: &str, line_break: &str) -> String {
     let mut out = String::new();
     let mut column = 0;

@@ -1,4 +1,4 @@
-//! One notification about many messages, for an address that has had its share of single ones.
+//! One notification about many messages, for a sender who has reached the limit of single notifications.
 //!
 //! A report of RFC 3464 is about exactly one message, so this one is plain text. It names every message, and returns
 //! nothing of their content but the subject.
@@ -7,7 +7,7 @@ use super::explanation::{closing, part, prose, wrapped};
 use super::{Kind, Reported, Why, Written, common_fields, is_smtp_reply};
 use crate::{Address, BodyType, MessageId, Timestamp};
 
-/// Octets of text that the messages share. A message that has used its share says how many more recipients it has.
+/// Octets of the list, divided equally among the messages. Recipients that do not fit are only counted.
 pub const LIST_OCTETS_MAX: usize = 512 << 10;
 
 /// Octets that are quoted of a subject, a Message-ID or an answer.
@@ -15,11 +15,9 @@ const QUOTE_OCTETS_MAX: usize = 250;
 
 const INDENTED: &str = "\r\n        ";
 
-/// The input of a merged notification.
 #[derive(Clone, Copy, Debug)]
 pub struct Merged<'a> {
     pub kind: Kind,
-    /// The id of the notification.
     pub id: MessageId,
     pub at: Timestamp,
     /// The name of the reporting mail system.
@@ -29,11 +27,10 @@ pub struct Merged<'a> {
     pub messages: &'a [Original<'a>],
 }
 
-/// One of the messages.
 #[derive(Clone, Debug)]
 pub struct Original<'a> {
     pub received_at: Timestamp,
-    /// Decoded.
+    /// The subject with its encoded words (RFC 2047) decoded.
     pub subject: Option<&'a str>,
     /// Without angle brackets.
     pub message_id: Option<&'a str>,
@@ -149,7 +146,7 @@ fn line(text: &str) -> String {
     format!("    {}\r\n", wrapped(text, INDENTED))
 }
 
-/// The beginning of a text from outside.
+/// Cuts a text that a sender or another server has written.
 fn quoted(text: &str) -> String {
     let (beginning, rest) = text.split_at(text.floor_char_boundary(QUOTE_OCTETS_MAX));
     let more = if rest.is_empty() { "" } else { "..." };

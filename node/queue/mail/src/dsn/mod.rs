@@ -46,7 +46,6 @@ pub enum Kind {
     Relayed,
 }
 
-/// Why a recipient is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
     /// The primary refused the message for good.
@@ -55,7 +54,6 @@ pub enum Why {
     Expired,
     /// The domain's customer or an operator returned the message.
     Returned,
-    /// The message still waits.
     Delayed,
     Relayed,
 }
@@ -67,13 +65,12 @@ pub struct Reported<'a> {
     pub why: Why,
     /// The primary's last answer with its code, or the cluster's own words if there was no answer. May be empty.
     pub reply: &'a str,
-    /// The primary.
+    /// The primary's host name.
     pub remote: Option<&'a str>,
     pub last_attempt: Option<Timestamp>,
     pub will_retry_until: Option<Timestamp>,
 }
 
-/// The input of a notification.
 #[derive(Clone, Copy, Debug)]
 pub struct Report<'a> {
     pub kind: Kind,
@@ -129,7 +126,7 @@ pub fn has_address(reverse_path: &ReversePath) -> bool {
 }
 
 /// Whether the sender asked for the whole message, and it can be returned whole. A sender who is not proven gets only
-/// the header section: otherwise anybody could have the cluster send any content to a stranger.
+/// the header section: otherwise an attacker could have the cluster send any content to a stranger.
 #[must_use]
 pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
     kind == Kind::Failed
@@ -184,7 +181,6 @@ fn header(report: &Report<'_>, boundary: &str, out: &mut String) {
     ));
 }
 
-/// The header fields of every notification.
 fn common_fields(host: &str, to: &Address, subject: &str, id: MessageId, at: Timestamp) -> String {
     format!(
         "From: Mail Delivery System <postmaster@{host}>\r\n\
@@ -253,20 +249,13 @@ fn recipient(reported: &Reported<'_>, kind: Kind, global: bool, out: &mut String
     if let Some(remote) = reported.remote.filter(|_| is_smtp_reply(reported.reply)) {
         field(out, "Remote-MTA", &format!("dns; {remote}"), global);
     }
-    if is_smtp_reply(reported.reply) {
-        field(
-            out,
-            "Diagnostic-Code",
-            &format!("smtp; {}", reported.reply),
-            global,
-        );
-    } else if !reported.reply.is_empty() {
-        field(
-            out,
-            "Diagnostic-Code",
-            &format!("X-Holdfast; {}", reported.reply),
-            global,
-        );
+    if !reported.reply.is_empty() {
+        let diagnostic = if is_smtp_reply(reported.reply) {
+            format!("smtp; {}", reported.reply)
+        } else {
+            format!("X-Holdfast; {}", reported.reply)
+        };
+        field(out, "Diagnostic-Code", &diagnostic, global);
     }
     if let Some(at) = reported.last_attempt {
         field(out, "Last-Attempt-Date", &at.rfc5322(), global);
@@ -287,31 +276,17 @@ fn enhanced_status(reply: &str) -> Option<Status> {
 
 /// The enhanced status code: from the primary's answer if it has one, otherwise the cluster's own.
 fn status(reported: &Reported<'_>, kind: Kind) -> Status {
-    let enhanced_status = enhanced_status(reported.reply);
-    let class = reported
-        .reply
-        .as_bytes()
-        .first()
-        .map_or(0, |digit| digit.wrapping_sub(b'0'));
+    let reply = reported.reply;
+    let of_class = |class| enhanced_status(reply).filter(|status| status.class == class);
+    let is_deferral = kind == Kind::Delayed && reply.starts_with('4') && is_smtp_reply(reply);
     match reported.why {
         // RFC 3463 section 3.5: "X.4.7 Delivery time expired".
-        Why::Expired => enhanced_status
-            .filter(|s| s.class == 5)
-            .unwrap_or(Status::new(4, 4, 7)),
-        Why::Refused | Why::Returned => enhanced_status
-            .filter(|s| s.class == 5)
-            .unwrap_or(Status::new(5, 0, 0)),
-        Why::Relayed => enhanced_status
-            .filter(|s| s.class == 2)
-            .unwrap_or(Status::new(2, 0, 0)),
-        Why::Delayed => enhanced_status.filter(|s| s.class == 4).unwrap_or(
-            // "X.4.1 No answer from host".
-            if kind == Kind::Delayed && class == 4 && is_smtp_reply(reported.reply) {
-                Status::new(4, 0, 0)
-            } else {
-                Status::new(4, 4, 1)
-            },
-        ),
+        Why::Expired => of_class(5).unwrap_or(Status::new(4, 4, 7)),
+        Why::Refused | Why::Returned => of_class(5).unwrap_or(Status::new(5, 0, 0)),
+        Why::Relayed => of_class(2).unwrap_or(Status::new(2, 0, 0)),
+        Why::Delayed if is_deferral => of_class(4).unwrap_or(Status::new(4, 0, 0)),
+        // "X.4.1 No answer from host".
+        Why::Delayed => of_class(4).unwrap_or(Status::new(4, 4, 1)),
     }
 }
 

@@ -1,4 +1,4 @@
-//! The third part: what the notification returns of the original.
+//! The third MIME part of a notification: the original message, or its header section.
 
 use super::{ANY_LINE_OCTETS_MAX, HEADER_OCTETS_MAX, Returned};
 use crate::Envelope;
@@ -41,23 +41,15 @@ pub(super) fn write(
             };
             let description = "The header of your message";
             let lines = has_lines(header);
-            let plain = lines && header.is_ascii();
-            match (plain, global) {
-                (true, _) => {
-                    begin(kind, description, "7bit");
-                    out.extend_from_slice(header);
-                    false
-                }
-                (false, true) if lines && std::str::from_utf8(header).is_ok() => {
-                    begin(kind, description, "8bit");
-                    out.extend_from_slice(header);
-                    true
-                }
-                (false, _) => {
-                    begin(kind, description, "quoted-printable");
-                    out.extend_from_slice(quoted_printable(header).as_bytes());
-                    false
-                }
+            let is_ascii = header.is_ascii();
+            if lines && (is_ascii || global && std::str::from_utf8(header).is_ok()) {
+                begin(kind, description, if is_ascii { "7bit" } else { "8bit" });
+                out.extend_from_slice(header);
+                !is_ascii
+            } else {
+                begin(kind, description, "quoted-printable");
+                out.extend_from_slice(quoted_printable(header).as_bytes());
+                false
             }
         }
     }
@@ -86,9 +78,10 @@ fn section(message: &[u8]) -> &[u8] {
     &message[..end]
 }
 
-/// For text whose lines end with CRLF.
+/// Every line of the result ends with CRLF.
 pub(super) fn quoted_printable(text: &[u8]) -> String {
-    let (mut quoted, mut out) = (Quoted::default(), Vec::new());
+    let mut quoted = Quoted::default();
+    let mut out = Vec::new();
     for line in text.split_inclusive(|byte| *byte == b'\n') {
         let content = line
             .strip_suffix(b"\n")

@@ -54,7 +54,6 @@ fn to_unitext(text: &str) -> String {
         if c.is_ascii_graphic() && !matches!(c, '\\' | '+' | '=') {
             out.push(c);
         } else {
-            // Writing to a String cannot fail.
             let _ = write!(out, "\\x{{{:02X}}}", u32::from(c));
         }
     }

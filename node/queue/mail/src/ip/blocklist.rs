@@ -33,9 +33,6 @@ pub enum BadBlocklist {
 
 impl Blocklist {
     /// Reads a list. Braces around a label mark it as a key.
-    ///
-    /// # Errors
-    /// The zone or the codes are not valid.
     pub fn parse(text: &str) -> Result<Self, BadBlocklist> {
         let (written, codes) = match text.split_once('=') {
             Some((zone, codes)) => (zone, read_codes(codes.trim()).ok_or(BadBlocklist::Codes)?),
@@ -59,13 +56,13 @@ impl Blocklist {
         &self.name
     }
 
-    /// The domain of the list's provider, for strangers. It has no key, however that is written.
+    /// The provider's registered domain, for replies to SMTP clients. It never contains a key.
     #[must_use]
     pub fn provider(&self) -> &str {
         registered(&self.name)
     }
 
-    /// The name that the DNS has if the address is listed: its last part comes first (sections 2.1 and 2.4).
+    /// The name to look up: the address in reverse order, and then the zone (sections 2.1 and 2.4).
     #[must_use]
     pub fn question(&self, address: IpAddr) -> String {
         let parts: Vec<String> = match address {
@@ -78,17 +75,17 @@ impl Blocklist {
         format!("{}.{}", parts.join("."), self.zone)
     }
 
-    /// `text` with the list's name for its zone.
+    /// Replaces the zone in `text` with the name that has no key.
     #[must_use]
     pub fn hide_key(&self, text: &str) -> String {
         text.replace(&self.zone, &self.name)
     }
 
-    /// Whether these answers list an address. Without codes, those in 127.0.0.0/8 do: a domain that was sold answers
-    /// with the address of its new host, and a resolver that blocks the list with 127.0.0.1.
+    /// Whether these A records mean "listed". Without configured codes, only 127.0.0.0/8 except 127.0.0.1 counts: a
+    /// list whose domain was sold answers with a public address, and a resolver that blocks the list with 127.0.0.1.
     ///
     /// # Errors
-    /// An answer in 127.255.255.0/24. By convention, the service refuses to answer with it.
+    /// An answer is in 127.255.255.0/24, which by convention means that the list refuses the query.
     pub fn is_listing(&self, answers: &[Ipv4Addr]) -> Result<bool, Ipv4Addr> {
         let is_refusal = |answer: &&Ipv4Addr| answer.octets().starts_with(&[127, 255, 255]);
         let counts = |answer: &Ipv4Addr| {

@@ -48,7 +48,7 @@ impl Network {
         Ok(Self { address, prefix })
     }
 
-    /// The network with so many bits of `address`. `None`: the address has fewer.
+    /// The network of `address` with this prefix length. `None`: the prefix is longer than the address.
     #[must_use]
     pub fn around(address: IpAddr, prefix: u8) -> Option<Self> {
         (prefix <= bits(address)).then(|| Self {
@@ -84,14 +84,14 @@ pub fn client(address: IpAddr) -> IpAddr {
 /// The networks that contain an address, the widest first, each with its limit as a multiple of one client's limit.
 /// IPv6 customers can get a /56 or a /48 from their provider on request. If only the /64 counted, one host could
 /// act as any number of clients.
-pub fn circles(address: IpAddr) -> impl Iterator<Item = (Network, u32)> {
+pub fn enclosing_networks(address: IpAddr) -> impl Iterator<Item = (Network, u32)> {
     const V4: &[(u8, u32)] = &[(32, 1)];
     const V6: &[(u8, u32)] = &[(48, 4), (56, 2), (64, 1)];
     let address = address.to_canonical();
-    let circles = if address.is_ipv4() { V4 } else { V6 };
-    circles.iter().map(move |&(prefix, room)| {
+    let prefixes = if address.is_ipv4() { V4 } else { V6 };
+    prefixes.iter().map(move |&(prefix, multiple)| {
         let address = first(address, prefix);
-        (Network { address, prefix }, room)
+        (Network { address, prefix }, multiple)
     })
 }
 
@@ -172,10 +172,10 @@ mod tests {
     #[test]
     fn an_ipv6_address_counts_for_wider_networks_too_which_have_more_room() {
         let shown = |text| -> Vec<_> {
-            let shown = |(network, room): (Network, u32)| (network.to_string(), room);
-            circles(ip(text)).map(shown).collect()
+            let shown = |(network, multiple): (Network, u32)| (network.to_string(), multiple);
+            enclosing_networks(ip(text)).map(shown).collect()
         };
-        let of = |network: &str, room| (network.to_owned(), room);
+        let of = |network: &str, multiple| (network.to_owned(), multiple);
         assert_eq!(
             shown("2001:db8:1:1234::1"),
             [

@@ -16,8 +16,7 @@ pub const RETRY_DELAY_MAX: Duration = Duration::from_secs(600);
 /// retried in the same second.
 #[must_use]
 pub fn delay(attempt: u32, jitter: u32) -> Duration {
-    let doubled = RETRY_DELAY_MIN.saturating_mul(1 << attempt.saturating_sub(1).min(16));
-    let full = doubled.min(RETRY_DELAY_MAX);
+    let full = doubling(RETRY_DELAY_MIN, RETRY_DELAY_MAX, attempt);
     full * 3 / 4 + full / 4 * (jitter % 1024) / 1024
 }
 
@@ -30,21 +29,17 @@ const EXTERNAL_DELAY_MAX: Duration = Duration::from_secs(4 * 3600);
 /// so on. It has no jitter, because every replica must compute the same value.
 #[must_use]
 pub fn external_delay(attempt: u32) -> Duration {
-    EXTERNAL_DELAY_MIN
-        .saturating_mul(1 << attempt.saturating_sub(1).min(16))
-        .min(EXTERNAL_DELAY_MAX)
+    doubling(EXTERNAL_DELAY_MIN, EXTERNAL_DELAY_MAX, attempt)
 }
 
-/// A notice is news, so the first waits are short. A server that greylists takes it after a few minutes.
+/// A notice about an event is urgent, so the first waits are short. Greylisting ends after a few minutes.
 const NOTICE_DELAY_MIN: Duration = Duration::from_secs(5);
 const NOTICE_DELAY_MAX: Duration = Duration::from_secs(3600);
 
 /// The wait before attempt number `attempt` at the target of a notice: 5, 10, 20 seconds and so on, without jitter.
 #[must_use]
 pub fn notice_delay(attempt: u32) -> Duration {
-    NOTICE_DELAY_MIN
-        .saturating_mul(1 << attempt.saturating_sub(1).min(16))
-        .min(NOTICE_DELAY_MAX)
+    doubling(NOTICE_DELAY_MIN, NOTICE_DELAY_MAX, attempt)
 }
 
 /// The first and the longest wait after an attempt that may have delivered the message, because the connection
@@ -53,12 +48,10 @@ pub fn notice_delay(attempt: u32) -> Duration {
 const DOUBT_DELAY_MIN: Duration = Duration::from_secs(30 * 60);
 const DOUBT_DELAY_MAX: Duration = Duration::from_secs(4 * 3600);
 
-/// The wait after the attempt number `doubts` of a message whose result is unknown: half an hour, one, two, four.
+/// The wait after `doubts` attempts with an unknown result: half an hour, then one, two and four hours.
 #[must_use]
 pub fn doubt_delay(doubts: u32) -> Duration {
-    DOUBT_DELAY_MIN
-        .saturating_mul(1 << doubts.saturating_sub(1).min(16))
-        .min(DOUBT_DELAY_MAX)
+    doubling(DOUBT_DELAY_MIN, DOUBT_DELAY_MAX, doubts)
 }
 
 /// The first and the longest wait after a refusal that a person has to fix at the server.
@@ -68,9 +61,12 @@ const DEMAND_DELAY_MAX: Duration = Duration::from_secs(30 * 60);
 /// The wait before attempt number `attempt` at a server that refuses this cluster as a forwarder, not the message.
 #[must_use]
 pub fn demand_delay(attempt: u32) -> Duration {
-    DEMAND_DELAY_MIN
-        .saturating_mul(1 << attempt.saturating_sub(1).min(16))
-        .min(DEMAND_DELAY_MAX)
+    doubling(DEMAND_DELAY_MIN, DEMAND_DELAY_MAX, attempt)
+}
+
+fn doubling(first: Duration, longest: Duration, attempt: u32) -> Duration {
+    let factor = 1 << attempt.saturating_sub(1).min(16);
+    first.saturating_mul(factor).min(longest)
 }
 
 #[cfg(test)]

@@ -57,7 +57,7 @@ impl DomainSpec {
         has_end.then_some(Self(pieces))
     }
 
-    /// Whether it has the macro that costs questions to the DNS.
+    /// Whether the name has the macro `%{p}`, which costs DNS look-ups.
     pub(super) fn needs_client_name(&self) -> bool {
         let needs =
             |piece: &Piece| matches!(piece, Piece::Macro(it) if matches!(it.letter, 'p' | 'P'));
@@ -159,7 +159,6 @@ impl Macro {
             if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
                 name.push(char::from(byte));
             } else {
-                // Writing to a String cannot fail.
                 let _ = write!(name, "%{byte:02X}");
             }
         }

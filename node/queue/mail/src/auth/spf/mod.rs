@@ -21,7 +21,7 @@ const QUESTIONS_MAX: u32 = 10;
 const VOID_QUESTIONS_MAX: u32 = 2;
 const NAMES_MAX: usize = 10;
 
-/// The results of section 2.6.
+/// The results of RFC 7208 section 2.6.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     None,
@@ -34,7 +34,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    /// As in `Authentication-Results`.
+    /// The result's name in an `Authentication-Results` field.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -49,7 +49,6 @@ impl Verdict {
     }
 }
 
-/// Who sends.
 #[derive(Clone, Copy, Debug)]
 pub struct Sender<'a> {
     pub client: IpAddr,
@@ -148,7 +147,8 @@ impl<D: Dns> Check<'_, D> {
 
     /// Section 5.
     async fn matches(&mut self, mechanism: &Mechanism, domain: &str) -> Result<bool, Error> {
-        let (dns, client) = (self.dns, self.sender.client);
+        let dns = self.dns;
+        let client = self.sender.client;
         match mechanism {
             Mechanism::All => Ok(true),
             Mechanism::Ip(network) => Ok(network.contains(client)),
@@ -221,7 +221,8 @@ impl<D: Dns> Check<'_, D> {
     /// The names of the client that lead back to it. A name whose look-up fails is left out (section 5.5).
     async fn client_names(&mut self) -> &[String] {
         if self.client_names.is_none() {
-            let (dns, client) = (self.dns, self.sender.client);
+            let dns = self.dns;
+            let client = self.sender.client;
             let mut validated = Vec::new();
             let names = dns.pointers(client).await.unwrap_or_default();
             for name in names.into_iter().take(NAMES_MAX) {

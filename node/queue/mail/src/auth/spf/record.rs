@@ -99,7 +99,7 @@ fn directive(term: &str) -> Option<(Verdict, Mechanism)> {
     Some((verdict, mechanism))
 }
 
-/// Nothing, or a colon and a name.
+/// Reads an optional `:name`. The outer `None` is a syntax error.
 fn target(text: &str) -> Option<Option<DomainSpec>> {
     match text {
         "" => Some(None),

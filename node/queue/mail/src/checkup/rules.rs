@@ -1,0 +1,362 @@
+//! The rules of the check: each function reads the evidence, and adds its findings.
+
+use std::net::IpAddr;
+
+use super::zone::PREFERENCE_OF_PRIMARY;
+use super::{About, Evidence, Finding, Leaves, Mail, Sts, Weight, is_null, same};
+use crate::Domain;
+use crate::routing::route::Exchanger;
+use crate::routing::sts::Mode;
+
+const LOOK_AGAIN: &str = "look again; if it stays so, look at the name servers of its domain";
+
+/// All findings, the worst first.
+#[must_use]
+pub fn judge(evidence: &Evidence) -> Vec<Finding> {
+    let mut found = vec![reachability(evidence)];
+    let mut of_nodes = Vec::new();
+    match usable_records(evidence) {
+        Err(fault) => found.push(fault),
+        Ok(list) => {
+            let (former, list): (Vec<_>, Vec<_>) =
+                (list.iter().cloned()).partition(|mx| evidence.is_former(&mx.host));
+            found.extend(former.iter().map(|mx| former_node(&mx.host)));
+            found.extend(evidence.untrusted.iter().map(untrusted));
+            order(evidence, &list, &mut found);
+            in_service(evidence, &mut of_nodes);
+            for mx in list {
+                host(evidence, &mx.host, &mut found);
+            }
+        }
+    }
+    ourselves(evidence, &mut of_nodes);
+    found.extend(of_nodes.into_iter().map(|it| it.about(About::Node)));
+    mta_sts(evidence, &mut found);
+    found.sort();
+    found.dedup();
+    found
+}
+
+fn reachability(evidence: &Evidence) -> Finding {
+    let primary = match &evidence.primary {
+        Some(host) => format!("the primary {host}"),
+        None => "the primary that the MX records name".to_owned(),
+    };
+    let finding = match (&evidence.greeted, evidence.leaves) {
+        (_, Leaves::SignedIn) => {
+            let what = "mail waits until the customer signs in, and then goes to the address they sign in from";
+            return Finding::good(what.to_owned());
+        }
+        (Ok(()), Leaves::SignedInAtHost) => Finding::good(format!(
+            "{primary} answers, and mail goes there while the customer is signed in"
+        )),
+        (Err(why), Leaves::SignedInAtHost) => Finding::good(format!(
+            "{primary} does not answer, so mail waits until it does and the customer is signed in: {why}"
+        )),
+        (Err(why), Leaves::DeliveredOrFetched) => Finding::good(format!(
+            "{primary} does not answer, so mail waits until the customer fetches it: {why}"
+        )),
+        (Err(why), Leaves::Delivered) => Finding::fault(
+            format!("{primary} does not answer: {why}"),
+            "if it is not down, let our nodes connect to it",
+        ),
+        (Ok(()), _) => Finding::good(format!("{primary} answers")),
+    };
+    finding.about(About::Primary)
+}
+
+/// The domain's MX records, or why it has none that lead anywhere.
+pub(super) fn usable_records(evidence: &Evidence) -> Result<&[Exchanger], Finding> {
+    let domain = &evidence.domain;
+    Err(match &evidence.mail {
+        Mail::Unknown(why) => Finding::fault(
+            format!("the DNS cannot be asked for the MX records of {domain}: {why}"),
+            "look at the name servers of the domain, and at this node's resolver",
+        ),
+        Mail::NoDomain => Finding::fault(
+            format!("{domain} does not exist in the DNS"),
+            "register it, or fix its delegation",
+        ),
+        Mail::NoRecord => Finding::fault(
+            format!("{domain} has no MX record: senders try its address and never us"),
+            "add the lines of `domain dns`",
+        ),
+        // RFC 7505 section 3: a single record with a null host.
+        Mail::Exchangers(list) if list.iter().any(|mx| is_null(&mx.host)) => Finding::fault(
+            format!("{domain} says that it takes no mail at all (null MX, RFC 7505)"),
+            "remove the record `MX 0 .` and add the lines of `domain dns`",
+        ),
+        Mail::Exchangers(list) => return Ok(list),
+    })
+}
+
+pub(super) fn former_node(host: &str) -> Finding {
+    Finding::fault(
+        format!(
+            "the MX host {host} is no node of ours any more: senders may bring mail to a stranger"
+        ),
+        "remove that record, and add the lines of `domain dns`",
+    )
+}
+
+pub(super) fn no_node(domain: &Domain) -> Finding {
+    Finding::fault(
+        format!("no MX record of {domain} names one of our nodes: no mail comes here"),
+        "add the lines of `domain dns`",
+    )
+}
+
+pub(super) fn untrusted((host, rule): &(String, &'static str)) -> Finding {
+    Finding::fault(
+        format!(
+            "{rule} does not admit the certificate of our node {host}: senders that heed it bring no mail there"
+        ),
+        "name the node as `domain dns` does; the operator must give it a certificate for that name, and publish the \
+         right TLSA records or none",
+    )
+}
+
+pub(super) fn not_in_policy(domain: &Domain, mode: Mode, missing: &[&str]) -> Finding {
+    let (weight, what) = match mode {
+        Mode::Enforce => (Weight::Fault, "senders that heed it bring no mail there"),
+        _ => (
+            Weight::Warning,
+            "once its mode is enforce, no mail comes there",
+        ),
+    };
+    let lines: Vec<String> = missing.iter().map(|host| format!("mx: {host}")).collect();
+    Finding {
+        weight,
+        about: About::Zone,
+        what: format!(
+            "the MTA-STS policy of {domain} does not name {}: {what}",
+            missing.join(", ")
+        ),
+        fix: format!(
+            "add to its file, and then change the id in the record _mta-sts.{domain}: {}",
+            lines.join(", ")
+        ),
+    }
+}
+
+fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
+    let domain = &evidence.domain;
+    let (ours, theirs): (Vec<_>, Vec<_>) = list.iter().partition(|mx| evidence.is_ours(&mx.host));
+    let best = |of: &[&Exchanger]| of.iter().map(|mx| mx.preference).min();
+    let (Some(our_best), first) = (best(&ours), theirs.iter().min_by_key(|mx| mx.preference))
+    else {
+        let unknown = theirs.iter().find_map(|mx| evidence.may_be_ours(&mx.host));
+        if let Some(why) = unknown {
+            return found.push(Finding::warning(format!(
+                    "the DNS does not say whether an MX record of {domain} names one of our nodes: {why}"
+                ), LOOK_AGAIN));
+        }
+        return found.push(no_node(domain));
+    };
+    let named = ours.len();
+    let nodes = evidence.ours.len();
+    match first {
+        Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => found.push(Finding::warning(format!(
+                "{} is first: senders go there before us, even if its address now belongs to another customer",
+                first.host
+            ), "remove that record: mail is delivered to the address that the customer is \
+                 signed in from")),
+        _ if evidence.is_first_mx => match first.filter(|it| it.preference <= our_best) {
+            Some(theirs) => found.push(Finding::warning(format!(
+                    "our nodes are meant to be first, but senders also go to {} first",
+                    theirs.host
+                ), format!(
+                    "remove that record, or give it a number above {our_best}"
+                ))),
+            None => found.push(Finding::good(format!(
+                    "{named} of our {nodes} nodes are first, and pass all mail on"
+                ))),
+        },
+        _ if evidence.has_no_server() => found.push(Finding::good(format!(
+                "the MX records of {domain} name {named} of our {nodes} nodes"
+            ))),
+        None => found.push(Finding::fault(format!("the MX records of {domain} name only our nodes: all mail comes here first"), match &evidence.primary {
+                Some(primary) => format!("add: {domain}. MX {PREFERENCE_OF_PRIMARY} {primary}."),
+                None => "add your own server, with a smaller number".to_owned(),
+            })),
+        Some(theirs) if our_best <= theirs.preference => found.push(Finding::fault(format!(
+                "our {} has preference {our_best}, and {} has {}: mail comes here although the \
+                 primary is up",
+                ours.iter()
+                    .find(|mx| mx.preference == our_best)
+                    .map_or("node", |mx| mx.host.as_str()),
+                theirs.host,
+                theirs.preference
+            ), format!("give our nodes a number above {}", theirs.preference))),
+        Some(first) => {
+            let firsts = theirs.iter().filter(|mx| mx.preference == first.preference);
+            let firsts: Vec<&str> = firsts.map(|mx| mx.host.as_str()).collect();
+            is_the_primary(evidence, &firsts, found);
+            found.push(Finding::good(format!(
+                    "{} is first, and {named} of our {nodes} nodes come after it",
+                    first.host
+                )));
+        }
+    }
+    let wanted = evidence.hosts_wanted.min(nodes);
+    if named < wanted {
+        found.push(Finding::warning(format!(
+                "only {named} of our nodes are MX hosts of {domain}, and {wanted} should be: when they are \
+                 down, no mail comes here"
+            ), "add the rest of the lines of `domain dns`"));
+    }
+}
+
+/// At least one of the nodes in the MX records must take mail.
+fn in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
+    let mut named: Vec<&str> = evidence.named_nodes().iter().map(|it| it.1).collect();
+    named.sort_unstable();
+    named.dedup();
+    let is_out = |node: &&str| evidence.out_of_service.iter().any(|it| same(it, node));
+    for node in named.iter().copied().filter(is_out) {
+        found.push(Finding::warning(
+            format!("our own {node} is down, drained or full: senders must try another MX host"),
+            "see `holdfast status`",
+        ));
+    }
+    if !named.is_empty() && named.iter().all(is_out) {
+        found.push(Finding::fault(
+            format!(
+                "our own {} cannot take mail now, and the MX records of {} name no other node",
+                named.join(" and "),
+                evidence.domain
+            ),
+            "see `holdfast status`",
+        ));
+    }
+}
+
+/// Queued mail goes to the primary, and other mail to the first MX hosts. So one of the first hosts should be the
+/// primary.
+fn is_the_primary(evidence: &Evidence, firsts: &[&str], found: &mut Vec<Finding>) {
+    let Some(primary) = &evidence.primary else {
+        return;
+    };
+    let is_primary: Vec<Option<bool>> = firsts
+        .iter()
+        .map(|host| evidence.is_primary(host, primary))
+        .collect();
+    if is_primary.contains(&Some(true)) {
+        return;
+    }
+    let firsts = firsts.join(" and ");
+    if is_primary.contains(&None) {
+        found.push(Finding::warning(
+            format!("the DNS did not say whether the first MX, {firsts}, is the primary {primary}"),
+            LOOK_AGAIN,
+        ));
+    } else {
+        found.push(Finding::fault(format!("the first MX is {firsts}, and queued mail goes to {primary}: another server"), format!(
+                "name {primary} in the first MX record, or have your operator change where queued mail goes"
+            )));
+    }
+}
+
+fn host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
+    if name.parse::<IpAddr>().is_ok() {
+        found.push(Finding::fault(
+            format!("an MX record names the address {name}; it must name a host (RFC 1035)"),
+            "give the server a name with an A or AAAA record, and name that",
+        ));
+        return;
+    }
+    let Some(host) = evidence.hosts.get(name) else {
+        return;
+    };
+    if let Some(real) = &host.alias_of {
+        found.push(Finding::fault(format!(
+                "the MX host {name} is an alias (CNAME) of {real}, which RFC 2181 section 10.3 forbids"
+            ), format!("name {real} in the MX record instead")));
+    } else if let Some(why) = &host.unknown {
+        found.push(Finding::warning(
+            format!("the DNS did not answer all questions about the MX host {name}: {why}"),
+            LOOK_AGAIN,
+        ));
+    } else if host.addresses.is_empty() {
+        found.push(Finding::fault(
+            format!("the MX host {name} has no address"),
+            format!("add an A or AAAA record for {name}, or remove the MX record"),
+        ));
+    }
+}
+
+/// Senders that follow an MTA-STS policy skip each host that the policy does not name. So the policy must name
+/// every MX host: the primary and the cluster's.
+fn mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
+    let domain = &evidence.domain;
+    let policy = match &evidence.mta_sts {
+        Sts::None => return,
+        Sts::Unknown(why) => {
+            return found.push(Finding::warning(
+                format!("the DNS cannot be asked for the record _mta-sts.{domain}: {why}"),
+                LOOK_AGAIN,
+            ));
+        }
+        Sts::Unusable(why) => {
+            return found.push(Finding::warning(format!(
+                    "{domain} has a record _mta-sts, and no policy that senders could use: {why}"
+                ), format!(
+                    "serve the policy at https://mta-sts.{domain}/.well-known/mta-sts.txt, or remove the record (RFC 8461)"
+                )));
+        }
+        Sts::Policy(policy) => policy,
+    };
+    if policy.mode == Mode::None {
+        return found.push(Finding::good(format!(
+            "the MTA-STS policy of {domain} asks for nothing (mode none)"
+        )));
+    }
+    let hosts: Vec<&str> = match &evidence.mail {
+        Mail::Exchangers(list) => list.iter().map(|mx| mx.host.as_str()).collect(),
+        _ => Vec::new(),
+    };
+    let missing: Vec<&str> = hosts
+        .into_iter()
+        .filter(|host| !is_null(host) && !policy.names(host))
+        .collect();
+    if missing.is_empty() {
+        return found.push(Finding::good(format!(
+            "the MTA-STS policy of {domain} names every mail exchanger"
+        )));
+    }
+    found.push(not_in_policy(domain, policy.mode, &missing));
+}
+
+/// What the cluster's operator has to fix, not the customer.
+fn ourselves(evidence: &Evidence, found: &mut Vec<Finding>) {
+    let me = &evidence.me;
+    let mine = evidence.hosts.get(me);
+    if mine.is_none_or(|host| host.addresses.is_empty() && host.unknown.is_none()) {
+        found.push(Finding::fault(
+            format!("our own {me} has no address in the DNS"),
+            format!("add an A or AAAA record for {me}"),
+        ));
+    }
+    for (address, names) in &evidence.my_pointers {
+        let names = match names {
+            Ok(names) => names,
+            Err(why) => {
+                found.push(Finding::warning(
+                    format!("our own address {address} cannot be looked up in the DNS: {why}"),
+                    LOOK_AGAIN,
+                ));
+                continue;
+            }
+        };
+        if !names.iter().any(|name| same(name, me)) {
+            let leads = match names.first() {
+                Some(name) => format!("leads back to {name}"),
+                None => "leads back to no name".to_owned(),
+            };
+            found.push(Finding::warning(
+                format!("our own {me} is {address}, which {leads}: some servers refuse its mail"),
+                format!("have the PTR record of {address} name {me}"),
+            ));
+        }
+    }
+}

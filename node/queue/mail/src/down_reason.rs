@@ -1,0 +1,38 @@
+//! Why a node has no session with a primary. `Unreachable::reason` in the crate `transport` makes it from the error.
+
+use std::fmt;
+
+/// This text is in commands and rows of the ledger, so it must not change.
+pub(crate) const MAIL_IS_KEPT: &str = "; mail is kept";
+
+/// It is displayed as logs show it, and as the ledger stores it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DownReason {
+    /// The text for a page or a report that says by itself what happens to the mail.
+    pub cause: String,
+    /// Whether the assurance that no mail is lost follows the cause.
+    pub says_mail_is_kept: bool,
+}
+
+impl DownReason {
+    pub fn kept(cause: impl Into<String>) -> Self {
+        Self {
+            cause: cause.into(),
+            says_mail_is_kept: true,
+        }
+    }
+
+    pub fn plain(cause: impl Into<String>) -> Self {
+        Self {
+            cause: cause.into(),
+            says_mail_is_kept: false,
+        }
+    }
+}
+
+impl fmt::Display for DownReason {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let assurance = self.says_mail_is_kept.then_some(MAIL_IS_KEPT);
+        write!(f, "{}{}", self.cause, assurance.unwrap_or_default())
+    }
+}
