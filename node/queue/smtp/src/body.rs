@@ -25,9 +25,9 @@ impl Octets {
             }
             self.after_cr = false;
         }
-        while let Some(place) = memchr::memchr3(b'\r', b'\n', 0, input) {
-            match (input[place], input.get(place + 1)) {
-                (b'\r', Some(b'\n')) => input = &input[place + 2..],
+        while let Some(position) = memchr::memchr3(b'\r', b'\n', 0, input) {
+            match (input[position], input.get(position + 1)) {
+                (b'\r', Some(b'\n')) => input = &input[position + 2..],
                 (b'\r', None) => {
                     self.after_cr = true;
                     return true;

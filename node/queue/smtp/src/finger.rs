@@ -10,7 +10,6 @@ pub const QUERY_OCTETS_MAX: usize = 512;
 /// others.
 const BLANKS: [char; 3] = [' ', '\t', '\r'];
 
-/// The query of a connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
     Domain(Domain),

@@ -3,10 +3,15 @@
 //! [`server`] answers a client that sends mail. [`client`] sends mail to a primary. The caller of both does the I/O
 //! and the waiting.
 //!
-//! | question | file |
+//! | path | |
 //! |---|---|
-//! | Where does a message end, and what happens to odd line ends? | `server/body.rs` |
-//! | How does a primary learn the original client? | `client/original_client.rs`, `member/src/primary/original_client.rs` |
+//! | `server/`, `request.rs`, `reply.rs`, `line.rs`, `limits.rs` | the server's session, its syntax and its limits |
+//! | `server/body.rs`, `body.rs` | where a message ends, and how odd line ends are repaired and checked |
+//! | `client/` | the client's session, with LMTP, XCLIENT and the PROXY protocol |
+//! | `seven_bit.rs`, `smtputf8.rs` | mail for a server without 8BITMIME or SMTPUTF8 |
+//! | `login.rs`, `finger.rs` | the credentials of AUTH; finger as a request for queued mail |
+//!
+//! `smtp/dialogues/` has example sessions by topic. The tests play all of them.
 
 mod body;
 pub mod client;

@@ -25,37 +25,37 @@ pub const MESSAGES_MAX: usize = 1000;
 /// Invalid commands in one session. A client with more of them is broken, or is not a mail client.
 pub const ERRORS_MAX: usize = 20;
 
-/// Commands after a refused one that do not count as errors. A client that sends its commands in groups (RFC 2920)
-/// has sent them before it reads the refusal.
+/// Commands after a rejected one that do not count as errors. A client that sends its commands in groups (RFC 2920)
+/// has sent them before it reads the rejection.
 pub const EXCUSED_COMMANDS_MAX: usize = 10_000;
 
-/// Recipients refused for good in one session. This is higher than the limit for errors, because an honest sender
+/// Recipients rejected for good in one session. This is higher than the limit for errors, because an honest sender
 /// may have a long list for a domain that has just left. It is not much higher, because spammers find addresses by
 /// trying many.
-pub const REFUSED_RECIPIENTS_MAX: usize = 100;
+pub const REJECTED_RECIPIENTS_MAX: usize = 100;
 
 /// Recipients deferred (4xx) in one session, without those beyond [`RECIPIENTS_MAX`]. An honest sender whose mail
 /// waits for a primary has hundreds, and tries again later. A client that guesses addresses does not stop without a
 /// limit.
-pub const PUT_OFF_RECIPIENTS_MAX: usize = 300;
+pub const DEFERRED_RECIPIENTS_MAX: usize = 300;
 
 /// Recipients beyond [`RECIPIENTS_MAX`] in one session. A mailing list server that sends all its recipients at once
 /// still reaches those that were accepted before the limit (RFC 5321 section 4.5.3.1.10). Without this second
-/// limit, a client that ignores the refusals would continue for ever.
+/// limit, a client that ignores the rejections would continue for ever.
 pub const SURPLUS_RECIPIENTS_MAX: usize = 10_000;
 
-/// Commands without mail between two messages: NOOP, RSET, HELO, VRFY, HELP, ETRN …, empty chunks, and refused MAIL
-/// or content. Each costs little, but the connection takes the place of another sender.
+/// Commands without mail between two messages: NOOP, RSET, HELO, VRFY, HELP, ETRN …, empty chunks, and rejected MAIL or
+/// content. Each costs little, but the client occupies a connection slot.
 pub const IDLE_COMMANDS_MAX: usize = 100;
 
-/// The largest piece of content for the caller, bytes. A session holds this much in memory, and its read buffer.
+/// The largest piece of content for the caller, bytes. A session keeps this much in memory, and its read buffer.
 pub const PIECE_BYTES: usize = 64 << 10;
 
 /// One BDAT chunk, bytes. RFC 3030 sets no limit, but no accepted message is that long.
 pub const CHUNK_BYTES_MAX: u64 = 1 << 30;
 
 /// Content beyond the size limit that is read and dropped, bytes. An honest sender gets to its final dot and reads
-/// the refusal. After this limit the connection ends.
+/// the rejection. After this limit the connection ends.
 pub const DROPPED_BYTES_MAX: u64 = 256 << 20;
 
 /// The time for a complete command (RFC 5321 section 4.5.3.2.7: "at least 5 minutes"). Single bytes do not extend

@@ -13,10 +13,8 @@ pub(crate) struct Input {
     start: usize,
 }
 
-/// The next line of the buffer.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Line {
-    /// The line is not complete yet.
     Incomplete,
     /// The line without its end.
     Whole(Vec<u8>),

@@ -19,7 +19,6 @@ impl fmt::Debug for Login {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Proof {
     pub user: String,
-    /// The challenge that the server sent.
     pub challenge: String,
     /// The digest of challenge and secret, in hexadecimal.
     pub digest: String,

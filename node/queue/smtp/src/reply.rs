@@ -4,10 +4,8 @@ use std::fmt;
 
 use holdfast_mail::Status;
 
-/// A reply: code, enhanced status and text.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reply {
-    /// Three digits.
     pub code: u16,
     /// RFC 2034. `None` for replies without a status: greeting, EHLO, 354.
     pub status: Option<Status>,
@@ -35,10 +33,8 @@ impl Reply {
         let class = u8::try_from(code / 100).unwrap_or(5);
         let status = Some(Status::new(class, subject, detail));
         Self {
-            code,
             status,
-            lines: vec![text.into()],
-            close: false,
+            ..Self::plain(code, text)
         }
     }
 
@@ -53,7 +49,6 @@ impl Reply {
         }
     }
 
-    /// This reply, and then the connection ends.
     #[must_use]
     pub fn and_close(mut self) -> Self {
         self.close = true;

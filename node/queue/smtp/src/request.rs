@@ -1,14 +1,14 @@
-//! Parses commands.
+//! Parses the command lines that the SMTP server receives.
 
 mod greeting;
 mod path;
 
+use holdfast_mail::address::is_u_char;
 use holdfast_mail::{AddressError, BodyType, Domain, Notify, Recipient, Ret, ReversePath};
 
 use crate::reply::Reply;
 use path::{address, path_argument};
 
-/// One command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Request {
     /// The client's name, in a form that is safe in a trace line.
@@ -40,7 +40,6 @@ pub enum Request {
     Quit,
 }
 
-/// MAIL and its parameters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Mail {
     pub reverse_path: ReversePath,
@@ -72,7 +71,7 @@ fn syntax(text: impl Into<String>) -> Reply {
     Reply::new(501, 5, 4, text)
 }
 
-/// The refusal of a line with a character that no command may have: 501 if it is in the argument of a known command
+/// The rejection of a line with a character that no command may have: 501 if it is in the argument of a known command
 /// (RFC 5321 section 4.1.2).
 pub(crate) fn invalid_character(line: &[u8], text: &str) -> Reply {
     let letters = line.iter().take_while(|it| it.is_ascii_alphabetic());
@@ -97,7 +96,7 @@ fn unknown_parameter(keyword: &str) -> Reply {
 }
 
 impl Request {
-    /// Parses a line without its end. An `Err` is the refusal. `host` is the name of the server. As in Postfix, a
+    /// Parses a line without its end. An `Err` is the rejection. `host` is the name of the server. As in Postfix, a
     /// sender without a domain gets it as its domain.
     pub fn parse(line: &[u8], host: &str) -> Result<Self, Reply> {
         if let Some(hello) = hello(line) {
@@ -123,8 +122,8 @@ impl Request {
             }
         };
         match verb.as_str() {
-            "MAIL" => mail(path_argument(argument, "FROM:")?, host),
-            "RCPT" => rcpt(path_argument(argument, "TO:")?),
+            "MAIL" => mail(argument, host),
+            "RCPT" => rcpt(argument),
             "DATA" => nothing(Self::Data),
             "BDAT" => bdat(argument),
             "RSET" => nothing(Self::Rset),
@@ -214,11 +213,11 @@ fn sender(path: &str, utf8: bool, host: &str) -> Result<ReversePath, Reply> {
 /// Whether the parameter only says how the sender wants to be notified (RFC 3461), or who the sender is (RFC 4954
 /// section 5, which servers ignore for unknown clients). If such a parameter is invalid, the parameter is dropped,
 /// and the mail is accepted.
-fn is_decoration(keyword: &str) -> bool {
+fn is_dispensable(keyword: &str) -> bool {
     matches!(keyword, "RET" | "ENVID" | "NOTIFY" | "ORCPT" | "AUTH")
 }
 
-/// The parameters, with keywords in upper case. A parameter that is given twice is refused, because servers
+/// The parameters, with keywords in upper case. A parameter that is given twice is rejected, because servers
 /// disagree about which one counts.
 fn parameters(text: &str) -> Result<Vec<(String, Option<&str>)>, Reply> {
     let mut found: Vec<(String, Option<&str>)> = Vec::new();
@@ -228,7 +227,7 @@ fn parameters(text: &str) -> Result<Vec<(String, Option<&str>)>, Reply> {
             None => (word.to_ascii_uppercase(), None),
         };
         if found.iter().any(|(known, _)| *known == keyword) {
-            if is_decoration(&keyword) {
+            if is_dispensable(&keyword) {
                 continue;
             }
             return Err(syntax(format!("the parameter {keyword} is given twice")));
@@ -238,7 +237,8 @@ fn parameters(text: &str) -> Result<Vec<(String, Option<&str>)>, Reply> {
     Ok(found)
 }
 
-fn mail((path, rest): (&str, &str), host: &str) -> Result<Request, Reply> {
+fn mail(argument: &str, host: &str) -> Result<Request, Reply> {
+    let (path, rest) = path_argument(argument, "FROM:")?;
     let mut mail = Mail {
         reverse_path: ReversePath::Null,
         size: None,
@@ -269,7 +269,7 @@ fn mail((path, rest): (&str, &str), host: &str) -> Result<Request, Reply> {
             ("ENVID", Some(value)) if value.len() <= ENVID_OCTETS_MAX && is_xtext(value) => {
                 mail.envid = Some(value.to_owned());
             }
-            _ if is_decoration(&keyword) => {}
+            _ if is_dispensable(&keyword) => {}
             _ => return Err(unknown_parameter(&keyword)),
         }
     }
@@ -278,7 +278,8 @@ fn mail((path, rest): (&str, &str), host: &str) -> Result<Request, Reply> {
 }
 
 /// The session checks whether UTF-8 is allowed, because only the session knows.
-fn rcpt((path, rest): (&str, &str)) -> Result<Request, Reply> {
+fn rcpt(argument: &str) -> Result<Request, Reply> {
+    let (path, rest) = path_argument(argument, "TO:")?;
     let mut recipient = Recipient {
         address: address(path, true).map_err(unusable)?,
         notify: None,
@@ -290,7 +291,7 @@ fn rcpt((path, rest): (&str, &str)) -> Result<Request, Reply> {
             ("ORCPT", Some(value)) if is_orcpt(value) => {
                 recipient.orcpt = Some(value.to_owned());
             }
-            _ if is_decoration(&keyword) => {}
+            _ if is_dispensable(&keyword) => {}
             _ => return Err(unknown_parameter(&keyword)),
         }
     }
@@ -327,11 +328,6 @@ fn is_orcpt(value: &str) -> bool {
                     is_xtext(text)
                 }
         })
-}
-
-/// A character that is not ASCII and that no later program takes for the end of a word or a line.
-fn is_u_char(c: char) -> bool {
-    !c.is_ascii() && !c.is_control() && !c.is_whitespace()
 }
 
 /// RFC 3461 section 4: printable ASCII except `+` and `=`, or `+` and two upper-case hexadecimal digits.
@@ -377,7 +373,7 @@ fn bdat(argument: &str) -> Result<Request, Reply> {
 /// A domain that a client asks for by name, in U-labels or in A-labels.
 fn domain(text: &str) -> Option<Domain> {
     let domain = Domain::parse(text).ok()?;
-    // A name that is in no DNS keeps its letters, and an answer with the name in it has to be ASCII.
+    // A name that is invalid in IDNA stays in UTF-8, but the reply that repeats the name must be ASCII.
     (!domain.is_literal() && domain.as_str().is_ascii()).then_some(domain)
 }
 

@@ -42,7 +42,7 @@ pub struct SevenBit {
     open: Vec<Multipart>,
     state: State,
     /// The current part from its beginning, until it is known whether it needs an encoding.
-    held: Vec<u8>,
+    buffered: Vec<u8>,
 }
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Default for SevenBit {
             is_within_line: false,
             open: Vec::new(),
             state: State::Header { of_message: true },
-            held: Vec::new(),
+            buffered: Vec::new(),
         }
     }
 }
@@ -92,7 +92,6 @@ impl SevenBit {
         }
     }
 
-    /// Ends the message.
     pub fn end(&mut self, out: &mut Vec<u8>) {
         while !self.piece.is_empty() {
             self.pass(out);
@@ -100,7 +99,6 @@ impl SevenBit {
         self.end_part(false, out);
     }
 
-    /// Processes the current piece.
     fn pass(&mut self, out: &mut Vec<u8>) {
         let mut piece = std::mem::take(&mut self.piece);
         // The CR may be the first half of a line end.
@@ -127,8 +125,8 @@ impl SevenBit {
             State::AsItIs => out.extend_from_slice(piece),
             State::Encoding(encoder) => encoder.push(piece, out),
             State::Unsure(header) => {
-                self.held.extend_from_slice(piece);
-                let is_long = self.held.len() > HELD_OCTETS_MAX;
+                self.buffered.extend_from_slice(piece);
+                let is_long = self.buffered.len() > HELD_OCTETS_MAX;
                 if !is_seven_bit(piece) || is_long && !header.is_seven_bit && !self.is_signed() {
                     self.encode(out);
                 } else if is_long {
@@ -137,10 +135,11 @@ impl SevenBit {
             }
             State::Header { of_message } => {
                 let of_message = *of_message;
-                self.held.extend_from_slice(piece);
+                self.buffered.extend_from_slice(piece);
                 if begins && piece == b"\r\n" {
                     self.end_header(of_message, out);
-                } else if begins && !header::is_line(piece) || self.held.len() > HELD_OCTETS_MAX {
+                } else if begins && !header::is_line(piece) || self.buffered.len() > HELD_OCTETS_MAX
+                {
                     self.end_part(false, out);
                 }
             }
@@ -161,7 +160,7 @@ impl SevenBit {
         Some(closes)
     }
 
-    /// Handles a complete header section in `held`, with its empty line.
+    /// Handles a complete header section in `buffered`, with its empty line.
     fn end_header(&mut self, of_message: bool, out: &mut Vec<u8>) {
         let in_digest = !of_message && self.open.last().is_some_and(|outer| outer.is_digest);
         let default = if in_digest {
@@ -170,7 +169,7 @@ impl SevenBit {
             Content::Text
         };
         let is_signed = self.is_signed();
-        let header = Header::read(&self.held, of_message, default);
+        let header = Header::read(&self.buffered, of_message, default);
         self.state = match &header.content {
             Content::Text | Content::Data => return self.state = State::Unsure(header),
             Content::Message => State::Header { of_message: true },
@@ -194,18 +193,17 @@ impl SevenBit {
             Content::Fixed => return self.end_part(false, out),
         };
         if is_signed {
-            out.extend_from_slice(&self.held);
+            out.extend_from_slice(&self.buffered);
         } else {
-            header.write(&self.held, Encoding::SevenBit, out);
+            header.write(&self.buffered, Encoding::SevenBit, out);
         }
-        self.held.clear();
+        self.buffered.clear();
     }
 
     fn is_signed(&self) -> bool {
         self.open.iter().any(|outer| outer.is_signed)
     }
 
-    /// Encodes the buffered part.
     fn encode(&mut self, out: &mut Vec<u8>) {
         let State::Unsure(header) = std::mem::replace(&mut self.state, State::AsItIs) else {
             return;
@@ -214,11 +212,11 @@ impl SevenBit {
             Content::Text => (Encoding::QuotedPrintable, Encoder::text()),
             _ => (Encoding::Base64, Encoder::data()),
         };
-        let content = header.write(&self.held, encoding, out);
+        let content = header.write(&self.buffered, encoding, out);
         for line in content.split_inclusive(|octet| *octet == b'\n') {
             encoder.push(line, out);
         }
-        self.held.clear();
+        self.buffered.clear();
         self.state = State::Encoding(encoder);
     }
 
@@ -226,19 +224,19 @@ impl SevenBit {
     /// stay unchanged.
     fn end_part(&mut self, at_boundary: bool, out: &mut Vec<u8>) {
         match std::mem::replace(&mut self.state, State::AsItIs) {
-            // Even a label that announces too much is a part of what was signed.
+            // A signature also covers a `Content-Transfer-Encoding: 8bit` on 7-bit content, so the field must stay.
             State::Unsure(_) if self.is_signed() => {
-                out.extend_from_slice(&self.held);
+                out.extend_from_slice(&self.buffered);
             }
             State::Unsure(header) => {
-                let content = header.write(&self.held, Encoding::SevenBit, out);
+                let content = header.write(&self.buffered, Encoding::SevenBit, out);
                 out.extend_from_slice(content);
             }
             State::Encoding(encoder) => encoder.end(at_boundary, out),
-            State::Header { .. } => out.extend_from_slice(&self.held),
+            State::Header { .. } => out.extend_from_slice(&self.buffered),
             State::AsItIs => {}
         }
-        self.held.clear();
+        self.buffered.clear();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Plays `dialogues/server/*.txt` against a session.
+//! Plays `dialogues/server/*/*.txt` against a session.
 //!
 //! | line | meaning |
 //! |---|---|
@@ -32,6 +32,7 @@ fn every_dialogue_goes_as_written_however_the_bytes_are_cut() {
     let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/dialogues/server");
     let mut files: Vec<_> = std::fs::read_dir(dir)
         .unwrap()
+        .flat_map(|topic| std::fs::read_dir(topic.unwrap().path()).unwrap())
         .map(|entry| entry.unwrap().path())
         .collect();
     files.sort();
@@ -48,8 +49,8 @@ fn every_dialogue_goes_as_written_however_the_bytes_are_cut() {
             continue;
         }
         script.play(Cut::Bytes);
-        for place in 1..script.longest() {
-            script.play(Cut::At(place));
+        for position in 1..script.longest() {
+            script.play(Cut::At(position));
         }
     }
 }
@@ -256,7 +257,7 @@ fn parts(bytes: &[u8], cut: Cut) -> Vec<&[u8]> {
     match cut {
         Cut::Whole => vec![bytes],
         Cut::Bytes => bytes.chunks(1).collect(),
-        Cut::At(place) if place < bytes.len() => vec![&bytes[..place], &bytes[place..]],
+        Cut::At(position) if position < bytes.len() => vec![&bytes[..position], &bytes[position..]],
         Cut::At(_) => vec![bytes],
     }
 }

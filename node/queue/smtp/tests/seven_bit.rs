@@ -6,7 +6,8 @@ use holdfast_fuzz::Random;
 use holdfast_smtp::seven_bit::{HELD_OCTETS_MAX, SevenBit};
 
 fn converted(message: &[u8]) -> Vec<u8> {
-    let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+    let mut converter = SevenBit::default();
+    let mut out = Vec::new();
     converter.push(message, &mut out);
     converter.end(&mut out);
     out
@@ -58,7 +59,8 @@ fn whatever_parts_a_message_has_each_is_the_same_when_it_is_decoded() {
             &mut rewritten
         };
         *counter += 1;
-        let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+        let mut converter = SevenBit::default();
+        let mut out = Vec::new();
         for piece in random.cut(&message, 3_000) {
             converter.push(piece, &mut out);
         }
@@ -81,7 +83,8 @@ fn a_signed_part_in_ascii_stays_as_it_is_at_any_size() {
                  --m\r\nContent-Type: multipart/signed; boundary=s\r\n\r\n{signed}\
                  --m\r\n\r\nGrüße\r\n--m--\r\n"
             );
-            let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+            let mut converter = SevenBit::default();
+            let mut out = Vec::new();
             converter.push(message.as_bytes(), &mut out);
             converter.end(&mut out);
             let out = String::from_utf8(out).unwrap();
@@ -105,7 +108,8 @@ fn a_long_message_is_not_held() {
     ];
     for (head, text) in heads.iter().flat_map(|head| texts.map(|text| (head, text))) {
         let text = text.repeat(100);
-        let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+        let mut converter = SevenBit::default();
+        let mut out = Vec::new();
         let (mut came, mut went) = (0, 0);
         converter.push(head.as_bytes(), &mut out);
         for _ in 0..1_000 {

@@ -207,7 +207,10 @@ fn brought(pieces: &[&[u8]], way: Way) -> (Vec<u8>, bool) {
         (true, true) => b"250-p\r\n250-CHUNKING\r\n250 STARTTLS\r\n",
     };
     let mut rest = pieces.iter();
-    let (mut wire, mut heard, mut sent, mut delivered) = (Vec::new(), 0, false, false);
+    let mut wire = Vec::new();
+    let mut heard = 0;
+    let mut sent = false;
+    let mut delivered = false;
     loop {
         match session.next() {
             client::Step::Write(bytes) => wire.extend(bytes),
@@ -444,17 +447,17 @@ fn a_hundred_thousand_random_streams_end_where_the_slow_reader_says() {
             };
             bytes.extend_from_slice(WORDS[word]);
         }
-        let place = random(bytes.len() + 1);
-        let outcome = outcome(false, &[&bytes[..place], &bytes[place..]]);
+        let position = random(bytes.len() + 1);
+        let outcome = outcome(false, &[&bytes[..position], &bytes[position..]]);
         match content(&bytes) {
             Some((content, used)) => {
-                assert_eq!(outcome.messages, [content], "{bytes:?} cut {place}");
+                assert_eq!(outcome.messages, [content], "{bytes:?} cut {position}");
                 taken += 1;
                 repaired += usize::from(!is_strict(&bytes[..used]));
             }
             None => assert!(
                 outcome.messages.is_empty() && !outcome.closed,
-                "{bytes:?} cut {place}"
+                "{bytes:?} cut {position}"
             ),
         }
     }

@@ -11,7 +11,6 @@ use holdfast_mail::mutant;
 use crate::body::Octets;
 use crate::seven_bit::SevenBit;
 
-/// How the content of this message is framed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Framing {
     /// RFC 5321 section 4.5.2: a line that begins with a dot gets a second dot, and `.` ends the content.
@@ -25,13 +24,10 @@ pub(super) struct Content {
     framing: Framing,
     /// The length that the envelope promises, bytes.
     len: u64,
-    /// Bytes fed so far.
     fed: u64,
     /// The last two bytes fed. At the start CRLF, because a line begins there.
     last: [u8; 2],
-    /// Checks the line ends.
     octets: Octets,
-    /// Converts the content to 7 bits.
     converter: Option<SevenBit>,
 }
 

@@ -18,6 +18,7 @@
 //! - end a message if a byte is missing,
 //! - let the refusal of one recipient or message affect another.
 
+mod closing;
 mod command;
 mod content;
 mod extensions;
@@ -33,7 +34,6 @@ use std::collections::VecDeque;
 
 use content::Content;
 use extensions::Extensions;
-use holdfast_mail::answer::{Stage, Subject, is_about_the_session};
 use holdfast_mail::mutant;
 use reply::{Replies, Reply};
 use transaction::Transaction;
@@ -41,6 +41,7 @@ use transaction::Transaction;
 use crate::login::Login;
 use crate::smtputf8;
 
+pub use closing::{Closed, Loss, Violation};
 pub use extensions::RECIPIENTS_MAX;
 pub use original_client::{ClientNames, HostName, OriginalClient, ProxyHeader, Xclient};
 pub use reply::{RECORDED_BYTES_MAX, REPLY_BYTES_MAX, REPLY_LINE_BYTES_MAX};
@@ -55,7 +56,6 @@ const HEADER_OCTETS_MAX: usize = 256 << 10;
 /// one costs memory on every connection.
 pub const WRITE_BYTES_MIN: usize = 64 * 1024;
 
-/// The settings of a session, which do not change.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The name of this host in EHLO.
@@ -71,7 +71,6 @@ pub struct Options {
 }
 
 impl Options {
-    /// Settings for SMTP without a login.
     #[must_use]
     pub fn new(helo: &str, tls: Tls) -> Self {
         Self {
@@ -118,85 +117,10 @@ pub enum Step {
     Idle,
     /// The result of the mail that was last given to `send`.
     Outcome(Outcome),
-    /// The session is over. Close the connection.
+    /// The caller closes the connection.
     Closed(Closed),
 }
 
-/// Why a session is over.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Closed {
-    #[error("closed in good order")]
-    Quit,
-    /// The primary accepts no mail now: it refused the session in its greeting or its answer to EHLO, or sent 421,
-    /// or the session has had its number of messages.
-    #[error("the primary takes no mail now: {0}")]
-    Busy(String),
-    #[error("the connection was lost while waiting for the {awaited}: {why}")]
-    Lost {
-        awaited: &'static str,
-        why: &'static str,
-    },
-    #[error("the primary does not speak SMTP as it should: {0}")]
-    Violation(#[from] Violation),
-    /// The primary lacks something that the settings require.
-    #[error("nothing was sent: {0}")]
-    Unfit(&'static str),
-    #[error("the primary refused the login: {0}")]
-    LoginRefused(String),
-    /// The session failed after the primary was told the original client. Without that it may succeed.
-    #[error("the primary does not take the original client of the mail (XCLIENT): {0}")]
-    ClientRefused(String),
-    /// The primary has understood who the original client is, and this is its answer to that client.
-    #[error("the primary refuses the original client of the mail: {0}")]
-    ClientDenied(String),
-    /// The content may have been read as commands, so the session cannot go on. A new one can use DATA.
-    #[error("the primary offers CHUNKING, but does not take BDAT: {0}")]
-    ChunkRefused(String),
-    /// This node could not send its own copy of the message completely. In SMTP, only closing the connection
-    /// cancels a message.
-    #[error("this node could not read the complete message, so nothing counts as sent: {0}")]
-    Abandoned(String),
-}
-
-/// Why a connection is lost if the primary says nothing.
-const NO_ANSWER: &str = "no answer came within the time limit of RFC 5321 section 4.5.3.2";
-
-impl Closed {
-    /// Whether the connection was lost before the primary had greeted.
-    #[must_use]
-    pub fn is_before_greeting(&self) -> bool {
-        matches!(self, Self::Lost { awaited, .. } if *awaited == Timeout::Banner.awaited())
-    }
-
-    /// Whether the primary kept the connection open and said nothing.
-    #[must_use]
-    pub fn is_silence(&self) -> bool {
-        matches!(self, Self::Lost { why, .. } if *why == NO_ANSWER)
-    }
-}
-
-/// How the primary broke the protocol.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Violation {
-    #[error("a line of a reply has more than {REPLY_LINE_BYTES_MAX} bytes")]
-    LineTooLong,
-    #[error("a reply has more than {REPLY_BYTES_MAX} bytes")]
-    ReplyTooLong,
-    #[error("a line is not an SMTP reply")]
-    NotAReply,
-    #[error("the lines of one reply have different codes")]
-    MixedCodes,
-    #[error("{code} instead of the {awaited}")]
-    Unexpected { code: u16, awaited: &'static str },
-    #[error("it accepted DATA, but no recipient")]
-    DataWithoutRecipients,
-    #[error("{code} came unasked")]
-    Unasked { code: u16 },
-    #[error("unencrypted bytes followed the answer to STARTTLS; an attacker may inject replies")]
-    Injected,
-}
-
-/// `send` was called on a session that is not [`Step::Idle`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the session is not ready for a message; nothing was sent")]
 pub struct NotIdle;
@@ -225,7 +149,7 @@ pub struct Session {
     read_ahead: Vec<u8>,
     outcome: Option<Outcome>,
     /// The primary still has an old transaction open, so RSET comes first.
-    dirty: bool,
+    needs_rset: bool,
     /// `quit` was called, or MAILMAX is reached.
     leaving: bool,
     /// The next reply began before everything was written, so it cannot be the answer to the end of a message.
@@ -254,7 +178,6 @@ enum Phase {
     Closed(Closed),
 }
 
-/// A command whose reply is awaited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Awaited {
     Banner,
@@ -301,7 +224,6 @@ impl Awaited {
     }
 }
 
-// The methods for the caller.
 impl Session {
     /// A session on a new connection. The primary speaks first.
     #[must_use]
@@ -323,7 +245,7 @@ impl Session {
             content: None,
             read_ahead: Vec::new(),
             outcome: None,
-            dirty: false,
+            needs_rset: false,
             leaving: false,
             premature: false,
             chunk_unconfirmed: false,
@@ -358,7 +280,6 @@ impl Session {
         }
     }
 
-    /// What the session waits for, if anything.
     #[must_use]
     pub fn wait(&self) -> Option<Wait> {
         let timeout = match &self.phase {
@@ -407,7 +328,6 @@ impl Session {
         self.encrypted
     }
 
-    /// Whether `send` may be called.
     #[must_use]
     pub fn is_idle(&self) -> bool {
         self.phase == Phase::Idle
@@ -424,8 +344,8 @@ impl Session {
         matches!(self.phase, Phase::Closed(Closed::Lost { .. }))
     }
 
-    /// Whether BDAT was sent, and no reply has shown that the primary understands it. If that is so after the result of the
-    /// message, the primary should get DATA in the next sessions.
+    /// Whether BDAT was sent, and no reply has shown that the primary understands it. If that is so after the result of
+    /// the message, the primary should get DATA in the next sessions.
     #[must_use]
     pub fn is_chunk_unconfirmed(&self) -> bool {
         self.chunk_unconfirmed
@@ -565,18 +485,16 @@ impl Session {
         }
     }
 
-    /// The connection was closed or reset.
     pub fn disconnected(&mut self) {
-        self.lose("it was closed or reset");
+        self.lose(Loss::Disconnected);
     }
 
-    /// The wait of [`Session::wait`] was too long.
+    /// The time limit of [`Session::wait`] has passed.
     pub fn timed_out(&mut self) {
-        self.lose(NO_ANSWER);
+        self.lose(Loss::TimedOut);
     }
 }
 
-// The effects of replies.
 impl Session {
     fn answer(&mut self, reply: &Reply) {
         self.wait_number += 1;
@@ -602,108 +520,13 @@ impl Session {
             }
             Awaited::Quit => self.phase = Phase::Closed(Closed::Quit),
             Awaited::End => self.answer_end(None, reply),
-            Awaited::EndFor(place) => self.answer_end(Some(place), reply),
+            Awaited::EndFor(at) => self.answer_end(Some(at), reply),
             // A message without recipients. Its reply has no effect.
             Awaited::EmptyEnd => self.finish(),
             Awaited::Rset | Awaited::Mail | Awaited::Rcpt(_) | Awaited::Data => {
                 self.answer_envelope(awaited, reply);
             }
         }
-    }
-
-    fn leave(&mut self) {
-        self.phase = Phase::Quitting;
-        self.out.extend_from_slice(b"QUIT\r\n");
-        self.expect(Awaited::Quit);
-    }
-
-    /// The primary ends the session with its answer to a command. Where that is about a mailbox or a message, it is
-    /// well, and takes other mail. Where it is about the rate, it is well, and takes mail later.
-    fn dismissed(&mut self, answered: Awaited, reply: &Reply) {
-        // The session has had its number of messages. Another one takes this message at once.
-        let is_full = self.mails > 1
-            && matches!(answered, Awaited::Rset | Awaited::Mail)
-            && is_about_the_session(&reply.lines.join(" "));
-        if let Some(mut transaction) = self.transaction.take_if(|_| !is_full) {
-            transaction.sent = false;
-            let stage = match answered {
-                Awaited::Rcpt(place) => {
-                    transaction.answer_rcpt(place, reply);
-                    transaction.settle(Fate::Deferred, &reply.recorded());
-                    Stage::Recipient
-                }
-                Awaited::Rset | Awaited::Mail => Stage::Mail,
-                _ => Stage::Content,
-            };
-            transaction.answer(stage, reply);
-            let about = reply.subject(transaction.context(stage));
-            // Before MAIL has an answer, the rate says nothing about the message.
-            let is_untried = about == Subject::Rate && stage == Stage::Mail;
-            transaction.is_tried &= !is_untried;
-            let connection_failed = is_untried || about.is_outage();
-            self.outcome = Some(transaction.into_outcome(false, connection_failed));
-        }
-        self.busy(reply);
-    }
-
-    fn busy(&mut self, reply: &Reply) {
-        // After a reply to the end of the data the result is certain: RFC 5321 section 4.2.5 forbids the server to
-        // deliver after 4yz.
-        if let Some(transaction) = &mut self.transaction {
-            transaction.sent = false;
-            transaction.settle(Fate::Deferred, &reply.recorded());
-        }
-        self.fail(Closed::Busy(reply.recorded()));
-    }
-
-    fn unexpected(&mut self, awaited: Awaited, reply: &Reply) {
-        let violation = Violation::Unexpected {
-            code: reply.code,
-            awaited: awaited.timeout().awaited(),
-        };
-        self.fail(violation.into());
-    }
-
-    fn lose(&mut self, why: &'static str) {
-        if self.phase == Phase::Quitting {
-            self.phase = Phase::Closed(Closed::Quit);
-            return;
-        }
-        let awaited = self
-            .wait()
-            .map_or("next message", |wait| wait.timeout.awaited());
-        self.fail(Closed::Lost { awaited, why });
-    }
-
-    /// Ends the session. RFC 5321 section 3.8: clients whose connection is lost "SHOULD … treat the mail
-    /// transaction as if a 451 response had been received".
-    fn fail(&mut self, why: Closed) {
-        if self.is_closed() {
-            return;
-        }
-        let why = match why {
-            Closed::ClientRefused(_) | Closed::ClientDenied(_) => why,
-            _ if self.phase == Phase::Opening && self.client_named => {
-                Closed::ClientRefused(why.to_string())
-            }
-            _ => why,
-        };
-        if let Some(mut transaction) = self.transaction.take() {
-            let fate = if transaction.sent && mutant("delivered-before-250") {
-                Fate::Delivered
-            } else {
-                Fate::Deferred
-            };
-            transaction.settle(fate, &why.to_string());
-            let in_doubt = transaction.sent;
-            self.outcome = Some(transaction.into_outcome(in_doubt, true));
-        }
-        self.out.clear();
-        self.unsent.clear();
-        self.awaited.clear();
-        self.read_ahead.clear();
-        self.content = None;
-        self.phase = Phase::Closed(why);
     }
 
     fn expect(&mut self, awaited: Awaited) {

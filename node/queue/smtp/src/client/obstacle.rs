@@ -1,5 +1,5 @@
-//! Finds recipients and messages that the primary cannot accept, without asking it. The refusal has the cluster's
-//! own words.
+//! Finds recipients and messages that the primary cannot accept, without asking it. This node writes the text of the
+//! refusal.
 
 use std::sync::Arc;
 
@@ -44,8 +44,9 @@ pub(super) fn refuse_header(transaction: &mut Transaction) {
 /// Refuses each recipient for which `needs_it` is true, because the server lacks SMTPUTF8.
 fn refuse(transaction: &mut Transaction, status: &str, needs_it: impl Fn(&Recipient) -> bool) {
     let mail = &transaction.mail;
-    let (envelope, recipients) = (Arc::clone(&mail.envelope), mail.recipients.clone());
-    for (place, index) in recipients.iter().enumerate() {
+    let envelope = Arc::clone(&mail.envelope);
+    let recipients = mail.recipients.clone();
+    for (at, index) in recipients.iter().enumerate() {
         let Some(recipient) = envelope.recipients.get(*index as usize) else {
             continue;
         };
@@ -54,7 +55,7 @@ fn refuse(transaction: &mut Transaction, status: &str, needs_it: impl Fn(&Recipi
                 "{status} the server of {domain} does not support internationalized addresses or \
                  headers (SMTPUTF8); not sent"
             );
-            transaction.settle_unasked(place, Fate::Refused, &why);
+            transaction.settle_unasked(at, Fate::Refused, &why);
         }
     }
 }

@@ -57,7 +57,7 @@ impl Session {
         self.expect(Awaited::Ehlo);
     }
 
-    /// The original client, once the primary takes the session for that client's.
+    /// The original client, once XCLIENT or the PROXY header has named it to the primary.
     fn named_client(&self) -> Option<&OriginalClient> {
         let xclient = self.options.xclient.as_ref().filter(|_| self.client_named);
         let proxied = || self.options.proxy.as_ref()?.client.as_ref();

@@ -1,7 +1,7 @@
 //! Tells the primary which client a message came from, so that the primary can check the sender itself.
 //!
-//! There are two ways, and both hold for a whole connection: Postfix's XCLIENT command (XCLIENT_README), and the
-//! header of the PROXY protocol, version 2 (HAProxy's `proxy-protocol.txt`).
+//! There are two ways, and both apply to a whole connection: Postfix's XCLIENT command (XCLIENT_README), and the header
+//! of the PROXY protocol, version 2 (HAProxy's `proxy-protocol.txt`).
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -30,12 +30,11 @@ pub enum HostName {
     Unknown,
 }
 
-/// The names of a client in the DNS.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClientNames {
     /// The name in the PTR record.
     pub reverse: HostName,
-    /// The same, if it leads back to the client's address.
+    /// The PTR name, if its forward look-up returns the client's address.
     pub confirmed: HostName,
 }
 
@@ -49,14 +48,12 @@ impl ClientNames {
     }
 }
 
-/// The content of an XCLIENT command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Xclient {
     pub client: OriginalClient,
     pub names: ClientNames,
 }
 
-/// The header of the PROXY protocol.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyHeader {
     /// `None`: the connection is for no client.
@@ -79,7 +76,7 @@ impl OriginalClient {
         })
     }
 
-    /// The client's name for EHLO. Clients have all kinds of names: for one that no server accepts, its address stands.
+    /// The client's name for EHLO, or its address literal if servers would not accept that name.
     pub(super) fn greeting_name(&self) -> String {
         let is_usable = self.helo.contains(['.', '[']) && Domain::parse(&self.helo).is_ok();
         match self.address {
@@ -98,7 +95,8 @@ impl Xclient {
             HostName::Missing => UNAVAILABLE.to_owned(),
             HostName::Unknown => "[TEMPUNAVAIL]".to_owned(),
         };
-        let (name, reverse_name) = (value(&self.names.confirmed), value(&self.names.reverse));
+        let name = value(&self.names.confirmed);
+        let reverse_name = value(&self.names.reverse);
         let address = match self.client.address {
             IpAddr::V4(address) => address.to_string(),
             IpAddr::V6(address) => format!("IPV6:{address}"),
@@ -111,12 +109,12 @@ impl Xclient {
         for (attribute, value) in [
             ("NAME", name.as_str()),
             ("ADDR", address.as_str()),
-            // Postfix takes it from NAME, unless it comes later.
+            // REVERSE_NAME must follow NAME, which sets it too in Postfix.
             ("REVERSE_NAME", reverse_name.as_str()),
-            // Without it the primary would take the port of this connection for the client's.
+            // Without PORT, the primary would take the port of this connection for the client's.
             ("PORT", UNAVAILABLE),
             ("PROTO", "ESMTP"),
-            // A very long name has no room. The EHLO that follows has it too.
+            // HELO is last, so it is left out if the line is full. The EHLO that follows has the name too.
             ("HELO", helo.as_str()),
         ] {
             let part = format!(" {attribute}={value}");
@@ -136,7 +134,6 @@ fn xtext(text: &str) -> String {
         if byte.is_ascii_graphic() && !matches!(byte, b'+' | b'=') {
             encoded.push(char::from(byte));
         } else {
-            // Writing to a String cannot fail.
             let _ = write!(encoded, "+{byte:02X}");
         }
     }

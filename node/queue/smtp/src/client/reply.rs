@@ -20,7 +20,6 @@ pub const REPLY_BYTES_MAX: usize = 32 * 1024;
 /// How much of a reply is stored with a message: bytes of UTF-8, with the code.
 pub const RECORDED_BYTES_MAX: usize = 512;
 
-/// One complete reply.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Reply {
     pub(super) code: u16,
@@ -55,7 +54,6 @@ impl Reply {
         (500..=504).contains(&self.code)
     }
 
-    /// What it is about.
     pub(super) fn subject(&self, context: Context) -> Subject {
         Subject::of(context, self.code, &self.lines.join(" "))
     }
@@ -94,7 +92,6 @@ impl Replies {
         self.buffer.is_empty() && self.partial.is_none()
     }
 
-    /// The next complete reply, if it has arrived.
     pub(super) fn next(&mut self) -> Result<Option<Reply>, Violation> {
         while let Some(end) = self.line_end()? {
             // A bare LF ends a line here too. A reply carries no mail, so nothing can be smuggled, and a refusal
@@ -171,10 +168,7 @@ fn printable(text: &[u8]) -> String {
 
 /// The first [`RECORDED_BYTES_MAX`] bytes of `text`, cut between two characters.
 pub(super) fn recordable(text: &str) -> String {
-    let mut end = text.len().min(RECORDED_BYTES_MAX);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
+    let end = text.floor_char_boundary(RECORDED_BYTES_MAX);
     text[..end].trim_end().to_owned()
 }
 

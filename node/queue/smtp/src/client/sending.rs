@@ -22,12 +22,12 @@ impl Session {
             }
             _ if severity == Severity::GoOn => return self.unexpected(awaited, reply),
             Awaited::Data => transaction.answer(Stage::Content, reply),
-            Awaited::Rset if severity == Severity::Done => self.dirty = false,
+            Awaited::Rset if severity == Severity::Done => self.needs_rset = false,
             // Without RSET it is unclear to which transaction the next command would belong.
             Awaited::Rset => return self.unexpected(awaited, reply),
-            Awaited::Rcpt(place) => transaction.answer_rcpt(place, reply),
+            Awaited::Rcpt(at) => transaction.answer_rcpt(at, reply),
             _ if severity == Severity::Done => transaction.mail_accepted = true,
-            // Some servers keep the session open and put off all further mail in it.
+            // Some servers keep the session open and defer all further mail in it.
             _ if severity == Severity::Later
                 && self.mails > 1
                 && is_about_the_session(&reply.lines.join(" ")) =>
@@ -43,8 +43,8 @@ impl Session {
         self.proceed();
     }
 
-    /// Takes the answer to a message: for the recipient at `place`, or for all of them.
-    pub(super) fn answer_end(&mut self, place: Option<usize>, reply: &Reply) {
+    /// Takes the answer to a message: for the recipient at `at`, or for all of them.
+    pub(super) fn answer_end(&mut self, at: Option<usize>, reply: &Reply) {
         if reply.severity() == Severity::GoOn {
             return self.unexpected(Awaited::End, reply);
         }
@@ -53,8 +53,8 @@ impl Session {
         }
         self.chunk_unconfirmed = false;
         if let Some(transaction) = &mut self.transaction {
-            match place {
-                Some(place) => transaction.answer_one(place, reply),
+            match at {
+                Some(at) => transaction.answer_one(at, reply),
                 None => transaction.answer(Stage::Content, reply),
             }
             // A final dot ends the transaction whatever its reply. RFC 3030 section 2 leaves
@@ -97,12 +97,12 @@ impl Session {
         self.mails += 1;
         transaction.asked = true;
         transaction.is_tried = self.mails == 1;
-        if self.dirty {
+        if self.needs_rset {
             self.unsent.push_back(Awaited::Rset);
         }
         self.unsent.push_back(Awaited::Mail);
         self.unsent
-            .extend(transaction.places_to_ask().map(Awaited::Rcpt));
+            .extend(transaction.positions_to_ask().map(Awaited::Rcpt));
         let envelope = &transaction.mail.envelope;
         let has_length = !command::is_converted(envelope, &self.offered);
         if !(self.offered.chunking && has_length || transaction.mail.only_ask) {
@@ -138,12 +138,12 @@ impl Session {
                 Awaited::Mail => {
                     command::mail(&transaction.mail.envelope, &self.offered, &mut self.out);
                 }
-                Awaited::Rcpt(place) => {
+                Awaited::Rcpt(at) => {
                     let recipients = &transaction.mail.envelope.recipients;
                     let Some(recipient) = transaction
                         .mail
                         .recipients
-                        .get(place)
+                        .get(at)
                         .and_then(|index| recipients.get(*index as usize))
                     else {
                         continue;
@@ -208,7 +208,7 @@ impl Session {
         if let Some(transaction) = &mut self.transaction {
             transaction.sent = true;
             if self.options.protocol == Protocol::Lmtp {
-                each.extend(transaction.places_accepted());
+                each.extend(transaction.positions_accepted());
             }
         }
         self.content = None;
@@ -216,15 +216,15 @@ impl Session {
         if self.options.protocol == Protocol::Smtp {
             self.expect(Awaited::End);
         }
-        for place in each {
-            self.expect(Awaited::EndFor(place));
+        for at in each {
+            self.expect(Awaited::EndFor(at));
         }
     }
 
     /// Reports the result. The session continues.
     pub(super) fn finish(&mut self) {
         if let Some(transaction) = self.transaction.take() {
-            self.dirty |= transaction.mail_accepted;
+            self.needs_rset |= transaction.mail_accepted;
             self.read_ahead.clear();
             self.outcome = Some(transaction.into_outcome(false, false));
         }

@@ -13,9 +13,7 @@ pub enum Timeout {
     Hello,
     /// The answer to MAIL, and to RSET, which comes before MAIL in a reused session.
     Mail,
-    /// RCPT command.
     Rcpt,
-    /// DATA initiation.
     DataInitiation,
     /// Data block: one write of content.
     DataBlock,
@@ -54,7 +52,6 @@ impl Timeout {
     }
 }
 
-/// What the client waits for now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Wait {
     pub timeout: Timeout,

@@ -30,8 +30,8 @@ pub struct Outcome {
     /// The primary was asked. False if its answer to EHLO was enough to decide.
     pub asked: bool,
     /// The session ended before the primary answered MAIL, and had carried other mail before, or ended because of a
-    /// rate limit. Many servers accept only so many messages in one session. So this says nothing about the message,
-    /// and a new session can take it. The same holds if the primary has not understood BDAT.
+    /// rate limit. Many servers limit the messages in one session. So this says nothing about the message, and a new
+    /// session can take it. The same is true if the primary has not understood BDAT.
     pub is_untried: bool,
 }
 
@@ -63,7 +63,7 @@ impl Outcome {
         }
     }
 
-    /// Whether the primary gets too much mail from this cluster, as it says.
+    /// Whether the primary has answered with a rate limit.
     #[must_use]
     pub fn is_too_much(&self) -> bool {
         let mut results = self.results.iter();
@@ -71,7 +71,6 @@ impl Outcome {
     }
 }
 
-/// The result for one recipient.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RecipientResult {
     /// Index in `envelope.recipients`.
@@ -129,7 +128,6 @@ struct Settled {
 }
 
 impl Settled {
-    /// The result of the primary's answer.
     fn by(context: Context, reply: &Reply) -> Self {
         let about = reply.subject(context);
         let fate = match reply.severity() {
@@ -145,7 +143,6 @@ impl Settled {
         }
     }
 
-    /// The result of an event without an answer.
     fn without_answer(fate: Fate, why: &str) -> Self {
         Self {
             fate,
@@ -161,8 +158,8 @@ impl Transaction {
         let known = mail.envelope.recipients.len();
         mail.recipients.retain(|index| (*index as usize) < known);
         let recipient_states = (0..mail.recipients.len())
-            .map(|place| {
-                if place < recipients_max {
+            .map(|at| {
+                if at < recipients_max {
                     RecipientState::Asked
                 } else {
                     RecipientState::Settled(Settled {
@@ -192,39 +189,38 @@ impl Transaction {
     }
 
     /// The indices in `mail.recipients` that need a RCPT.
-    pub(super) fn places_to_ask(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(super) fn positions_to_ask(&self) -> impl Iterator<Item = usize> + '_ {
         (0..self.recipient_states.len())
-            .filter(|place| matches!(self.recipient_states[*place], RecipientState::Asked))
+            .filter(|at| matches!(self.recipient_states[*at], RecipientState::Asked))
     }
 
     /// Sets the result of a recipient without asking the primary.
-    pub(super) fn settle_unasked(&mut self, place: usize, fate: Fate, why: &str) {
+    pub(super) fn settle_unasked(&mut self, at: usize, fate: Fate, why: &str) {
         let fate = if self.mail.only_ask {
             Fate::Deferred
         } else {
             fate
         };
-        if let Some(recipient_states @ RecipientState::Asked) = self.recipient_states.get_mut(place)
-        {
-            *recipient_states = RecipientState::Settled(Settled::without_answer(fate, why));
+        if let Some(state @ RecipientState::Asked) = self.recipient_states.get_mut(at) {
+            *state = RecipientState::Settled(Settled::without_answer(fate, why));
         }
     }
 
     pub(super) fn is_any_to_ask(&self) -> bool {
-        self.places_to_ask().next().is_some()
+        self.positions_to_ask().next().is_some()
     }
 
     pub(super) fn is_any_accepted(&self) -> bool {
         self.recipient_states
             .iter()
-            .any(|recipient_states| matches!(recipient_states, RecipientState::Accepted(_)))
+            .any(|state| matches!(state, RecipientState::Accepted(_)))
     }
 
-    /// Takes the primary's answer to RCPT for `place`. After a refused MAIL the answer means nothing.
-    pub(super) fn answer_rcpt(&mut self, place: usize, reply: &Reply) {
-        let (any_accepted, context) = (self.is_any_accepted(), self.context(Stage::Recipient));
-        let Some(recipient_states @ RecipientState::Asked) = self.recipient_states.get_mut(place)
-        else {
+    /// Takes the primary's answer to RCPT for `at`. After a refused MAIL the answer means nothing.
+    pub(super) fn answer_rcpt(&mut self, at: usize, reply: &Reply) {
+        let any_accepted = self.is_any_accepted();
+        let context = self.context(Stage::Recipient);
+        let Some(state @ RecipientState::Asked) = self.recipient_states.get_mut(at) else {
             return;
         };
         let mut settled = Settled::by(context, reply);
@@ -235,7 +231,7 @@ impl Transaction {
             settled.fate = Fate::Deferred;
             settled.about = Some(Subject::Recipients);
         }
-        // The result of a pure question is cached for other messages, so it has to be about the mailbox.
+        // The result of a recipient verification is cached for other messages, so it must be about the mailbox.
         let is_unknown = || {
             matches!(
                 MailboxState::of(&settled.reply),
@@ -245,26 +241,24 @@ impl Transaction {
         if self.mail.only_ask && settled.fate == Fate::Refused && !is_unknown() {
             settled.fate = Fate::Deferred;
         }
-        *recipient_states = match settled.fate {
+        *state = match settled.fate {
             Fate::Delivered | Fate::Known => RecipientState::Accepted(settled.reply),
             Fate::Deferred | Fate::Refused => RecipientState::Settled(settled),
         };
     }
 
     /// The indices of the accepted recipients, which get the message.
-    pub(super) fn places_accepted(&self) -> impl Iterator<Item = usize> + '_ {
+    pub(super) fn positions_accepted(&self) -> impl Iterator<Item = usize> + '_ {
         let accepted =
-            |place: &usize| matches!(self.recipient_states[*place], RecipientState::Accepted(_));
+            |at: &usize| matches!(self.recipient_states[*at], RecipientState::Accepted(_));
         (0..self.recipient_states.len()).filter(accepted)
     }
 
     /// Takes the answer for one recipient (RFC 2033 section 4.2).
-    pub(super) fn answer_one(&mut self, place: usize, reply: &Reply) {
+    pub(super) fn answer_one(&mut self, at: usize, reply: &Reply) {
         let context = self.context(Stage::Content);
-        if let Some(recipient_states @ RecipientState::Accepted(_)) =
-            self.recipient_states.get_mut(place)
-        {
-            *recipient_states = RecipientState::Settled(Settled::by(context, reply));
+        if let Some(state @ RecipientState::Accepted(_)) = self.recipient_states.get_mut(at) {
+            *state = RecipientState::Settled(Settled::by(context, reply));
         }
     }
 
@@ -273,7 +267,7 @@ impl Transaction {
         self.settle_all(Settled::by(self.context(stage), reply));
     }
 
-    /// Applies one event to every recipient without a result.
+    /// Gives every recipient without a result this fate, although the primary has not answered.
     pub(super) fn settle(&mut self, fate: Fate, why: &str) {
         self.settle_all(Settled::without_answer(fate, why));
     }
@@ -282,9 +276,9 @@ impl Transaction {
         if self.mail.only_ask {
             settled.fate = Fate::Deferred;
         }
-        for recipient_states in &mut self.recipient_states {
-            if !matches!(recipient_states, RecipientState::Settled(..)) {
-                *recipient_states = RecipientState::Settled(settled.clone());
+        for state in &mut self.recipient_states {
+            if !matches!(state, RecipientState::Settled(..)) {
+                *state = RecipientState::Settled(settled.clone());
             }
         }
     }
@@ -295,8 +289,8 @@ impl Transaction {
             .recipients
             .iter()
             .zip(self.recipient_states)
-            .map(|(recipient, recipient_states)| {
-                let Settled { fate, about, reply } = match recipient_states {
+            .map(|(recipient, state)| {
+                let Settled { fate, about, reply } = match state {
                     RecipientState::Settled(settled) => settled,
                     RecipientState::Accepted(reply) if self.mail.only_ask => Settled {
                         fate: Fate::Known,

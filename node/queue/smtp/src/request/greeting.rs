@@ -1,8 +1,7 @@
 //! Reads the client's name in HELO or EHLO.
 //!
-//! Office machines have all kinds of names and cannot use another one, and only the trace line depends on the name.
-//! A domain name or an address literal is kept unchanged. In any other name, characters with a special meaning are
-//! replaced.
+//! Printers and scanners send all kinds of names, and only the trace line depends on the name, so none is rejected. A
+//! domain name or an address literal is kept. In any other name, characters with a special meaning are replaced.
 
 use holdfast_mail::Domain;
 use holdfast_mail::address::DOMAIN_OCTETS_MAX;

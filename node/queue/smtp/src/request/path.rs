@@ -34,12 +34,12 @@ pub(super) fn path_argument<'a>(
 /// The text in the innermost brackets, and the text after the outermost.
 fn in_brackets(text: &str) -> Option<(&str, &str)> {
     let mut begin = 0;
-    for (place, c) in unquoted(text) {
+    for (position, c) in unquoted(text) {
         match c {
-            '<' => begin = place + 1,
+            '<' => begin = position + 1,
             '>' => {
-                let behind = text[place..].trim_start_matches('>');
-                return Some((text[begin..place].trim(), behind));
+                let behind = text[position..].trim_start_matches('>');
+                return Some((text[begin..position].trim(), behind));
             }
             _ => {}
         }
@@ -49,7 +49,7 @@ fn in_brackets(text: &str) -> Option<(&str, &str)> {
 
 fn end_of_word(text: &str) -> usize {
     let blank = unquoted(text).find(|(_, c)| *c == ' ');
-    blank.map_or(text.len(), |(place, _)| place)
+    blank.map_or(text.len(), |(position, _)| position)
 }
 
 /// The characters outside quoted strings, with their positions.

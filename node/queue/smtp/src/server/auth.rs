@@ -27,7 +27,7 @@ fn undecodable() -> Reply {
 
 impl Session {
     pub(super) fn auth(&mut self, mechanism: &str, initial: Option<&str>) {
-        let refusal = if self.options.service == Service::Exchange {
+        let rejection = if self.options.service == Service::Exchange {
             Reply::new(502, 5, 1, "AUTH is not offered here")
         } else if self.helo.is_none() {
             Reply::new(503, 5, 1, "say EHLO first")
@@ -51,12 +51,8 @@ impl Session {
                     challenge: challenge.clone(),
                 },
                 _ => {
-                    return self.error(Reply::new(
-                        504,
-                        5,
-                        4,
-                        "only AUTH PLAIN and AUTH LOGIN are supported",
-                    ));
+                    let text = "only AUTH PLAIN and AUTH LOGIN are supported";
+                    return self.error(Reply::new(504, 5, 4, text));
                 }
             };
             return match initial {
@@ -66,7 +62,7 @@ impl Session {
                 None => self.prompt(exchange),
             };
         };
-        self.error(refusal);
+        self.error(rejection);
     }
 
     /// Asks the client for the next line.

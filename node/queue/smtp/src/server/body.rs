@@ -44,7 +44,6 @@ enum State {
     Cr,
 }
 
-/// How far a call got.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Progress {
     /// All input is used, and the content continues.
@@ -54,7 +53,6 @@ pub(super) enum Progress {
 }
 
 impl Content {
-    /// After DATA.
     pub(super) fn until_dot() -> Self {
         Self {
             state: State::LineStart { after_crlf: true },
@@ -119,13 +117,13 @@ impl Content {
                 State::LineStart { .. } | State::Dot { .. } => self.state = State::Line,
                 State::Line => {
                     let rest = &input[at..];
-                    let Some(place) = memchr::memchr3(b'\r', b'\n', 0, rest) else {
+                    let Some(position) = memchr::memchr3(b'\r', b'\n', 0, rest) else {
                         out.extend_from_slice(rest);
                         return Progress::More;
                     };
-                    out.extend_from_slice(&rest[..place]);
-                    at += place + 1;
-                    match rest[place] {
+                    out.extend_from_slice(&rest[..position]);
+                    at += position + 1;
+                    match rest[position] {
                         b'\r' => self.state = State::Cr,
                         b'\n' => self.end_line(false, out),
                         _ => self.blank(out),

@@ -6,8 +6,8 @@ use super::content::too_large;
 use super::{AfterData, Named, Question, Service, Session, State};
 use crate::greeting;
 use crate::limits::{
-    ERRORS_MAX, EXCUSED_COMMANDS_MAX, IDLE_COMMANDS_MAX, MESSAGES_MAX, PUT_OFF_RECIPIENTS_MAX,
-    RECIPIENTS_MAX, REFUSED_RECIPIENTS_MAX, SURPLUS_RECIPIENTS_MAX,
+    DEFERRED_RECIPIENTS_MAX, ERRORS_MAX, EXCUSED_COMMANDS_MAX, IDLE_COMMANDS_MAX, MESSAGES_MAX,
+    RECIPIENTS_MAX, REJECTED_RECIPIENTS_MAX, SURPLUS_RECIPIENTS_MAX,
 };
 use crate::line::Line;
 use crate::reply::Reply;
@@ -58,12 +58,12 @@ impl Session {
             }
             Err(_) if self.after_data == AfterData::Suspicious => self.out_of_step(),
             // Without a length it is unknown where the chunk ends and the next command begins.
-            Err(refusal) if starts_with(&line, b"BDAT") => self.say(refusal.and_close()),
-            Err(refusal) if starts_with(&line, b"DATA") => self.refuse_data(refusal),
-            Err(refusal) => {
+            Err(rejection) if starts_with(&line, b"BDAT") => self.say(rejection.and_close()),
+            Err(rejection) if starts_with(&line, b"DATA") => self.reject_data(rejection),
+            Err(rejection) => {
                 self.flush = true;
                 self.named = Named::in_invalid_line(&line);
-                self.error(refusal);
+                self.error(rejection);
                 if starts_with(&line, b"MAIL") || starts_with(&line, b"RCPT") {
                     self.excused = EXCUSED_COMMANDS_MAX;
                 }
@@ -82,16 +82,12 @@ impl Session {
                 | Request::Data
                 | Request::Bdat { .. }
         );
-        if let Some(refusal) = self.out_of_place(&request) {
-            return self.refuse_out_of_place(&request, refusal);
+        if let Some(rejection) = self.out_of_place(&request) {
+            return self.reject_out_of_place(&request, rejection);
         }
         if self.count_idle_command(&request) {
-            self.say(Reply::new(
-                421,
-                7,
-                0,
-                "too many commands and no mail, closing",
-            ));
+            let text = "too many commands and no mail, closing";
+            self.say(Reply::new(421, 7, 0, text));
             return;
         }
         match request {
@@ -111,21 +107,13 @@ impl Session {
             }
             Request::Noop => self.say(Reply::new(250, 0, 0, "Ok")),
             Request::Help => {
-                self.say(Reply::new(
-                    214,
-                    0,
-                    0,
-                    "see RFC 5321 and https://www.rfc-editor.org/",
-                ));
+                let text = "see RFC 5321 and https://www.rfc-editor.org/";
+                self.say(Reply::new(214, 0, 0, text));
             }
             // RFC 5321 section 3.5.3: 252 if an address cannot be verified but mail for it is tried.
             Request::Vrfy => {
-                self.say(Reply::new(
-                    252,
-                    1,
-                    5,
-                    "cannot verify, send some mail and see",
-                ));
+                let text = "cannot verify, send some mail and see";
+                self.say(Reply::new(252, 1, 5, text));
             }
             Request::Expn => self.error(Reply::new(502, 7, 0, "mailing lists are not disclosed")),
             Request::Quit => {
@@ -176,17 +164,17 @@ impl Session {
         }
     }
 
-    fn refuse_out_of_place(&mut self, request: &Request, refusal: Reply) {
+    fn reject_out_of_place(&mut self, request: &Request, rejection: Reply) {
         match request {
-            Request::Data => self.refuse_data(refusal),
+            Request::Data => self.reject_data(rejection),
             // The octets of the chunk follow in any case (RFC 3030 section 2).
             Request::Bdat { len, .. } => {
                 self.state = State::DropChunk {
                     left: *len,
-                    refusal,
+                    rejection,
                 }
             }
-            _ => self.error(refusal),
+            _ => self.error(rejection),
         }
     }
 
@@ -205,24 +193,24 @@ impl Session {
         self.idle_commands > IDLE_COMMANDS_MAX
     }
 
-    /// Refuses a command, and counts it as the client's error.
-    pub(super) fn error(&mut self, refusal: Reply) {
+    /// Rejects a command, and counts it as the client's error.
+    pub(super) fn error(&mut self, rejection: Reply) {
         self.errors += 1;
-        self.say(refusal);
+        self.say(rejection);
         if self.errors >= ERRORS_MAX && !matches!(self.state, State::Closed) {
             self.say(Reply::new(421, 7, 0, "too many errors, closing"));
         }
     }
 
-    /// Refuses a command that is out of order. It counts as the client's error, unless the client could not know
-    /// yet that an earlier command was refused.
-    pub(super) fn out_of_turn(&mut self, refusal: Reply) {
+    /// Rejects a command that is out of order. It counts as the client's error, unless the client could not know
+    /// yet that an earlier command was rejected.
+    pub(super) fn out_of_turn(&mut self, rejection: Reply) {
         match self.excused.checked_sub(1) {
             Some(left) => {
                 self.excused = left;
-                self.say(refusal);
+                self.say(rejection);
             }
-            None => self.error(refusal),
+            None => self.error(rejection),
         }
     }
 
@@ -316,8 +304,8 @@ impl Session {
         } else if self.transaction.content.is_some() {
             self.error(sequence("content has begun"));
         } else if self.transaction.recipients >= RECIPIENTS_MAX {
-            // RFC 5321 section 4.5.3.1.10: after 452 the client sends the other recipients in another transaction.
-            // A client that continues here takes the place of others.
+            // RFC 5321 section 4.5.3.1.10: after 452 the client sends the other recipients in another transaction. A
+            // client that continues here occupies a connection slot.
             self.surplus_recipients += 1;
             if self.surplus_recipients > SURPLUS_RECIPIENTS_MAX {
                 let text = "far too many recipients, closing; send them in several messages";
@@ -340,12 +328,12 @@ impl Session {
     }
 
     pub(super) fn answer_rcpt(&mut self, reply: Reply) {
-        self.refused_recipients += usize::from(reply.code >= 500);
-        self.put_off_recipients += usize::from((400..500).contains(&reply.code));
+        self.rejected_recipients += usize::from(reply.code >= 500);
+        self.deferred_recipients += usize::from((400..500).contains(&reply.code));
         self.say(reply);
-        let enough = if self.refused_recipients >= REFUSED_RECIPIENTS_MAX {
+        let enough = if self.rejected_recipients >= REJECTED_RECIPIENTS_MAX {
             "too many refused recipients, closing"
-        } else if self.put_off_recipients >= PUT_OFF_RECIPIENTS_MAX {
+        } else if self.deferred_recipients >= DEFERRED_RECIPIENTS_MAX {
             "too many deferred recipients, closing; please try again later"
         } else {
             return;
@@ -357,11 +345,11 @@ impl Session {
 
     fn begin_data(&mut self) {
         if !self.transaction.mail {
-            self.refuse_data(sequence("MAIL comes first"));
+            self.reject_data(sequence("MAIL comes first"));
         } else if self.transaction.chunking {
-            self.refuse_data(sequence("BDAT has begun; DATA and BDAT do not mix"));
+            self.reject_data(sequence("BDAT has begun; DATA and BDAT do not mix"));
         } else if self.transaction.recipients == 0 {
-            self.refuse_data(Reply::new(554, 5, 1, "no valid recipients"));
+            self.reject_data(Reply::new(554, 5, 1, "no valid recipients"));
         } else if self.input.is_empty() || mutant("data-does-not-wait") {
             self.ask(Question::Content);
         } else {
@@ -369,9 +357,9 @@ impl Session {
         }
     }
 
-    /// Refuses DATA. The session continues only if the client's next line shows that it has read the refusal.
-    pub(super) fn refuse_data(&mut self, refusal: Reply) {
-        self.out_of_turn(refusal);
+    /// Rejects DATA. The session continues only if the client's next line shows that it has read the rejection.
+    pub(super) fn reject_data(&mut self, rejection: Reply) {
+        self.out_of_turn(rejection);
         self.after_data = if self.input.is_empty() {
             AfterData::Suspicious
         } else {
@@ -386,16 +374,21 @@ impl Session {
     }
 
     fn begin_chunk(&mut self, len: u64, last: bool) {
-        let refusal = if !self.transaction.mail {
+        let rejection = if !self.transaction.mail {
             Some(sequence("MAIL comes first"))
         } else if self.transaction.recipients == 0 {
             Some(Reply::new(554, 5, 1, "no valid recipients"))
         } else {
             None
         };
-        match refusal {
-            // RFC 3030 section 2: the octets of the chunk follow, even after a refusal.
-            Some(refusal) => self.state = State::DropChunk { left: len, refusal },
+        match rejection {
+            // RFC 3030 section 2: the octets of the chunk follow, even after a rejection.
+            Some(rejection) => {
+                self.state = State::DropChunk {
+                    left: len,
+                    rejection,
+                }
+            }
             None if self.transaction.content.is_some() => {
                 self.state = State::Chunk { left: len, last }
             }

@@ -22,16 +22,16 @@ impl Session {
         }
     }
 
-    /// Refuses the content for the caller. The transaction ends, and the client gets the refusal.
-    pub(super) fn refuse_content(&mut self, refusal: Reply) {
+    /// The caller has rejected the content. The transaction ends, and the client gets the rejection.
+    pub(super) fn reject_content(&mut self, rejection: Reply) {
         self.abandon();
         match self.pending_chunk.take() {
-            Some((left, _)) => self.state = State::DropChunk { left, refusal },
+            Some((left, _)) => self.state = State::DropChunk { left, rejection },
             None => {
                 self.flush = true;
                 // The caller's reason is not the client's fault, so it does not count as an error.
                 self.after_data = AfterData::Suspicious;
-                self.say(refusal);
+                self.say(rejection);
             }
         }
     }
@@ -101,27 +101,27 @@ impl Session {
         true
     }
 
-    /// Drops a refused chunk. `false` if more input is needed.
+    /// Drops a rejected chunk. `false` if more input is needed.
     pub(super) fn drop_chunk(&mut self) -> bool {
-        let State::DropChunk { left, refusal } = &mut self.state else {
+        let State::DropChunk { left, rejection } = &mut self.state else {
             return true;
         };
         let here = self.input.rest().len();
         let now = usize::try_from(*left).unwrap_or(usize::MAX).min(here);
         *left -= now as u64;
-        let refusal = (*left == 0).then(|| refusal.clone());
+        let rejection = (*left == 0).then(|| rejection.clone());
         self.input.consume(now);
         self.content_came(now);
-        let Some(refusal) = refusal else {
+        let Some(rejection) = rejection else {
             return false;
         };
         self.state = State::Command;
-        self.out_of_turn(refusal);
+        self.out_of_turn(rejection);
         true
     }
 
     /// Counts content. Content beyond the size limit is dropped, so that the client gets to its end and reads the
-    /// refusal. `false` if the client has sent too much even for that.
+    /// rejection. `false` if the client has sent too much even for that.
     fn count(&mut self, bytes: usize) -> bool {
         let max = self.options.message_bytes_max;
         self.transaction.bytes += bytes as u64;

@@ -39,7 +39,6 @@ use crate::login::{Login, Proof};
 use crate::reply::Reply;
 use crate::request::{Etrn, Mail};
 
-/// The settings of a session.
 #[derive(Clone, Debug)]
 pub struct Options {
     /// The name of the server in its greeting and its reply to EHLO.
@@ -70,7 +69,6 @@ impl Options {
     }
 }
 
-/// The purpose of a session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Service {
     /// Any client may send mail to the cluster's domains.
@@ -89,11 +87,11 @@ pub enum Step {
     Ask(Question),
     /// A piece of the content, in order and without dot-stuffing. At most [`PIECE_BYTES`].
     Body(Vec<u8>),
-    /// The client gets this refusal, from the caller or from the session. This step comes before its
+    /// The client gets this rejection, from the caller or from the session. This step comes before its
     /// [`Step::Reset`], so that a log line can still name the message.
     Refused(Reply),
-    /// The transaction ended without a message. Drop what belongs to it. At the end of the session, this step comes only
-    /// if there is content.
+    /// The transaction ended without a message. Drop what belongs to it. At the end of the session, this step comes
+    /// only if there is content.
     Reset,
     /// The roles change: the client is now the server, greets, and gets mail (RFC 2645 section 5). Everything has
     /// been written, and nothing more was read.
@@ -140,7 +138,6 @@ enum State {
     /// The greeting was not written yet.
     Greeting,
     Command,
-    /// In the middle of AUTH.
     Auth(Exchange),
     /// A question waits for its answer.
     Asking(Question),
@@ -150,10 +147,10 @@ enum State {
         left: u64,
         last: bool,
     },
-    /// Drops a refused chunk. The refusal is sent after it.
+    /// Drops a rejected chunk. The rejection is sent after it.
     DropChunk {
         left: u64,
-        refusal: Reply,
+        rejection: Reply,
     },
     StartTls,
     /// ATRN was accepted.
@@ -161,7 +158,6 @@ enum State {
     Closed,
 }
 
-/// The open transaction.
 #[derive(Debug, Default)]
 struct Transaction {
     mail: bool,
@@ -176,19 +172,18 @@ struct Transaction {
     too_large: bool,
 }
 
-/// What may follow a refused DATA. It may be content from a client that did not wait, and content must never be
+/// What may follow a rejected DATA. It may be content from a client that did not wait, and content must never be
 /// read as commands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum AfterData {
-    /// DATA was not refused, or a valid SMTP command has followed.
+    /// DATA was not rejected, or a valid SMTP command has followed.
     Settled,
     /// If the next line is not a command, the session ends.
     Suspicious,
-    /// Bytes had arrived before the refusal was sent.
+    /// Bytes had arrived before the rejection was sent.
     OutOfStep,
 }
 
-/// A session.
 pub struct Session {
     options: Options,
     state: State,
@@ -213,11 +208,11 @@ pub struct Session {
     pending_chunk: Option<(u64, bool)>,
     messages: usize,
     errors: usize,
-    /// How many commands out of order are excused. The client sent them after a refused one before it read the
-    /// refusal (RFC 2920).
+    /// How many commands out of order are excused. The client sent them after a rejected one before it read the
+    /// rejection (RFC 2920).
     excused: usize,
-    refused_recipients: usize,
-    put_off_recipients: usize,
+    rejected_recipients: usize,
+    deferred_recipients: usize,
     surplus_recipients: usize,
     /// Commands without mail since the last message.
     idle_commands: usize,
@@ -249,8 +244,8 @@ impl Session {
             messages: 0,
             errors: 0,
             excused: 0,
-            refused_recipients: 0,
-            put_off_recipients: 0,
+            rejected_recipients: 0,
+            deferred_recipients: 0,
             surplus_recipients: 0,
             idle_commands: 0,
             turn: 0,
@@ -264,7 +259,7 @@ impl Session {
         self.helo.as_deref().unwrap_or("unknown")
     }
 
-    /// After [`Step::Refused`]: the address in the refused command.
+    /// After [`Step::Refused`]: the address in the rejected command.
     pub fn take_named(&mut self) -> Option<Named> {
         self.named.take()
     }
@@ -376,7 +371,6 @@ impl Session {
         self.state = State::Command;
     }
 
-    /// Answers the current question.
     pub fn answer(&mut self, reply: Reply) {
         let State::Asking(question) = std::mem::replace(&mut self.state, State::Command) else {
             return;
@@ -411,7 +405,7 @@ impl Session {
                 self.answer_rcpt(reply);
             }
             Question::Content if positive => self.begin_content(),
-            Question::Content => self.refuse_content(reply),
+            Question::Content => self.reject_content(reply),
             Question::Message => {
                 if positive {
                     self.messages += 1;
@@ -451,7 +445,6 @@ impl Session {
         }
     }
 
-    /// The next step for the caller.
     #[must_use = "a session stands still until the step it asked for is done"]
     #[expect(
         clippy::should_implement_trait,
@@ -462,7 +455,7 @@ impl Session {
             if let Some(reply) = self.refused.pop_front() {
                 return Step::Refused(reply);
             }
-            // The refusal of a chunk comes after its octets, and before the reset.
+            // The rejection of a chunk comes after its octets, and before the reset.
             let is_refusing = matches!(self.state, State::DropChunk { .. });
             if self.reset && !is_refusing {
                 self.reset = false;
@@ -491,15 +484,9 @@ impl Session {
                 State::Closed if self.output.is_empty() => return Step::Close,
                 State::StartTls | State::Reversed | State::Closed => return self.write(),
                 State::Command => self.command(),
-                State::Auth(exchange) => {
-                    let exchange = exchange.clone();
-                    self.auth_line(exchange)
-                }
+                State::Auth(exchange) => self.auth_line(exchange.clone()),
                 State::Data => self.data(),
-                State::Chunk { left, last } => {
-                    let (left, last) = (*left, *last);
-                    self.chunk(left, last)
-                }
+                State::Chunk { left, last } => self.chunk(*left, *last),
                 State::DropChunk { .. } => self.drop_chunk(),
             };
             if !went_on {
@@ -555,7 +542,7 @@ impl Session {
         self.state = State::Asking(question);
     }
 
-    /// Counts content, used or dropped.
+    /// Restarts the timer after each full block of content, whether that is kept or dropped.
     fn content_came(&mut self, bytes: usize) {
         self.in_turn += bytes as u64;
         if self.in_turn >= TIMED_BLOCK_BYTES {

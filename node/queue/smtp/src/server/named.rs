@@ -1,4 +1,4 @@
-//! The address in a MAIL or RCPT command, by which people look for its rejection.
+//! The address in a rejected MAIL or RCPT command. The history records it, so that `mail trace` finds the rejection.
 
 use super::commands::starts_with;
 use crate::request::Request;

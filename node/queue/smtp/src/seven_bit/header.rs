@@ -21,14 +21,13 @@ pub(super) struct Header {
 pub(super) enum Content {
     Text,
     Data,
-    /// The content is a message itself.
     Message,
     Multipart {
         boundary: Vec<u8>,
         is_digest: bool,
         is_signed: bool,
     },
-    /// Not at all: the content has an encoding already, or may have none.
+    /// The content must stay unchanged: it has an encoding already, or may have none.
     Fixed,
 }
 
@@ -40,13 +39,15 @@ pub(super) enum Encoding {
 }
 
 impl Header {
-    /// Reads the section at the beginning of `held`, which ends with its empty line. `default` is for content
+    /// Reads the section at the beginning of `buffered`, which ends with its empty line. `default` is for content
     /// without a type.
-    pub(super) fn read(held: &[u8], of_message: bool, default: Content) -> Self {
-        let len = held.len() - b"\r\n".len();
-        let (mut types, mut encodings, mut has_version) = (Vec::new(), Vec::new(), false);
-        for field in fields(&held[..len]) {
-            let Some((name, value)) = name_and_value(&held[field.clone()]) else {
+    pub(super) fn read(buffered: &[u8], of_message: bool, default: Content) -> Self {
+        let len = buffered.len() - b"\r\n".len();
+        let mut types = Vec::new();
+        let mut encodings = Vec::new();
+        let mut has_version = false;
+        for field in fields(&buffered[..len]) {
+            let Some((name, value)) = name_and_value(&buffered[field.clone()]) else {
                 continue;
             };
             match &name.to_ascii_lowercase()[..] {
@@ -77,15 +78,15 @@ impl Header {
         }
     }
 
-    /// Writes the section at the beginning of `held`, with this encoding for the content. Returns the buffered part
+    /// Writes the section at the beginning of `buffered`, with this encoding for the content. Returns the buffered part
     /// of the content.
     pub(super) fn write<'a>(
         &self,
-        held: &'a [u8],
+        buffered: &'a [u8],
         encoding: Encoding,
         out: &mut Vec<u8>,
     ) -> &'a [u8] {
-        let (section, behind) = held.split_at(self.len);
+        let (section, behind) = buffered.split_at(self.len);
         let (empty_line, content) = behind.split_at(b"\r\n".len());
         if encoding == Encoding::SevenBit && self.is_seven_bit {
             out.extend_from_slice(section);

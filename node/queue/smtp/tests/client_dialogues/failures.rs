@@ -116,17 +116,7 @@ fn fail_at(stage: &str, failure: &str, extensions: &str) -> String {
             Step::Idle if sent => return "nothing".to_owned(),
             Step::Idle => {
                 sent = true;
-                let mut envelope = envelope(9);
-                for to in ["first@x.y", "second@x.y"] {
-                    envelope.recipients.push(recipient(to, false));
-                }
-                session
-                    .send(Mail {
-                        envelope: Arc::new(envelope),
-                        recipients: vec![0, 1],
-                        only_ask: false,
-                    })
-                    .unwrap();
+                session.send(mail_to_two(9)).unwrap();
             }
             Step::Outcome(outcome) => {
                 let mut seen = String::new();
@@ -151,6 +141,18 @@ fn fail_at(stage: &str, failure: &str, extensions: &str) -> String {
         }
     }
     panic!("{failure} at {stage} does not end");
+}
+
+fn mail_to_two(len: u64) -> Mail {
+    let mut envelope = envelope(len);
+    for to in ["first@x.y", "second@x.y"] {
+        envelope.recipients.push(recipient(to, false));
+    }
+    Mail {
+        envelope: Arc::new(envelope),
+        recipients: vec![0, 1],
+        only_ask: false,
+    }
 }
 
 fn ehlo_reply(extensions: &str) -> String {
@@ -227,18 +229,8 @@ fn no_babble_makes_a_message_count_as_delivered_that_was_not_sent() {
                 }
                 Step::StartTls => session.tls_started(),
                 Step::Idle => {
-                    let mut envelope = envelope(6);
-                    for to in ["first@x.y", "second@x.y"] {
-                        envelope.recipients.push(recipient(to, false));
-                    }
                     fed = 0;
-                    session
-                        .send(Mail {
-                            envelope: Arc::new(envelope),
-                            recipients: vec![0, 1],
-                            only_ask: false,
-                        })
-                        .unwrap();
+                    session.send(mail_to_two(6)).unwrap();
                 }
                 Step::Outcome(outcome) => {
                     assert_eq!(outcome.results.len(), 2);

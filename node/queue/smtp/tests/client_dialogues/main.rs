@@ -1,4 +1,4 @@
-//! Plays `dialogues/client/*.txt` against the client. `failures.rs` has primaries that fail.
+//! Plays `dialogues/client/*/*.txt` against the client. `failures.rs` has primaries that fail.
 //!
 //! A dialogue is read line by line:
 //!
@@ -61,6 +61,7 @@ struct Replay {
 fn every_dialogue_goes_as_written_however_the_bytes_are_cut() {
     let mut files: Vec<PathBuf> = std::fs::read_dir(folder())
         .unwrap()
+        .flat_map(|topic| std::fs::read_dir(topic.unwrap().path()).unwrap())
         .map(|entry| entry.unwrap().path())
         .collect();
     files.sort();
