@@ -18,10 +18,9 @@ const LABEL_BYTES_MAX: usize = 63;
 /// RFC 5321 section 4.5.3.1.7: at least 64K octets must be accepted.
 const MESSAGE_BYTES_MIN: u64 = 64 << 10;
 
-/// More than primaries accept, and little enough for one stream to another node.
+/// This is more than primaries accept, and small enough to replicate in one stream.
 const MESSAGE_BYTES_MAX: u64 = 1 << 30;
 
-/// A setting with a value that cannot work.
 pub(super) struct Invalid {
     pub(super) key: &'static str,
     pub(super) why: String,
@@ -62,35 +61,20 @@ impl Config {
     }
 
     fn check_sandbox(&self) -> Result<(), Invalid> {
-        let life = self.sandbox_certificate_life_seconds.map(u64::from);
-        for (key, value, least, most) in [
-            (
-                "sandbox_level",
-                self.sandbox_level.map(u64::from),
-                u64::from(FIRST),
-                u64::from(NEWEST),
-            ),
-            (
-                "sandbox_snapshot_every",
-                self.sandbox_snapshot_every,
-                2,
-                SNAPSHOT_EVERY,
-            ),
-            (
-                "sandbox_certificate_life_seconds",
-                life,
-                1,
-                u64::from(u32::MAX),
-            ),
-        ] {
-            let Some(value) = value else { continue };
-            if self.sandbox_clock.is_none() {
+        let check = |key, value: Option<u64>, least, most| match value {
+            None => Ok(()),
+            Some(_) if self.sandbox_clock.is_none() => {
                 let why = "is for sandboxes, which have a sandbox_clock; remove it";
-                return Err(Invalid::new(key, why));
+                Err(Invalid::new(key, why))
             }
-            between(key, value, least, most)?;
-        }
-        Ok(())
+            Some(value) => between(key, value, least, most),
+        };
+        let level = self.sandbox_level.map(u64::from);
+        check("sandbox_level", level, FIRST.into(), NEWEST.into())?;
+        let entries = self.sandbox_snapshot_every;
+        check("sandbox_snapshot_every", entries, 2, SNAPSHOT_EVERY)?;
+        let life = self.sandbox_certificate_life_seconds.map(u64::from);
+        check("sandbox_certificate_life_seconds", life, 1, u32::MAX.into())
     }
 
     fn check_sandbox_key(&self) -> Result<(), Invalid> {
@@ -112,13 +96,11 @@ impl Config {
 
     fn check_hosts(&self) -> Result<(), Invalid> {
         host_name("smtp.name", &self.smtp.name)?;
-        if let Some(url) = &self.portal.url {
-            if !url.parse().is_ok_and(|url| is_https_root(&url)) {
-                return Err(Invalid::new(
-                    "portal.url",
-                    "must be a URL without a path, such as https://portal.example.net",
-                ));
-            }
+        if let Some(url) = &self.portal.url
+            && !url.parse().is_ok_and(|url| is_https_root(&url))
+        {
+            let why = "must be a URL without a path, such as https://portal.example.net";
+            return Err(Invalid::new("portal.url", why));
         }
         for (key, address) in [
             ("smtp.public_address", self.smtp.public_address.as_ref()),
@@ -135,42 +117,30 @@ impl Config {
 
     fn check_relay(&self) -> Result<(), Invalid> {
         let courier = &self.courier;
-        let (has_user, has_password) = (
-            courier.relay_user.is_some(),
-            courier.relay_password_file.is_some(),
-        );
+        let has_user = courier.relay_user.is_some();
+        let has_password = courier.relay_password_file.is_some();
         let has_login_inside = courier
             .relay_via
             .as_ref()
             .is_some_and(|it| it.contains('@'));
-        let (key, why) = if has_login_inside {
-            (
-                "courier.relay_via",
-                "is only host:port; a login is courier.relay_user and courier.relay_password_file",
-            )
+        if has_login_inside {
+            let why =
+                "is only host:port; a login is courier.relay_user and courier.relay_password_file";
+            Err(Invalid::new("courier.relay_via", why))
         } else if has_user && !has_password {
-            (
-                "courier.relay_user",
-                "needs courier.relay_password_file beside it",
-            )
+            needs("courier.relay_user", "courier.relay_password_file")
         } else if has_password && !has_user {
-            (
-                "courier.relay_password_file",
-                "needs courier.relay_user beside it",
-            )
+            needs("courier.relay_password_file", "courier.relay_user")
         } else if has_user && courier.relay_via.is_none() {
-            ("courier.relay_user", "needs courier.relay_via beside it")
+            needs("courier.relay_user", "courier.relay_via")
         } else if courier.relay_tls.is_some() && courier.relay_via.is_none() {
-            ("courier.relay_tls", "needs courier.relay_via beside it")
+            needs("courier.relay_tls", "courier.relay_via")
         } else if has_user && courier.relay_tls == Some(RelayTls::Opportunistic) {
-            (
-                "courier.relay_tls",
-                "a login needs `required` or `verified`",
-            )
+            let why = "a login needs `required` or `verified`";
+            Err(Invalid::new("courier.relay_tls", why))
         } else {
-            return Ok(());
-        };
-        Err(Invalid::new(key, why))
+            Ok(())
+        }
     }
 
     fn check_postmaster(&self) -> Result<(), Invalid> {
@@ -188,18 +158,8 @@ impl Config {
 
     fn check_files(&self) -> Result<(), Invalid> {
         match (&self.smtp.tls_cert, &self.smtp.tls_key) {
-            (Some(_), None) => {
-                return Err(Invalid::new(
-                    "smtp.tls_cert",
-                    "needs smtp.tls_key beside it",
-                ));
-            }
-            (None, Some(_)) => {
-                return Err(Invalid::new(
-                    "smtp.tls_key",
-                    "needs smtp.tls_cert beside it",
-                ));
-            }
+            (Some(_), None) => return needs("smtp.tls_cert", "smtp.tls_key"),
+            (None, Some(_)) => return needs("smtp.tls_key", "smtp.tls_cert"),
             _ => {}
         }
         let socket = self.admin_socket();
@@ -221,7 +181,8 @@ impl Config {
     }
 
     fn check_limits(&self) -> Result<(), Invalid> {
-        let (limits, courier) = (&self.limits, &self.courier);
+        let limits = &self.limits;
+        let courier = &self.courier;
         let connections_max = u64::from(limits.connections_max);
         between("limits.connections_max", connections_max, 1, 1 << 20)?;
         between(
@@ -247,7 +208,11 @@ impl Config {
     }
 }
 
-/// The name of a node or region.
+fn needs(key: &'static str, other: &str) -> Result<(), Invalid> {
+    Err(Invalid::new(key, format!("needs {other} beside it")))
+}
+
+/// Checks the name of a node or region.
 pub(super) fn label(key: &'static str, text: &str) -> Result<(), Invalid> {
     let is_good = !text.is_empty()
         && text.len() <= LABEL_BYTES_MAX

@@ -1,4 +1,4 @@
-//! Fills in what people leave out of the file, and writes all values in one way.
+//! Fills in what people leave out of the file, and normalises the values.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ const CLUSTER_PORT: u16 = 7400;
 const COLLECTOR_PORT: u16 = 4317;
 
 impl Config {
-    /// Without a slash at its end. `None`: this node knows of no portal.
+    /// The portal's URL, without a final slash. `None`: this node has neither `portal.url` nor `portal.listen`.
     #[must_use]
     pub fn portal_url(&self) -> Option<String> {
         if let Some(url) = &self.portal.url {
@@ -47,7 +47,7 @@ impl Config {
             self.cluster.listen = Listen::everywhere(port.unwrap_or(CLUSTER_PORT));
         }
         if let Some(collector) = &mut self.traces.collector {
-            // Other programs expect a URL here.
+            // Operators often write a URL, because other programs expect one.
             let host = collector
                 .trim_start_matches("http://")
                 .trim_end_matches('/');

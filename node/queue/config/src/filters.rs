@@ -12,7 +12,7 @@ use crate::notation;
 /// The port of rspamd's normal worker.
 const RSPAMD_PORT: u16 = 11333;
 
-/// Only mail for domains with `--filter` is asked about.
+/// The filters apply only to domains with `--filter`.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct Filters {
@@ -56,7 +56,7 @@ impl Filters {
             1,
             30,
         )?;
-        // The text is not shown, because it may have a key.
+        // The error names the entry by its number, because the text may contain a subscriber's key.
         let mut blocklists = self.blocklists.iter().zip(1..);
         blocklists.try_for_each(|(text, number)| match Blocklist::parse(text) {
             Ok(_) => Ok(()),
@@ -67,7 +67,7 @@ impl Filters {
         })
     }
 
-    /// The lists of a file that was checked.
+    /// The parsed blocklists. `check` has made sure that all of them are valid.
     pub fn blocklists(&self) -> impl Iterator<Item = Blocklist> {
         self.blocklists
             .iter()

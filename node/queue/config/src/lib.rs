@@ -5,6 +5,7 @@
 //!
 //! `sections.rs` has the settings and their defaults. `complete.rs` fills in what people leave out, `check.rs` refuses
 //! values that cannot work, `mistakes.rs` explains errors, and `reload.rs` decides what changes in a running node.
+//! `notation.rs` reads sizes, times and addresses, also for the command line.
 
 mod check;
 mod complete;
@@ -48,19 +49,15 @@ pub struct Config {
     pub region: String,
     /// Only in a sandbox: the file that says by how many milliseconds this node's clock is ahead. `holdfast dev clock`
     /// writes it.
-    #[serde(default)]
     pub sandbox_clock: Option<PathBuf>,
     /// Only in a sandbox: how long the certificates that this node signs for nodes are valid.
-    #[serde(default)]
     pub sandbox_certificate_life_seconds: Option<u32>,
     /// Only in a sandbox: the node behaves like an older version, which knows the feature levels up to this one.
-    #[serde(default)]
     pub sandbox_level: Option<u32>,
     /// Only in a sandbox: the number of log entries after which the node writes a snapshot and shortens the log.
-    #[serde(default)]
     pub sandbox_snapshot_every: Option<u64>,
-    /// Only in a sandbox on loopback: links with this key sign in to portal, inboxes and console (`holdfast dev --tour`).
-    #[serde(default)]
+    /// Only in a sandbox on loopback: links with this key sign in to portal, inboxes and console (`holdfast dev
+    /// --tour`).
     pub sandbox_key: Option<String>,
     pub smtp: Smtp,
     pub cluster: Cluster,
@@ -98,13 +95,11 @@ pub struct Config {
     pub log: Log,
 }
 
-/// The warning for a file without a postmaster.
 const NO_POSTMASTER: &str = "smtp.postmaster is missing: mail to <postmaster>, and answers to notifications of this \
      server, are deferred unless the cluster is a backup for the domain of smtp.name; set it to the address of the \
      person who runs this server";
 
 impl Config {
-    /// Reads and checks the file at `path`.
     pub fn read(path: &Path) -> Result<Self, ConfigError> {
         let bytes = std::fs::read(path).map_err(|error| ConfigError {
             file: path.to_path_buf(),

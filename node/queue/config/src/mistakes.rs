@@ -55,7 +55,7 @@ pub(super) const EXAMPLES: [(&str, &str); 43] = [
     ("log.level", r#""info""#),
 ];
 
-/// An error of the TOML reader in words for the person who wrote the line, and what to write there.
+/// Rewords an error of the `toml` library, which has only a message, and says what to write instead.
 pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String, Option<String>) {
     if let Some((unknown, known)) = unknown_key(message) {
         let fix = match (place_of(unknown), nearest(unknown, &known)) {
@@ -107,7 +107,7 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
     (format!("{key}: {message}"), such_as(&key))
 }
 
-/// Where a key belongs that is valid in one other place.
+/// Where to move a misplaced key, if exactly one table has it.
 fn place_of(key: &str) -> Option<String> {
     let mut tables: Vec<&str> = Vec::new();
     for (known, _) in EXAMPLES {
@@ -151,14 +151,11 @@ fn quoted(line: &str) -> Option<String> {
     (is_good && quoted.parse::<toml::Table>().is_ok()).then_some(quoted)
 }
 
-/// Reads serde's "unknown field `a`, expected one of `b`, `c`", also with "expected `b`" and "expected `b` or `c`". Only
-/// this message has the list of the valid keys.
+/// Reads serde's "unknown field `a`, expected one of `b`, `c`", also with "expected `b`" and "expected `b` or `c`".
+/// Only this message has the list of the valid keys.
 pub(super) fn unknown_key(message: &str) -> Option<(&str, Vec<&str>)> {
     let rest = message.strip_prefix("unknown field ")?;
-    let mut quoted = rest
-        .split('`')
-        .enumerate()
-        .filter_map(|(at, part)| (at % 2 == 1).then_some(part));
+    let mut quoted = rest.split('`').skip(1).step_by(2);
     Some((quoted.next()?, quoted.collect()))
 }
 

@@ -24,15 +24,15 @@ pub fn bytes(text: &str) -> Option<u64> {
 /// Why a text is no duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoSpan {
-    /// It has `M`, and other units do not show that minutes are meant. With the number before it.
+    /// The text has the unit `M`, which may mean minutes or months. The value is the number before it.
     Ambiguous(String),
-    /// It has months or years.
+    /// The text has months or years, whose length varies.
     Calendar,
     Other,
 }
 
 impl NoSpan {
-    /// What to write instead. `otherwise` is the reader's own text for what is no duration at all.
+    /// What to write instead. `otherwise` is the caller's text for [`Self::Other`].
     #[must_use]
     pub fn or(&self, otherwise: &str) -> String {
         match self {
@@ -52,7 +52,7 @@ impl NoSpan {
 /// A duration: `30s`, `1h30m`, `1.5h`, `7 days`, `1w`. A day always has 24 hours.
 ///
 /// # Errors
-/// It is none, or it can mean two.
+/// The text is no duration, or is ambiguous.
 pub fn span(text: &str) -> Result<Duration, NoSpan> {
     const MINUTE: u64 = 60_000;
     let terms = terms(text).ok_or(NoSpan::Other)?;
@@ -102,7 +102,7 @@ fn unit_ms(unit: &str) -> Result<u64, NoSpan> {
     }
 }
 
-/// An address with a port. One of both may be left out: `0.0.0.0`, `[::]:25`, `:25`, `localhost`.
+/// An address with a port. One of the two may be left out: `0.0.0.0`, `[::]:25`, `:25`, `localhost`.
 #[must_use]
 pub fn address(text: &str, port: u16) -> Option<SocketAddr> {
     let text = text.trim();

@@ -33,7 +33,7 @@ impl Config {
         }
     }
 
-    /// For the log: the zones of blocklists may have keys.
+    /// A copy that may be logged, without the subscribers' keys in the zones of blocklists.
     fn without_keys(&self) -> Self {
         let mut shown = self.clone();
         shown.filters.blocklists = self

@@ -1,4 +1,4 @@
-//! The tables of the file, and what holds where a setting is missing.
+//! The tables of the file, and the defaults of their settings.
 
 use std::net::SocketAddr;
 use std::ops::Deref;
@@ -21,10 +21,6 @@ impl Listen {
     pub(super) fn everywhere(port: u16) -> Self {
         Self(values::everywhere(port))
     }
-
-    fn is_nowhere(&self) -> bool {
-        self.0.is_empty()
-    }
 }
 
 impl Deref for Listen {
@@ -38,6 +34,8 @@ impl Deref for Listen {
 impl Serialize for Listen {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match &self.0[..] {
+            // TOML leaves the key out.
+            [] => serializer.serialize_none(),
             [one] => one.serialize(serializer),
             all => all.serialize(serializer),
         }
@@ -62,7 +60,6 @@ pub struct Smtp {
     /// The name in the greeting, in trace lines and in the customers' MX records.
     pub name: String,
     /// Where senders connect to, as host:port. The node tells operators, and never connects to it.
-    #[serde(default)]
     pub public_address: Option<String>,
     /// The networks of load balancers. Their connections to a mail port begin with a header of the PROXY protocol.
     #[serde(
@@ -74,13 +71,10 @@ pub struct Smtp {
     /// Who reads mail to `<postmaster>` without a domain: an address in one of the domains that the cluster is a backup
     /// for. By default, postmaster at the domain of `name`, if the cluster is a backup for that. Otherwise such mail is
     /// deferred.
-    #[serde(default)]
     pub postmaster: Option<String>,
     /// PEM files for STARTTLS and the portal. Without them, the node uses the certificate that the cluster has ordered
     /// (`holdfast cluster acme`), or a self-signed one.
-    #[serde(default)]
     pub tls_cert: Option<PathBuf>,
-    #[serde(default)]
     pub tls_key: Option<PathBuf>,
 }
 
@@ -97,15 +91,10 @@ pub struct Cluster {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct Admin {
-    #[serde(default)]
     pub socket: Option<PathBuf>,
     /// For remote operators with a certificate of the cluster (`holdfast access`). By default, there is only the
     /// socket.
-    #[serde(
-        default,
-        deserialize_with = "at::<8443, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<8443, _>")]
     pub listen: Listen,
 }
 
@@ -113,11 +102,7 @@ pub struct Admin {
 #[serde(deny_unknown_fields)]
 pub struct Metrics {
     /// By default, no metrics are served.
-    #[serde(
-        default,
-        deserialize_with = "at::<9400, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<9400, _>")]
     pub listen: Listen,
 }
 
@@ -127,7 +112,6 @@ pub struct Metrics {
 pub struct Traces {
     /// A collector that accepts OTLP over gRPC without TLS, as host:port. The usual port is 4317. By default, no spans
     /// are sent.
-    #[serde(default)]
     pub collector: Option<String>,
 }
 
@@ -135,11 +119,7 @@ pub struct Traces {
 #[serde(deny_unknown_fields)]
 pub struct Finger {
     /// By default, customers cannot ask for their mail by finger. The usual port is 79.
-    #[serde(
-        default,
-        deserialize_with = "at::<79, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<79, _>")]
     pub listen: Listen,
 }
 
@@ -148,14 +128,9 @@ pub struct Finger {
 pub struct Portal {
     /// By default, there is no portal and no HTTP API. Both are HTTPS, whose port is 443, with the certificate of
     /// `smtp`.
-    #[serde(
-        default,
-        deserialize_with = "at::<443, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<443, _>")]
     pub listen: Listen,
     /// Where customers open the portal, for links in notices. By default, this node's `smtp.name`.
-    #[serde(default)]
     pub url: Option<String>,
 }
 
@@ -163,11 +138,7 @@ pub struct Portal {
 #[serde(deny_unknown_fields)]
 pub struct Console {
     /// By default, there is no console for operators. It is HTTPS, with the certificate of `smtp`.
-    #[serde(
-        default,
-        deserialize_with = "at::<8444, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<8444, _>")]
     pub listen: Listen,
 }
 
@@ -195,11 +166,7 @@ impl Default for History {
 pub struct Atrn {
     /// By default, customers cannot fetch their mail over a connection of their own (RFC 2645). The usual port is 366,
     /// and the certificate is that of `smtp`.
-    #[serde(
-        default,
-        deserialize_with = "at::<366, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<366, _>")]
     pub listen: Listen,
 }
 
@@ -208,18 +175,10 @@ pub struct Atrn {
 #[serde(deny_unknown_fields)]
 pub struct Submission {
     /// TLS begins with STARTTLS. The usual port is 587. By default, there is no such listener.
-    #[serde(
-        default,
-        deserialize_with = "at::<587, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<587, _>")]
     pub listen: Listen,
     /// TLS begins at once (RFC 8314). The usual port is 465. By default, there is no such listener.
-    #[serde(
-        default,
-        deserialize_with = "at::<465, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<465, _>")]
     pub listen_tls: Listen,
 }
 
@@ -228,11 +187,7 @@ pub struct Submission {
 #[serde(deny_unknown_fields)]
 pub struct Acme {
     /// By default, the cluster cannot order a certificate for this node's name. Authorities connect to port 80.
-    #[serde(
-        default,
-        deserialize_with = "at::<80, _>",
-        skip_serializing_if = "Listen::is_nowhere"
-    )]
+    #[serde(default, deserialize_with = "at::<80, _>")]
     pub listen: Listen,
 }
 
@@ -256,8 +211,8 @@ pub struct Limits {
     /// The largest message, announced in SIZE.
     #[serde(deserialize_with = "values::size")]
     pub message_bytes_max: u64,
-    /// Below this much free space, the node answers 452 before DATA, but still delivers mail. A full disk would stop the
-    /// log, and with it the deliveries that free space.
+    /// Below this much free space, the node answers 452 before DATA, but still delivers mail. A full disk would stop
+    /// the log, and with it the deliveries that free space.
     #[serde(deserialize_with = "values::size")]
     pub disk_free_min_bytes: u64,
 }
@@ -280,8 +235,8 @@ pub struct Courier {
     /// Connections at a time to one server, of all nodes. Queued mail could overload a primary that has just come back.
     #[serde(deserialize_with = "values::count")]
     pub connections_max: u32,
-    /// Messages for one mailbox in a minute. By default, the limits that Google and Microsoft publish for their servers,
-    /// and no limit for others.
+    /// Messages for one mailbox in a minute. By default, the limits that Google and Microsoft publish for their
+    /// servers, and no limit for others.
     #[serde(deserialize_with = "values::some_count")]
     pub mailbox_per_minute: Option<u32>,
     /// Where notifications to senders go, as host:port, instead of to the mail exchangers of their domains. For sites

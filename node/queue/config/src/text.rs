@@ -1,4 +1,4 @@
-//! The text of the file, before and beside TOML: encodings, stray characters, and where a key stands.
+//! The file as plain text: its encoding, stray characters, and the line of a key.
 
 /// The text of a file, in any Unicode encoding that editors use.
 ///

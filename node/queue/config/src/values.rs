@@ -70,7 +70,7 @@ impl<'de, const PORT: u16> Visitor<'de> for Addresses<PORT> {
         Ok(vec![Self::one::<E>(text)?])
     }
 
-    /// Only a port.
+    /// A bare number is a port on every address.
     fn visit_i64<E: Error>(self, port: i64) -> Result<Self::Value, E> {
         let port = u16::try_from(port);
         let port = port.map_err(|_| E::custom("a port is at most 65535"))?;
@@ -96,7 +96,7 @@ pub(super) fn size<'de, D: Deserializer<'de>>(deserializer: D) -> Result<u64, D:
 
 /// `"30d"`, `"2 weeks"`. Parts of a second do not count.
 pub(super) fn span<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
-    // A number without a unit is no time either. Quotes would not mend it.
+    // A bare number gets the error for a wrong time. An error about its type would suggest quotes, which do not help.
     let text = match toml::Value::deserialize(deserializer)? {
         toml::Value::String(text) => text,
         other => other.to_string(),
@@ -108,9 +108,10 @@ pub(super) fn span<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duratio
     ))
 }
 
-/// In the largest unit that is exact.
+/// Writes a duration in the largest unit that is exact.
 pub(super) fn span_text<S: Serializer>(span: &Duration, serializer: S) -> Result<S::Ok, S::Error> {
-    let (seconds, units) = (span.as_secs(), [(86_400, "d"), (3600, "h"), (60, "m")]);
+    let seconds = span.as_secs();
+    let units = [(86_400, "d"), (3600, "h"), (60, "m")];
     let unit = units
         .into_iter()
         .find(|(size, _)| seconds.is_multiple_of(*size));

@@ -1,4 +1,4 @@
-//! The cluster as the features of this node see it: log, state and bodies, and the parts that all features share.
+//! The handle through which a node's tasks reach the Raft replica, the resolver, the history and their shared caches.
 
 use std::any::Any;
 use std::collections::BTreeSet;
@@ -36,7 +36,7 @@ struct Shared {
     live: ArcSwapOption<BTreeSet<String>>,
 }
 
-/// Where features look something up, and where they record what they do.
+/// The parts of a [`Cluster`] that the node sets up from its configuration.
 pub struct Sources {
     /// Without a cache: each question goes to the name servers.
     pub resolver: Resolver,
@@ -69,7 +69,8 @@ impl Cluster {
         }))
     }
 
-    /// Whether this node leads, and its state is current. Work that one node does for all is its own then.
+    /// Whether this node is the leader, has a quorum and has applied the log. Work that runs once per cluster checks
+    /// it.
     pub fn is_acting_leader(&self) -> bool {
         self.leader() == Some(self.me().id) && self.has_quorum() && self.is_current()
     }
@@ -90,8 +91,8 @@ impl Cluster {
         &self.0.live
     }
 
-    /// Answers the requests `R` of other nodes from now on. `answer` gets the cluster with each request. If it kept
-    /// the cluster, the databases would never be closed.
+    /// Registers the handler for the peer requests `R`. The handler gets a `Cluster` with each request and must not
+    /// capture one: that reference cycle would keep the databases open.
     pub fn answer<R, F>(
         &self,
         answer: impl Fn(Self, NodeId, R::Message) -> F + Clone + Send + Sync + 'static,
@@ -101,7 +102,8 @@ impl Cluster {
     {
         let shared = Arc::downgrade(&self.0);
         self.0.replica.answer::<R, _>(move |from, request| {
-            let (shared, answer) = (shared.upgrade(), answer.clone());
+            let shared = shared.upgrade();
+            let answer = answer.clone();
             async move {
                 let shared = shared.ok_or("the node is stopping")?;
                 answer(Self(shared), from, request).await
@@ -112,7 +114,8 @@ impl Cluster {
     /// True while this node stops, or is drained for maintenance. Then long sessions end, and their clients find
     /// another node.
     pub fn closing(&self, stop: &CancellationToken) -> watch::Receiver<bool> {
-        let (mut drained, stop) = (self.drained(), stop.clone());
+        let mut drained = self.drained();
+        let stop = stop.clone();
         let (closing, is_closing) = watch::channel(self.is_drained());
         tokio::spawn(async move {
             loop {
@@ -130,7 +133,7 @@ impl Cluster {
         is_closing
     }
 
-    /// Reads the state on a thread of its own. A read of all domains would hold up heartbeats and mail.
+    /// Reads the state on a thread of its own. A read of all domains would delay heartbeats and mail.
     pub async fn read_long<T: Send + 'static>(
         &self,
         read: impl FnOnce(&dyn KvRead) -> Result<T, KvError> + Send + 'static,
@@ -171,7 +174,6 @@ impl Cluster {
         self.0.certificate.store(certificate.map(Arc::new));
     }
 
-    /// What this node has done since it started, for its status.
     pub fn activity(&self) -> &Activity {
         &self.0.activity
     }

@@ -1,11 +1,12 @@
-//! The failure that this node pretends during a drill.
+//! Simulates a failure at this node during a drill. In a drill, one node, the coordinator, sends test messages
+//! (canaries) through the cluster while others pretend to fail. The canaries are delivered to a sink in each node.
 //!
-//! The failure is only in memory, and ends by this node's own clock. So nothing has to be undone if the coordinator or the
-//! network fails. It is a lease of seconds, which the coordinator renews until the drill's time is over. A node that is
-//! restarted meanwhile goes on at the next renewal.
+//! The failure is only in memory, and ends by this node's own clock. So nothing has to be undone if the coordinator or
+//! the network fails. The failure lasts some seconds, and the coordinator renews it until the drill's time is over. A
+//! node that is restarted meanwhile goes on at the next renewal.
 //!
-//! No disk, database or mail is touched. The node leaves requests of other nodes unanswered, and features ask whether the
-//! node pretends to be lost.
+//! No disk, database or mail is touched. The node leaves requests of other nodes unanswered, and features ask whether
+//! the node pretends to be lost.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -16,7 +17,7 @@ use holdfast_cluster::{CutOff, Fault, Faults, PeerRequest, now};
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::KvError;
 use holdfast_ledger::members::drill::{Drill, DrillKind, drills};
-use holdfast_mail::{MessageId, NodeId};
+use holdfast_mail::{Advised, MessageId, NodeId};
 use holdfast_storage::View;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -27,14 +28,13 @@ use crate::Cluster;
 /// Receipts that are kept. The longest drill at the highest rate has a tenth of them.
 const RECEIPTS_MAX: usize = 1_000_000;
 
-/// How long a node goes on after the last renewal. A few renewals may be lost, and a coordinator that fails leaves no node
-/// cut off for longer.
+/// How long a node goes on after the last renewal. A few renewals may be lost, and a coordinator that fails leaves no
+/// node cut off for longer.
 pub const DRILL_LEASE: Duration = Duration::from_secs(15);
 
 /// How long another node may take to answer.
 const ASK_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// The pretended failure.
 #[derive(Debug)]
 struct Failure {
     drill: MessageId,
@@ -58,7 +58,7 @@ impl Failure {
         kills && self.nodes.contains(&node)
     }
 
-    /// The part of the node `me`.
+    /// What the node `me` has to simulate.
     fn fault(&self, me: NodeId) -> Fault {
         let nodes: BTreeSet<NodeId> = self.nodes.iter().copied().collect();
         let is_hit = nodes.contains(&me);
@@ -85,9 +85,9 @@ pub struct FaultInjector {
     ended: Mutex<Option<MessageId>>,
     /// The canaries of the last drill that arrived at this node.
     receipts: Mutex<(Option<MessageId>, Vec<wire::Receipt>)>,
-    /// Earlier receipts are forgotten.
+    /// When this process started. Receipts are only in memory, so earlier ones are lost.
     started: Instant,
-    /// The address for canaries.
+    /// Where this node's SMTP sink for canaries listens.
     sink: OnceLock<SocketAddr>,
 }
 
@@ -126,7 +126,6 @@ impl FaultInjector {
             || failure.is_some_and(|failure| failure.drill == drill && !failure.is_on())
     }
 
-    /// Whether this node itself pretends to fail.
     #[must_use]
     pub fn pretends(&self) -> bool {
         self.failure()
@@ -152,7 +151,7 @@ impl FaultInjector {
         }
     }
 
-    /// Whether the server for canaries pretends to be down.
+    /// Whether the sink for canaries pretends to be down.
     #[must_use]
     pub fn primary_is_down(&self) -> bool {
         self.failure()
@@ -194,15 +193,9 @@ impl FaultInjector {
     fn end(&self, drill: MessageId) {
         let mut ended = self.ended.lock();
         *ended = Some(drill);
-        let was_on = self.failure.send_if_modified(|failure| {
-            let is_it = failure
-                .as_ref()
-                .is_some_and(|failure| failure.drill == drill);
-            if is_it {
-                *failure = None;
-            }
-            is_it
-        });
+        let was_on = self
+            .failure
+            .send_if_modified(|failure| failure.take_if(|it| it.drill == drill).is_some());
         if was_on {
             self.faults.set(None);
             tracing::info!(%drill, "the drill's failure is over");
@@ -243,19 +236,12 @@ impl FaultInjector {
 }
 
 impl Cluster {
-    /// The running drill, if there is one.
-    ///
-    /// # Errors
-    /// The rows cannot be read.
     pub fn drill_under_way(&self) -> Result<Option<Drill>, KvError> {
         under_way(&self.view())
     }
 
-    /// Begins or renews the failure of `drill` at this node, for at most [`DRILL_LEASE`]. Zero ends it. A node whose ledger
-    /// does not have the drill refuses.
-    ///
-    /// # Errors
-    /// Why the node refuses.
+    /// Begins or renews the failure of `drill` at this node, for at most [`DRILL_LEASE`]. Zero ends it. A node whose
+    /// ledger does not have the drill refuses.
     fn inject_here(&self, caller: NodeId, drill: MessageId, lasts: Duration) -> Result<(), String> {
         if lasts.is_zero() {
             self.fault_injector().end(drill);
@@ -274,9 +260,6 @@ impl Cluster {
     }
 
     /// Asks a member to begin, renew or end the failure of the drill.
-    ///
-    /// # Errors
-    /// Why the member does not.
     pub async fn inject_at(
         &self,
         node: NodeId,
@@ -298,9 +281,6 @@ impl Cluster {
     }
 
     /// The canaries of `drill` that arrived at a member.
-    ///
-    /// # Errors
-    /// Why they are not known.
     pub async fn receipts_at(
         &self,
         node: NodeId,
@@ -367,23 +347,21 @@ fn drill_id(bytes: &[u8]) -> Result<MessageId, String> {
     MessageId::from_bytes(bytes).ok_or_else(|| "a drill's id has 16 bytes".to_owned())
 }
 
-/// The running drill, if there is one.
 fn under_way(view: &View) -> Result<Option<Drill>, KvError> {
     let mut all = drills(view)?.into_iter();
     Ok(all.find(|drill| drill.is_under_way(now())))
 }
 
-/// Refuses the removal of a member during a drill. A node may only pretend to be lost, and a removal would change what the
-/// drill measures.
-fn no_drill(view: &View) -> Result<(), String> {
+/// Refuses the removal of a member during a drill. A node may only pretend to be lost, and a removal would change what
+/// the drill measures.
+fn no_drill(view: &View) -> Result<(), Advised> {
     match under_way(view) {
         Ok(None) => Ok(()),
-        Ok(Some(_)) => Err(
-            "a drill is running, and a node may only pretend to be lost; nothing was changed\nfix: wait until the drill \
-             is over, or end it: holdfast drill stop; and then see which nodes answer"
-                .into(),
-        ),
-        Err(error) => Err(error.0),
+        Ok(Some(_)) => Err(Advised::new(
+            "a drill is running, and a node may only pretend to be lost; nothing was changed",
+            "wait until the drill is over, or end it: holdfast drill stop; and then see which nodes answer",
+        )),
+        Err(error) => Err(error.0.into()),
     }
 }
 
@@ -484,7 +462,7 @@ mod tests {
         assert!(two.pretends());
         two.end(parted.id);
         assert!(is_heard(&two, 1).await && !two.is_on(parted.id) && !two.pretends());
-        // Who stays is in the drill, and well.
+        // A node that does not fail takes part in the drill, and works normally.
         let one = pretender(1);
         one.begin(&parted, 60 * SECOND);
         assert!(one.is_on(parted.id) && !one.pretends());

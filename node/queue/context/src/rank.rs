@@ -1,4 +1,4 @@
-//! Decides which node does something first. Every node computes the same order, so the nodes need not agree on it.
+//! Orders the nodes for work on a domain. Every node computes the same order, so they need no messages to agree.
 
 use holdfast_mail::{Domain, NodeId};
 

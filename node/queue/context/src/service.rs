@@ -1,4 +1,4 @@
-//! What the cluster does for all domains at this moment. The ledger cannot know it.
+//! Whether the cluster can accept mail at this moment. That depends on quorum and disks, which are not in the ledger.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,7 +16,7 @@ use crate::Cluster;
 pub struct Service {
     /// Why no node accepts mail.
     pub obstacle: Option<Obstacle>,
-    /// While the disks are tight: a domain that stores more bytes gets no new mail.
+    /// Set while the disks are nearly full. A domain that stores more bytes than this gets no new mail.
     pub disk_share: Option<u64>,
     /// The names of the nodes that take mail, as in MX records. `None`: they were not asked yet.
     pub live: Option<Arc<BTreeSet<String>>>,
@@ -27,7 +27,7 @@ pub enum Obstacle {
     NoQuorum,
     Stalled,
     NoRoom,
-    /// Only for one domain.
+    /// The domain stores more than [`Service::disk_share`]. Other domains are not affected.
     LargeUser,
     Rehearsal,
 }
@@ -47,7 +47,6 @@ impl fmt::Display for Obstacle {
 }
 
 impl Cluster {
-    /// What the cluster does for all domains now.
     pub fn service(&self) -> Service {
         let obstacles = [
             (
@@ -67,13 +66,13 @@ impl Cluster {
         }
     }
 
-    /// Whether the domain must leave the rest of the disks to the others. If its mail cannot be counted, it need not.
+    /// Whether the domain stores more than [`Service::disk_share`]. False if its mail cannot be counted.
     pub fn is_large_user(&self, domain: &Domain) -> bool {
         let is_beyond = |share| allowance::stored(&self.view(), domain).is_ok_and(|it| it > share);
         self.disk_share().is_some_and(is_beyond)
     }
 
-    /// Returns the members that answer, and that take mail.
+    /// Returns the members that answer and accept mail, and stores their names for [`Service::live`].
     pub fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
         let takes_mail = |member: &Member| {
             let its = reports.iter().find(|report| report.member.id == member.id);

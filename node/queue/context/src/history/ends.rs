@@ -1,4 +1,4 @@
-//! The events for recipients that have ended. They come from the ledger's one exit, so every node has the same.
+//! The history's events for finished recipients. They come from the ledger, so every node records the same ones.
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::{Cause, Ended, Fate, Finished};
@@ -23,7 +23,7 @@ pub fn ends(domain: &Domain, mail: &Finished) -> Vec<TraceEvent> {
 }
 
 fn of_fate(fate: &Fate) -> TraceEvent {
-    // The kinds are older than the fates, and programs read them.
+    // The names of the kinds differ from those of the fates, but they are released, and programs read them.
     let (kind, cause, silence, by) = match fate {
         Fate::Delivered => ("delivered", "", "", ""),
         Fate::Bounced { cause, .. } if *cause == Cause::Expired => {

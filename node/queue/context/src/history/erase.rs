@@ -1,8 +1,8 @@
 //! Takes erased customers out of the history.
 //!
-//! An event goes if all its recipients are erased, or if an erased customer sent the message to no other customer.
-//! If no event with a recipient of a message stays, the other events of the message go too, and so do those of
-//! the notifications about it.
+//! An event is deleted if all its recipients are erased, or if an erased customer sent the message to no other
+//! customer. If no event with a recipient of a message remains, all other events of the message are deleted too, and so
+//! are those of the notifications about it.
 
 use std::collections::{HashMap, HashSet};
 use std::io;
@@ -14,19 +14,19 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use super::files;
 
-/// Whose addresses a domain has.
+/// Who owns a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
     Erased,
-    /// Those of a customer who stays.
+    /// A customer who is not erased.
     Customer,
     External,
 }
 
-/// Says whose addresses a domain had at some time.
+/// Says who owned a domain at a given time.
 pub type Owners<'a> = &'a dyn Fn(&Domain, Timestamp) -> io::Result<Whose>;
 
-/// Rewrites files that nobody writes to.
+/// The files must be closed for writing.
 pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
     let sent = sent_messages(paths, owners)?;
     let gone = erased_messages(paths, owners, &sent)?;
@@ -90,7 +90,7 @@ fn erased_messages(
     Ok(gone)
 }
 
-/// What stays of an event.
+/// The event without the data of erased customers. `None`: the whole event is deleted.
 fn without_erased(
     mut trace_event: TraceEvent,
     owners: Owners<'_>,
@@ -133,13 +133,15 @@ fn without_erased(
 
 #[cfg(test)]
 mod tests {
-    use super::super::{KEEP_DEFAULT, about};
+    use holdfast_config::HISTORY_KEEP_DEFAULT;
+
+    use super::super::about;
     use super::*;
 
     #[test]
     fn only_what_is_the_erased_customers_goes() {
         let dir = tempfile::tempdir().unwrap();
-        let mut written = files::Files::new(dir.path(), KEEP_DEFAULT);
+        let mut written = files::Files::new(dir.path(), HISTORY_KEEP_DEFAULT);
         let stranger = "ann@far.test";
         for (id, other, from, to, text) in [
             (1, 0, stranger, "a@gone.test", ""),

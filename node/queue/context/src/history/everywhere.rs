@@ -7,7 +7,7 @@ use holdfast_cluster_proto::{Envelope, TraceEvent, TraceReply, TraceRequest};
 use holdfast_ledger::level;
 use holdfast_mail::{NodeId, Timestamp};
 
-use super::{Shelf, is_reading};
+use super::{FileSet, is_reading};
 use crate::Cluster;
 
 /// What one member saw, or why it does not answer.
@@ -16,7 +16,6 @@ pub struct NodeHistory {
     pub reply: Result<TraceReply, String>,
 }
 
-/// The question to another node.
 pub(super) struct Trace;
 
 impl PeerRequest for Trace {
@@ -31,7 +30,6 @@ impl PeerRequest for Trace {
     }
 }
 
-/// Answers the other nodes from this node's history.
 pub fn answer_others(cluster: &Cluster) {
     cluster.answer::<Trace, _>(|cluster, _: NodeId, asked| async move {
         cluster.trace_here(asked).await
@@ -44,7 +42,7 @@ impl Cluster {
         self.note_lasting(trace_event, Duration::ZERO);
     }
 
-    /// Adds an event that took this long.
+    /// As [`Self::note`], with the duration for the event's OpenTelemetry span.
     pub fn note_lasting(&self, trace_event: TraceEvent, took: Duration) {
         if let Some(traces) = self.traces() {
             let at = match trace_event.at_ms {
@@ -58,9 +56,9 @@ impl Cluster {
             );
         }
         if let Some(history) = self.history() {
-            // A node that goes back to an older version would not find a domain's own files, and not erase them.
+            // Below this level a node may be downgraded, and the older version would not erase a domain's own files.
             if is_reading(&trace_event) && self.level() >= level::ALLOWANCES {
-                history.note_on(Shelf::OfDomain, trace_event);
+                history.note_in(FileSet::OfDomain, trace_event);
             } else {
                 history.note(trace_event);
             }
@@ -76,7 +74,6 @@ impl Cluster {
             .map_err(|error| format!("its history cannot be read: {error}"))
     }
 
-    /// What every member saw.
     pub async fn trace_everywhere(&self, asked: &TraceRequest) -> Vec<NodeHistory> {
         let asks = self.members().into_iter().map(|member| async move {
             let asked = asked.clone();

@@ -1,7 +1,7 @@
 //! The history on disk: files of frames, named by when they begin, in milliseconds.
 //!
-//! A frame is its length, four bytes of its hash, and a `TraceEvent`. If a node dies, at most the last frame of its file
-//! is incomplete. The next start begins a new file.
+//! A frame is its length, four bytes of its hash, and a `TraceEvent`. If a node dies, at most the last frame of its
+//! file is incomplete. The next start begins a new file.
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, BufWriter, Read, Write};
@@ -11,11 +11,11 @@ use std::time::Duration;
 use holdfast_cluster_proto::TraceEvent;
 use prost::Message;
 
-/// A new file begins at this part of the size of all.
+/// A file is full when it has the size limit of all files divided by this number.
 const FILES_PER_SIZE: u64 = 16;
 
-/// The age at which a new file begins: this part of the time for which history is kept, within these limits. A search
-/// finds its time span by the files' names.
+/// A new file begins after the retention time divided by this number, within the two limits below. A search finds its
+/// time span by the files' names.
 const FILES_PER_KEEP: u32 = 10;
 const FILE_AGE_MIN: Duration = Duration::from_secs(1);
 const FILE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -26,7 +26,7 @@ const BYTES_MAX: u64 = 256 << 20;
 /// The longest frame. A message to very many recipients needs some ten kilobytes.
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
-/// Has the time before which files were deleted for lack of room.
+/// The name of the file with the time before which events were deleted for lack of space.
 const CUT: &str = "cut";
 
 const SUFFIX: &str = ".history";
@@ -43,7 +43,7 @@ pub(super) struct Files {
 }
 
 struct Open {
-    /// `None` while the file rests.
+    /// `None` after [`Files::release_descriptor`].
     out: Option<BufWriter<File>>,
     bytes: u64,
     since_ms: u64,
@@ -63,8 +63,8 @@ impl Files {
         Self { bytes_max, ..self }
     }
 
-    /// Flushes the file and gives its descriptor back. The next event goes on in it.
-    pub(super) fn rest(&mut self) -> io::Result<()> {
+    /// Flushes and closes the file, so that thousands of domains need no descriptor each. The next event reopens it.
+    pub(super) fn release_descriptor(&mut self) -> io::Result<()> {
         self.flush()?;
         self.open.iter_mut().for_each(|open| open.out = None);
         Ok(())
@@ -99,7 +99,7 @@ impl Files {
         let open = match &mut self.open {
             Some(open) => open,
             None => {
-                self.tidy();
+                self.prune();
                 self.open.insert(begin(&self.dir)?)
             }
         };
@@ -143,7 +143,7 @@ impl Files {
     }
 
     /// Deletes old files, and the oldest ones if there are too many. The open file must be flushed.
-    pub(super) fn tidy(&mut self) {
+    pub(super) fn prune(&mut self) {
         if self.is_full() {
             self.close();
         }
@@ -161,7 +161,7 @@ impl Files {
             let is_over = ends.saturating_add(ms(self.keep)) < now;
             if (is_over || bytes > self.bytes_max) && Some(since) != current {
                 if !is_over && ends > cut_ms(&self.dir) {
-                    // A full disk has lost events too, which is counted.
+                    // If the disk is too full for this note, events are lost too, and those are counted.
                     let _full = fs::write(self.dir.join(CUT), ends.to_string());
                 }
                 // The next call tries again.
@@ -193,7 +193,7 @@ fn begin(dir: &Path) -> io::Result<Open> {
                     since_ms,
                 });
             }
-            // Two within a millisecond, or a clock that was set back.
+            // Two files began within a millisecond, or the clock was set back.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => since_ms += 1,
             Err(error) => return Err(error),
         }
@@ -204,7 +204,7 @@ fn begin(dir: &Path) -> io::Result<Open> {
 fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let mut files = Vec::new();
     let entries = match fs::read_dir(dir) {
-        // Made with the first file.
+        // The folder is created with the first file.
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(files),
         entries => entries?,
     };
@@ -220,7 +220,7 @@ fn list(dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     Ok(files)
 }
 
-/// Reads the files that may have events of this time, the oldest first. Returns the begin of the oldest file.
+/// Reads the files that may have events of this time, the oldest first. Returns when the oldest file begins.
 pub(super) fn read(
     dir: &Path,
     since_ms: u64,
@@ -259,7 +259,7 @@ pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = Trace
     Ok(std::iter::from_fn(move || frame(&mut bytes)))
 }
 
-/// Durably replaces a file by one with what `change` leaves of each event. A torn end goes too.
+/// Durably replaces a file by one with what `change` leaves of each event. A torn last frame is dropped.
 pub(super) fn rewrite(
     path: &Path,
     change: impl Fn(TraceEvent) -> io::Result<Option<TraceEvent>>,
@@ -313,7 +313,9 @@ fn ms(time: Duration) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{KEEP_DEFAULT, trace_event};
+    use holdfast_config::HISTORY_KEEP_DEFAULT;
+
+    use super::super::trace_event;
     use super::*;
 
     fn all(dir: &Path) -> Vec<String> {
@@ -332,14 +334,14 @@ mod tests {
     #[test]
     fn a_torn_frame_ends_its_file_and_no_other() {
         let dir = tempfile::tempdir().unwrap();
-        let mut files = Files::new(dir.path(), KEEP_DEFAULT);
+        let mut files = Files::new(dir.path(), HISTORY_KEEP_DEFAULT);
         for word in ["a", "b"] {
             files.add(&text(word)).unwrap();
         }
         files.flush().unwrap();
         let (_, first) = list(dir.path()).unwrap().remove(0);
         let whole = fs::read(&first).unwrap();
-        let mut next = Files::new(dir.path(), KEEP_DEFAULT);
+        let mut next = Files::new(dir.path(), HISTORY_KEEP_DEFAULT);
         next.add(&text("c")).unwrap();
         next.flush().unwrap();
         for cut in whole.len() / 2..whole.len() {
@@ -358,13 +360,13 @@ mod tests {
     #[test]
     fn what_is_too_old_goes_and_what_is_being_written_stays() {
         let dir = tempfile::tempdir().unwrap();
-        let old = holdfast_cluster::now().0 - ms(KEEP_DEFAULT) - 1000;
+        let old = holdfast_cluster::now().0 - ms(HISTORY_KEEP_DEFAULT) - 1000;
         let name = |at: u64| dir.path().join(format!("{at:016}{SUFFIX}"));
         for at in [old - 1000, old, holdfast_cluster::now().0 - 1000] {
             fs::write(name(at), b"").unwrap();
         }
         fs::write(dir.path().join("notes.txt"), b"").unwrap();
-        let mut files = Files::new(dir.path(), KEEP_DEFAULT);
+        let mut files = Files::new(dir.path(), HISTORY_KEEP_DEFAULT);
         files.add(&text("a")).unwrap();
         files.flush().unwrap();
         assert!(!name(old - 1000).exists(), "it ended before the time");

@@ -10,8 +10,8 @@
 mod ends;
 mod erase;
 mod everywhere;
+mod file_sets;
 mod files;
-mod shelves;
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -27,17 +27,15 @@ use holdfast_system::pace::Pace;
 use parking_lot::Mutex;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
+use prost::Message;
 
 pub use ends::ends;
 pub use erase::{Owners, Whose};
 pub use everywhere::{NodeHistory, answer_others};
-use shelves::{Shelf, Shelves};
-
-#[cfg(test)]
-use holdfast_config::HISTORY_KEEP_DEFAULT as KEEP_DEFAULT;
+use file_sets::{FileSet, FileSets};
 
 /// The longest time between two looks at the age of the files.
-const TIDY_EVERY: Duration = Duration::from_secs(60);
+const PRUNE_EVERY: Duration = Duration::from_secs(60);
 
 /// Events that wait for the disk. More are lost.
 const QUEUE_MAX: usize = 8192;
@@ -54,7 +52,7 @@ const AFTER_FAILURE: Duration = Duration::from_secs(10);
 /// Events in one answer. The latest are kept.
 pub(crate) const FOUND_MAX: usize = 5000;
 
-/// Bytes of one answer, which shares a connection with the log.
+/// Bytes of one answer. It shares a connection with Raft's replication.
 const FOUND_BYTES_MAX: usize = 1 << 20;
 
 /// Cheap to clone.
@@ -63,8 +61,8 @@ pub struct History(Arc<Inner>);
 
 struct Inner {
     dir: PathBuf,
-    files: Arc<Mutex<Shelves>>,
-    queue: SyncSender<(Shelf, TraceEvent)>,
+    files: Arc<Mutex<FileSets>>,
+    queue: SyncSender<(FileSet, TraceEvent)>,
     /// Octets in the queue.
     waiting: Arc<AtomicUsize>,
     lost: Counter,
@@ -75,14 +73,11 @@ struct Inner {
 impl History {
     /// Begins a new file in `dir`, and writes until the last clone is dropped. An event is deleted after `keep`, and
     /// at most a tenth of that time, or a day, later. With zero, nothing is written.
-    ///
-    /// # Errors
-    /// No thread can be started.
     pub fn open(dir: &Path, keep: Duration) -> io::Result<Self> {
         let (queue, incoming) = sync_channel(2 * QUEUE_MAX);
         let lost = Counter::default();
         let waiting = Arc::new(AtomicUsize::new(0));
-        let files = Arc::new(Mutex::new(Shelves::new(dir, keep)));
+        let files = Arc::new(Mutex::new(FileSets::new(dir, keep)));
         let inner = Inner {
             dir: dir.to_owned(),
             files: files.clone(),
@@ -112,40 +107,35 @@ impl History {
 
     /// Adds an event without waiting.
     pub fn note(&self, trace_event: TraceEvent) {
-        self.note_on(Shelf::Common, trace_event);
+        self.note_in(FileSet::Common, trace_event);
     }
 
-    fn note_on(&self, shelf: Shelf, mut trace_event: TraceEvent) {
+    fn note_in(&self, file_set: FileSet, mut trace_event: TraceEvent) {
         if trace_event.at_ms == 0 {
             trace_event.at_ms = holdfast_cluster::now().0;
         }
         if trace_event.text.chars().count() > TEXT_CHARS_MAX {
             trace_event.text = trace_event.text.chars().take(TEXT_CHARS_MAX).collect();
         }
-        let (octets, waiting) = (octets(&trace_event), &self.0.waiting);
+        let octets = octets(&trace_event);
+        let waiting = &self.0.waiting;
         let before = waiting.fetch_add(octets, Ordering::Relaxed);
-        // Strangers can fill only half of the queue.
+        // Any SMTP client can cause common events, so half of the queue is reserved for the records of who read mail.
         let has_room =
-            before + octets <= QUEUE_BYTES_MAX * if shelf == Shelf::Common { 1 } else { 2 };
-        if !has_room || self.0.queue.try_send((shelf, trace_event)).is_err() {
+            before + octets <= QUEUE_BYTES_MAX * if file_set == FileSet::Common { 1 } else { 2 };
+        if !has_room || self.0.queue.try_send((file_set, trace_event)).is_err() {
             waiting.fetch_sub(octets, Ordering::Relaxed);
             self.0.lost.inc();
         }
     }
 
     /// Takes erased customers out of all files, which may take a minute. New events are written meanwhile.
-    ///
-    /// # Errors
-    /// A file cannot be rewritten.
     pub fn erase(&self, owners: Owners<'_>) -> io::Result<()> {
         let paths = self.0.files.lock().finish()?;
         erase::rewrite(&paths, owners)
     }
 
     /// Searches the files, which may take seconds. The oldest come first.
-    ///
-    /// # Errors
-    /// The folder cannot be read.
     pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
         let inner = &self.0;
         let _turn = inner.searching.lock();
@@ -159,9 +149,9 @@ impl History {
             since_ms.map(|since_ms| (found, since_ms))
         };
         let (mut found, since_ms) = latest_in(&inner.dir)?;
-        let of_domain = shelves::of_domain(&inner.dir, &asked.readings_of);
+        let of_domain = file_sets::of_domain(&inner.dir, &asked.readings_of);
         let readings = match asked.readings_of.as_str() {
-            "" if asked.domains.is_empty() => shelves::of_all_domains(&inner.dir)?,
+            "" if asked.domains.is_empty() => file_sets::of_all_domains(&inner.dir)?,
             "" => Vec::new(),
             _ => vec![of_domain.clone()],
         };
@@ -199,7 +189,6 @@ impl Latest {
     }
 
     fn add(&mut self, trace_event: TraceEvent) {
-        use prost::Message;
         self.bytes += trace_event.encoded_len();
         self.all.push_back(trace_event);
         while self.all.len() > FOUND_MAX || self.bytes > FOUND_BYTES_MAX {
@@ -239,29 +228,27 @@ pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
 
 /// Roughly what an event occupies while it waits: each recipient is a string of its own.
 fn octets(trace_event: &TraceEvent) -> usize {
-    use prost::Message;
     let own = trace_event.encoded_len() + trace_event.to.len() * size_of::<String>();
     own.max(QUEUE_BYTES_MAX / QUEUE_MAX)
 }
 
-/// The work of the one thread that writes.
 fn write(
-    files: &Mutex<Shelves>,
-    incoming: &Receiver<(Shelf, TraceEvent)>,
+    files: &Mutex<FileSets>,
+    incoming: &Receiver<(FileSet, TraceEvent)>,
     taken: impl Fn(&TraceEvent),
     lost: &Counter,
 ) {
-    let tidy_every = files.lock().common.file_age().min(TIDY_EVERY);
-    let mut tidy_at = Instant::now();
+    let prune_every = files.lock().common.file_age().min(PRUNE_EVERY);
+    let mut prune_at = Instant::now();
     let mut failed: Option<Instant> = None;
     let mut pace = Pace::default();
     loop {
-        if Instant::now() >= tidy_at {
-            files.lock().tidy();
-            tidy_at = Instant::now() + tidy_every;
+        if Instant::now() >= prune_at {
+            files.lock().prune();
+            prune_at = Instant::now() + prune_every;
         }
-        let (shelf, first) =
-            match incoming.recv_timeout(tidy_at.saturating_duration_since(Instant::now())) {
+        let (file_set, first) =
+            match incoming.recv_timeout(prune_at.saturating_duration_since(Instant::now())) {
                 Ok(first) => first,
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -271,12 +258,12 @@ fn write(
             lost.inc();
             continue;
         }
-        // One flush for all that have come.
+        // All waiting events share one flush.
         let mut files = files.lock();
-        let mut wrote = files.add(shelf, &first);
-        for (shelf, next) in incoming.try_iter().take(QUEUE_MAX) {
+        let mut wrote = files.add(file_set, &first);
+        for (file_set, next) in incoming.try_iter().take(QUEUE_MAX) {
             taken(&next);
-            wrote = wrote.and_then(|()| files.add(shelf, &next));
+            wrote = wrote.and_then(|()| files.add(file_set, &next));
         }
         failed = None;
         if let Err(error) = wrote.and_then(|()| files.flush()) {
@@ -290,7 +277,7 @@ fn write(
     }
 }
 
-/// Whether the event is what came of an attempt at delivery.
+/// Whether the event is the result of a delivery attempt.
 #[must_use]
 pub fn is_answer(trace_event: &TraceEvent) -> bool {
     let kinds = ["delivered", "deferred", "in_doubt", "rejected"];
@@ -317,7 +304,6 @@ pub fn trace_event(kind: &str) -> TraceEvent {
     }
 }
 
-/// The same about a message.
 #[must_use]
 pub fn about(kind: &str, message: MessageId) -> TraceEvent {
     TraceEvent {
@@ -328,6 +314,8 @@ pub fn about(kind: &str, message: MessageId) -> TraceEvent {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_config::HISTORY_KEEP_DEFAULT;
+
     use super::*;
 
     fn id(n: u128) -> MessageId {
@@ -349,7 +337,7 @@ mod tests {
     #[test]
     fn what_waits_is_bounded_in_octets_too() {
         let dir = tempfile::tempdir().unwrap();
-        let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
+        let history = History::open(dir.path(), HISTORY_KEEP_DEFAULT).unwrap();
         let long = TraceEvent {
             to: vec!["x".repeat(1000); 1000],
             ..trace_event("refused")
@@ -369,7 +357,7 @@ mod tests {
     #[test]
     fn what_was_noted_is_found_by_message_address_client_and_time() {
         let dir = tempfile::tempdir().unwrap();
-        let history = History::open(dir.path(), KEEP_DEFAULT).unwrap();
+        let history = History::open(dir.path(), HISTORY_KEEP_DEFAULT).unwrap();
         let begin = holdfast_cluster::now().0;
         for n in 1..=20_u64 {
             history.note(TraceEvent {
@@ -437,7 +425,8 @@ mod tests {
     #[test]
     fn history_goes_after_its_time_also_on_a_quiet_node() {
         let dir = tempfile::tempdir().unwrap();
-        let (keep, begin) = (Duration::from_secs(2), Instant::now());
+        let keep = Duration::from_secs(2);
+        let begin = Instant::now();
         let history = History::open(dir.path(), keep).unwrap();
         history.note(trace_event("connected"));
         let all = TraceRequest::default();
@@ -455,7 +444,7 @@ mod tests {
         let (queue, _not_read) = sync_channel(1);
         let history = History(Arc::new(Inner {
             dir: dir.path().to_owned(),
-            files: Arc::new(Mutex::new(Shelves::new(dir.path(), KEEP_DEFAULT))),
+            files: Arc::new(Mutex::new(FileSets::new(dir.path(), HISTORY_KEEP_DEFAULT))),
             queue,
             waiting: Arc::default(),
             lost: Counter::default(),

@@ -13,22 +13,22 @@ use parking_lot::Mutex;
 
 use super::blocked::Blocked;
 
-/// Domains in one answer, those that are tried next.
+/// How many domains a status lists with their next attempt, the earliest first.
 const TRIES_REPORTED_MAX: usize = 256;
 
-/// Domains in one answer, those whose mail was returned last.
+/// How many domains a status lists with expired mail, the latest first.
 const BOUNCED_REPORTED_MAX: usize = 20;
 
-/// Domains whose returned mail is remembered. Strangers choose the names of hosts.
+/// For how many domains expired mail is counted. Senders can make up any number of subdomains.
 const RETURNED_KEPT_MAX: usize = 1024;
 
-/// Domains in one answer whose primaries do not learn the original clients. One server can have thousands.
+/// How many domains a status lists whose primary refuses XCLIENT or the PROXY header. There may be thousands.
 const CLIENTS_UNKNOWN_REPORTED_MAX: usize = 256;
 
 /// Why mail was returned to its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bounced {
-    /// The primary was down for longer than the domain's hold.
+    /// The primary was down for longer than the domain's queue lifetime.
     Expired,
     /// The primary refused the mail for good.
     Refused,
@@ -58,7 +58,6 @@ struct Tried {
 pub struct Activity {
     accepted: AtomicU64,
     delivered: AtomicU64,
-    /// Port 25 is not served.
     closed: AtomicBool,
     tries: Mutex<BTreeMap<Domain, Tried>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
@@ -74,7 +73,6 @@ impl Activity {
         &self.blocked
     }
 
-    /// A message came in.
     pub fn accepted(&self) {
         self.accepted.fetch_add(1, Ordering::Relaxed);
     }
@@ -84,12 +82,11 @@ impl Activity {
         self.delivered.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Whether port 25 is served.
+    /// Whether this node has closed port 25.
     pub fn is_closed(&self) -> bool {
         self.closed.load(Ordering::Relaxed)
     }
 
-    /// Notes whether port 25 is served.
     pub fn close(&self, closed: bool) {
         self.closed.store(closed, Ordering::Relaxed);
     }
@@ -119,7 +116,7 @@ impl Activity {
         self.tries.lock().remove(domain);
     }
 
-    /// Whether the domain's primary learns the original clients of its mail, as its route says, or why not.
+    /// Records why the primary refuses the XCLIENT or PROXY header that its route asks for. `None` clears the record.
     pub fn client_refused(&self, domain: &Domain, why: Option<&str>) {
         let mut unknown = self.clients_unknown.lock();
         match why {
@@ -128,8 +125,7 @@ impl Activity {
         }
     }
 
-    /// Messages of the domain were returned to their senders.
-    pub fn gave_back(&self, domain: &Domain, messages: u64, why: Bounced) {
+    pub fn count_bounced(&self, domain: &Domain, messages: u64, why: Bounced) {
         *self.bounced.lock().entry(why).or_default() += messages;
         if why == Bounced::Expired {
             let mut returned = self.returned.lock();
@@ -232,7 +228,7 @@ mod tests {
         let activity = Activity::default();
         let host = |number| Domain::parse(&format!("pc{number}.example.org")).unwrap();
         for number in 0..=2 * RETURNED_KEPT_MAX {
-            activity.gave_back(&host(number), 1, Bounced::Expired);
+            activity.count_bounced(&host(number), 1, Bounced::Expired);
         }
         let returned = activity.returned.lock();
         assert_eq!(returned.len(), RETURNED_KEPT_MAX);
@@ -243,8 +239,8 @@ mod tests {
     fn returned_mail_is_counted_by_reason() {
         let activity = Activity::default();
         let domain = Domain::parse("example.org").unwrap();
-        activity.gave_back(&domain, 2, Bounced::Expired);
-        activity.gave_back(&domain, 3, Bounced::ByHand);
+        activity.count_bounced(&domain, 2, Bounced::Expired);
+        activity.count_bounced(&domain, 3, Bounced::ByHand);
         assert_eq!(
             activity.bounced(),
             [("expired", 2), ("refused", 0), ("by_hand", 3)]

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 /// How long a block is reported without being seen again. The node tries again only when there is mail.
 const KEPT: Duration = Duration::from_secs(6 * 3600);
 
-/// Blocks in memory. A node on a blocklist meets thousands, and the latest ones tell the same.
+/// How many blocks are remembered. A node on a blocklist meets thousands, and the latest ones are enough to show it.
 const KEPT_MAX: usize = 64;
 
 /// Characters of a reason.
@@ -33,7 +33,8 @@ struct Seen {
 impl Blocked {
     /// `is_refused`: the server has answered. Otherwise the node does not reach it.
     pub fn note(&self, node: NodeId, destination: &str, why: &str, is_refused: bool) {
-        let (mut all, key) = (self.0.lock(), (node, destination.to_owned()));
+        let mut all = self.0.lock();
+        let key = (node, destination.to_owned());
         let known = all.remove(&key).filter(|it| it.last.elapsed() < KEPT);
         if known.is_none() {
             tracing::warn!(%node, destination, why, "a server takes no mail from this node");

@@ -1,4 +1,5 @@
-//! Answers the programs that watch this node. Idle connections end soon, so that they do not use up file descriptors.
+//! The HTTP listener for metrics and health checks. Idle connections end soon, so that they do not use up file
+//! descriptors.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -33,7 +34,6 @@ pub(super) async fn serve(listener: Listener, router: Router, stop: Cancellation
     accept::serve(listener, Arc::new(port), stop.cancelled()).await;
 }
 
-/// The listener, and what its connections need.
 struct Port {
     router: Router,
     connections: ConnectionCounter,

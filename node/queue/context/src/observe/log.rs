@@ -60,7 +60,8 @@ fn filter(level: LogLevel) -> EnvFilter {
     EnvFilter::try_from_env("HOLDFAST_LOG").unwrap_or_else(|_| EnvFilter::new(default))
 }
 
-/// The usual report of a panic waits for the reader. Only the main thread may do that: its panic ends the process.
+/// The default panic hook blocks while standard error is not read. Only the main thread may do so, because its panic
+/// ends the process.
 fn log_panics() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
@@ -76,7 +77,6 @@ fn log_panics() {
     }));
 }
 
-/// Makes writers that add to the backlog of the log.
 struct Backlog;
 
 impl MakeWriter<'_> for Backlog {
@@ -99,7 +99,7 @@ struct Event {
 
 impl Write for Event {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
-        // A peer's words must not turn the rest of a line around on the reader's screen.
+        // Bidirectional control characters from a peer could reorder the line on the operator's screen.
         let turns = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         match str::from_utf8(text) {
             Ok(line) if line.contains(turns) => {

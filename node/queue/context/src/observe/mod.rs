@@ -25,6 +25,8 @@ pub use log::{set_log_level, start_log};
 pub use ready::Check;
 pub use traces::Traces;
 
+const OPEN_METRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
 /// All metrics of the process. Each feature registers its own when it starts.
 #[derive(Clone)]
 pub struct Metrics(Arc<Mutex<Registry>>);
@@ -36,7 +38,6 @@ impl Default for Metrics {
 }
 
 impl Metrics {
-    /// Lets a feature add its metrics.
     pub fn register(&self, add: impl FnOnce(&mut Registry)) {
         add(&mut self.0.lock());
     }
@@ -70,16 +71,8 @@ impl Metrics {
             });
             async move {
                 let text = text.await.map_err(drop).and_then(|text| text.map_err(drop));
-                text.map(|text| {
-                    (
-                        [(
-                            CONTENT_TYPE,
-                            "application/openmetrics-text; version=1.0.0; charset=utf-8",
-                        )],
-                        text,
-                    )
-                })
-                .map_err(|()| axum::http::StatusCode::INTERNAL_SERVER_ERROR)
+                text.map(|text| ([(CONTENT_TYPE, OPEN_METRICS)], text))
+                    .map_err(|()| axum::http::StatusCode::INTERNAL_SERVER_ERROR)
             }
         };
         let router = more

@@ -11,7 +11,6 @@ pub struct Check {
 }
 
 impl Check {
-    /// A condition that holds if `is_met`. Otherwise it fails, and `why` says the reason.
     #[must_use]
     pub fn that(name: &'static str, is_met: bool, why: &'static str) -> Self {
         let outcome = if is_met { Ok(()) } else { Err(why) };

@@ -22,7 +22,7 @@ const DELAY: Duration = Duration::from_secs(1);
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
 /// Starts this program again in the same process, with the same arguments. Returns if that fails, and if the node was
-/// stopping: what fails on the way must not bring it back. Also returns if systemd has started the program, because
+/// stopping: an error during a shutdown must not restart it. Also returns if systemd has started the program, because
 /// systemd restarts it and passes it the sockets.
 pub fn start_again() {
     let has_systemd = std::env::var_os("NOTIFY_SOCKET").is_some();
@@ -32,7 +32,7 @@ pub fn start_again() {
     let mut arguments = std::env::args_os();
     let name = arguments.next().unwrap_or_default();
     let arguments: Vec<_> = arguments.collect();
-    // After an upgrade, the first path no longer exists. The second always works, but operators do not know its name.
+    // After an upgrade, the first path no longer exists. The second always works, but names the process `exe`.
     let programs = [std::env::current_exe().ok(), Some("/proc/self/exe".into())];
     for program in programs.into_iter().flatten() {
         holdfast_system::log::flush();

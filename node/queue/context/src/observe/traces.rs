@@ -1,8 +1,8 @@
 //! Sends what happens to messages on this node to an OpenTelemetry collector, as spans.
 //!
 //! The id of a trace is the id of the message. So the collector joins the spans of all nodes, and the nodes need not
-//! pass anything on. Spans contain no addresses of senders or recipients, because the people who read them look after
-//! machines. Mail never waits for the collector: spans that it does not accept in time are dropped.
+//! pass anything on. Spans contain no addresses of senders or recipients, because their readers need no personal data.
+//! Mail never waits for the collector: spans that it does not accept in time are dropped.
 
 use std::fmt;
 use std::sync::Arc;

@@ -1,5 +1,5 @@
-//! Where events are written. Who has read a domain's mail is evidence, so each domain has files of its own for that.
-//! Neither strangers nor other customers can push it out.
+//! Chooses the files for an event. Most events share one set. The records of who has read a domain's mail (readings)
+//! are evidence, so each domain has its own set for them, and other traffic cannot evict them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -12,16 +12,16 @@ use super::files::Files;
 
 const READINGS: &str = "readings";
 
-/// Of one domain: some 200,000 readings.
+/// The limit for one domain, enough for some 200,000 readings.
 const READINGS_BYTES_MAX: u64 = 32 << 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Shelf {
+pub(super) enum FileSet {
     Common,
     OfDomain,
 }
 
-pub(super) struct Shelves {
+pub(super) struct FileSets {
     dir: PathBuf,
     keep: Duration,
     pub(super) common: Files,
@@ -30,7 +30,7 @@ pub(super) struct Shelves {
     unflushed: BTreeSet<PathBuf>,
 }
 
-/// The folder with the readings of a domain. A name can be too long for a file.
+/// The folder with the readings of a domain. It is named by a hash, because a domain can be too long for a file name.
 pub(super) fn of_domain(dir: &Path, domain: &str) -> PathBuf {
     dir.join(READINGS)
         .join(&blake3::hash(domain.as_bytes()).to_hex()[..32])
@@ -43,7 +43,7 @@ pub(super) fn of_all_domains(dir: &Path) -> io::Result<Vec<PathBuf>> {
     }
 }
 
-impl Shelves {
+impl FileSets {
     pub(super) fn new(dir: &Path, keep: Duration) -> Self {
         Self {
             dir: dir.to_owned(),
@@ -59,8 +59,8 @@ impl Shelves {
         self.readings.entry(folder).or_insert_with_key(new)
     }
 
-    pub(super) fn add(&mut self, shelf: Shelf, trace_event: &TraceEvent) -> io::Result<()> {
-        if shelf == Shelf::Common {
+    pub(super) fn add(&mut self, file_set: FileSet, trace_event: &TraceEvent) -> io::Result<()> {
+        if file_set == FileSet::Common {
             return self.common.add(trace_event);
         }
         let folder = of_domain(&self.dir, &trace_event.domain);
@@ -70,7 +70,7 @@ impl Shelves {
 
     pub(super) fn flush(&mut self) -> io::Result<()> {
         while let Some(folder) = self.unflushed.pop_first() {
-            self.readings_in(folder).rest()?;
+            self.readings_in(folder).release_descriptor()?;
         }
         self.common.flush()
     }
@@ -90,11 +90,11 @@ impl Shelves {
         Ok(paths)
     }
 
-    pub(super) fn tidy(&mut self) {
-        self.common.tidy();
+    pub(super) fn prune(&mut self) {
+        self.common.prune();
         for folder in of_all_domains(&self.dir).unwrap_or_default() {
             let files = self.readings_in(folder.clone());
-            files.tidy();
+            files.prune();
             if files.remove_if_empty() {
                 self.readings.remove(&folder);
             }
@@ -104,29 +104,32 @@ impl Shelves {
 
 #[cfg(test)]
 mod tests {
-    use super::super::{KEEP_DEFAULT, READ, files, trace_event};
+    use holdfast_config::HISTORY_KEEP_DEFAULT;
+
+    use super::super::{READ, files, trace_event};
     use super::*;
 
     #[test]
     fn a_domain_that_reads_without_end_loses_only_its_own_record_and_that_is_known() {
         let dir = tempfile::tempdir().unwrap();
-        let mut shelves = Shelves::new(dir.path(), KEEP_DEFAULT);
+        let mut file_sets = FileSets::new(dir.path(), HISTORY_KEEP_DEFAULT);
         let mut read = |domain: &str, octets| {
             let event = TraceEvent {
                 domain: domain.to_owned(),
                 text: "x".repeat(octets),
                 ..trace_event(READ)
             };
-            shelves
-                .add(Shelf::OfDomain, &event)
-                .and_then(|()| shelves.flush())
+            file_sets
+                .add(FileSet::OfDomain, &event)
+                .and_then(|()| file_sets.flush())
                 .unwrap();
         };
         read("quiet.example", 1);
         (0..80).for_each(|_| read("loud.example", 1 << 19));
         read("quiet.example", 1);
         let kept = |domain| {
-            let (folder, mut events) = (of_domain(dir.path(), domain), 0);
+            let folder = of_domain(dir.path(), domain);
+            let mut events = 0;
             files::read(&folder, 0, 0, |_| events += 1).unwrap();
             (events, files::cut_ms(&folder) > 0)
         };
