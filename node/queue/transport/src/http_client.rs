@@ -1,6 +1,6 @@
 //! The node's HTTP client. Each request has a connection of its own, and redirects are the caller's business.
 //!
-//! The owner of a name decides which address it has. So the connection goes to exactly the address that was checked.
+//! The connection goes to exactly the address that was checked, because a second look-up could return another one.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -36,7 +36,8 @@ pub enum Error {
     Url,
     #[error("no address of {0} is known: {1}")]
     NoAddress(String, std::io::Error),
-    /// Also for a name without any address. A customer must not learn which names the nodes' own network has.
+    /// A name without any address gets this error too. A customer must not learn which names the nodes' own network
+    /// has.
     #[error("{0} has no public address: it is unknown, or private")]
     NotPublic(String),
     #[error("{1}, an address of {0}, is a node of this cluster")]
@@ -60,7 +61,6 @@ pub enum Scope<'a> {
     PublicExcept(&'a OwnNodes),
 }
 
-/// The certificates that are accepted.
 #[derive(Clone)]
 pub enum Certificates {
     Trusted(Trust),
@@ -73,13 +73,12 @@ pub struct Client<'a> {
     pub resolver: &'a Resolver,
     pub scope: Scope<'a>,
     pub certificates: Certificates,
-    /// For the whole request, with the look-up.
+    /// The time limit for the whole request, including the DNS look-up.
     pub time_max: Duration,
     /// Octets of the answer's body. 0: the body is not read.
     pub answer_max: usize,
 }
 
-/// Where a URL leads.
 pub struct UrlOrigin<'a> {
     pub is_secure: bool,
     /// An IPv6 address has no brackets.
@@ -132,7 +131,7 @@ impl Scope<'_> {
 }
 
 impl Client<'_> {
-    /// The request has a whole URL.
+    /// The request must have an absolute URL.
     pub async fn send(&self, request: Request<Body>) -> Result<Response<Bytes>, Error> {
         let sending =
             async { read(self.open_without_limit(request).await?, self.answer_max).await };
@@ -191,7 +190,7 @@ pub struct Addresses<'a> {
     scope: Scope<'a>,
     host: &'a str,
     left: std::vec::IntoIter<SocketAddr>,
-    /// Why the last one was of no use.
+    /// Why the last address failed.
     last: Option<Error>,
 }
 

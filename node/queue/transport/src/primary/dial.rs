@@ -1,9 +1,9 @@
-//! From the hosts that mail may go to, to a session with one of them.
+//! Tries the addresses of a domain's hosts in order, until one of them opens an SMTP session.
 //!
-//! The owner of a name decides which address it has. So the connection goes to exactly the address that was checked.
-//! This is never one of our own nodes, because mail would go round in a loop. It is a private address only if an
-//! operator allows that, because an intruder could use this node to reach hosts inside its network. If the DNS does
-//! not answer, a node of ours is still known by its greeting, before any mail is sent to it.
+//! The connection goes to exactly the address that was checked, because a second look-up could return another one. This
+//! is never one of our own nodes, because mail would loop. It is a private address only if an operator allows that,
+//! because an intruder could use this node to reach hosts inside its network. If the DNS does not answer, a node of
+//! ours is still known by its greeting, before any mail is sent to it.
 
 use std::io::ErrorKind::{
     AddrNotAvailable, ConnectionRefused, ConnectionReset, NetworkUnreachable,
@@ -12,10 +12,10 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use holdfast_cluster::random_id;
-use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::routing::route::NullMx;
+use holdfast_mail::{Domain, DownReason};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
@@ -42,7 +42,7 @@ pub const SESSIONS_MAX: usize = 3;
 #[derive(Debug)]
 pub struct Way<'a> {
     pub(crate) domain: &'a Domain,
-    /// The best first.
+    /// Sorted from the best to the worst.
     pub hosts: Vec<Host>,
     pub port: u16,
     /// Whether the hosts may have private addresses.
@@ -51,7 +51,6 @@ pub struct Way<'a> {
     pub(crate) is_by_mx: bool,
 }
 
-/// Why there is no session.
 #[derive(Debug, thiserror::Error)]
 pub enum NoSession {
     #[error("there is no domain {0}")]
@@ -67,12 +66,12 @@ pub enum NoSession {
          the MX records, or name the primary"
     )]
     FormerNode(String),
-    #[error("{0}; mail is kept")]
+    #[error("{}", DownReason::kept(.0))]
     NotNow(String),
     #[error("no address of {host} is known: {why}; mail is kept; check the name and the DNS")]
     NoAddress { host: String, why: String },
     /// The host does not have the TLS that MTA-STS or DANE demands.
-    #[error("{0}")]
+    #[error("{}", DownReason::kept(.0))]
     Policy(String),
     #[error(
         "{address}, an address of {host}, is a node of this cluster, so mail would come back to \
@@ -123,7 +122,7 @@ impl NoSession {
         self.subject() == Some(Subject::Rate)
     }
 
-    /// The host has sent the connection away, as servers do with one too many. Some of them say why.
+    /// Whether the host has refused or dropped the connection, as servers do at their connection limit.
     pub(crate) fn is_turned_away(&self) -> bool {
         match self {
             Self::Unavailable(Unavailable::Connect { why, .. }) => {
@@ -196,18 +195,20 @@ pub async fn dial(
         _ if way.is_by_mx => Some(TlsPolicy::of(cluster, resolver, way.domain, way.private).await),
         _ => None,
     };
-    let (mut reason, mut own_rank) = (None, usize::MAX);
-    for (place, (host, address)) in addresses.into_iter().enumerate().take(ADDRESSES_MAX) {
+    let mut reason = None;
+    let mut own_rank = usize::MAX;
+    for (index, (host, address)) in addresses.into_iter().enumerate().take(ADDRESSES_MAX) {
         if host.rank >= own_rank {
             continue;
         }
         match dial_one(&ours, policy.as_ref(), dialing, way, &host.name, address).await {
             Ok(mut connection) => {
-                connection.has_others = place + 1 < promising;
+                connection.has_others = index + 1 < promising;
                 connection.chunking_failures = cluster.cache();
                 return Ok(connection);
             }
-            // Only its greeting has shown it. The error of a better host says more: other nodes may reach that one.
+            // This MX host turns out to be a node, so hosts of equal or worse preference are skipped. An earlier error
+            // is kept, because other nodes may reach that better host.
             Err(why) if why.is_loop() && way.is_by_mx => {
                 own_rank = host.rank;
                 reason.get_or_insert(why);
@@ -243,7 +244,6 @@ impl Way<'_> {
         all
     }
 
-    /// Why there is no address to try.
     fn without_address(&self) -> NoSession {
         let mut hosts = self.hosts.iter();
         let unknown = hosts.find_map(|host| Some((host, host.addresses.missing.clone()?)));
@@ -279,7 +279,8 @@ async fn dial_one(
     host: &str,
     address: SocketAddr,
 ) -> Result<Connection, NoSession> {
-    let (host, ip) = (host.to_owned(), address.ip());
+    let host = host.to_owned();
+    let ip = address.ip();
     if ours.has_address(ip, &host) {
         return Err(NoSession::Ourselves { host, address });
     }
@@ -300,6 +301,7 @@ async fn dial_one(
             match client::open(&dialing, address, &host).await {
                 Err(why) if why.is_about_tls() => {
                     let by = demand.by;
+                    let why = why.cause();
                     return Err(NoSession::Policy(format!(
                         "TLS is demanded by {by}, but {why}"
                     )));
@@ -308,7 +310,7 @@ async fn dial_one(
             }
         }
     };
-    if ours.greets_so(connection.greeting()) {
+    if ours.has_greeting(connection.greeting()) {
         tokio::spawn(connection.quit());
         return Err(NoSession::Ourselves { host, address });
     }
@@ -361,8 +363,8 @@ mod tests {
     fn a_host_that_refuses_this_cluster_is_told_from_one_that_is_away() {
         let address = "192.0.2.1:25".parse().unwrap();
         let lost = Closed::Lost {
-            awaited: "greeting",
-            why: "it was closed or reset",
+            awaited: Some(holdfast_smtp::client::Timeout::Banner),
+            why: holdfast_smtp::client::Loss::Disconnected,
         };
         let busy = |reply: &str| Closed::Busy(reply.to_owned());
         let login_refused = Closed::LoginRefused("535 5.7.8 no".to_owned());
@@ -387,7 +389,7 @@ mod tests {
         let dialing = Dialing::new("mx1.ours.example", wait_max, wait_max);
         for (greeting, is_ours) in [
             ("mx1.ours.example ESMTP Holdfast", true),
-            // Another program on the same machine.
+            // This greeting is that of another program on the same machine.
             ("mx1.ours.example ESMTP Postfix", false),
             ("mail.a.example ESMTP Holdfast", false),
         ] {

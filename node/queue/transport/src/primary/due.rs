@@ -12,7 +12,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use super::server::Server;
 use holdfast_context::rank::rank;
 
-/// How much longer each rank waits: longer than a check takes, with the answers of the other nodes.
+/// Each node waits this much longer than the one before it in rank. That is enough for a check by all nodes.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
 /// Domains read from the view at a time.
@@ -38,7 +38,7 @@ pub(super) fn checks(
     now: Timestamp,
 ) -> Result<Vec<Check>, KvError> {
     let mut checks: Vec<Check> = Vec::new();
-    let mut places: HashMap<Server, usize> = HashMap::new();
+    let mut indices: HashMap<Server, usize> = HashMap::new();
     let mut after = None;
     loop {
         let page = query::domains(view, after.as_ref(), PAGE)?;
@@ -58,7 +58,7 @@ pub(super) fn checks(
                 continue;
             }
             let server = Server::of(view, &record)?;
-            let place = *places.entry(server).or_insert_with_key(|server| {
+            let index = *indices.entry(server).or_insert_with_key(|server| {
                 checks.push(Check {
                     server: server.clone(),
                     domains: Vec::new(),
@@ -67,7 +67,7 @@ pub(super) fn checks(
                 });
                 checks.len() - 1
             });
-            let check = &mut checks[place];
+            let check = &mut checks[index];
             check.domains.push(record.name);
             check.was_up |= last.is_some_and(|last| last.down.is_none());
             check.due = check.due.min(due);
@@ -137,14 +137,12 @@ mod tests {
             ("e.test", false, RouteTls::Opportunistic),
         ] {
             set(&mut kv, name, "mail.provider.test");
-            let (domain, route) = (
-                domain(name),
-                Route {
-                    by_mx,
-                    tls,
-                    ..Route::default()
-                },
-            );
+            let domain = domain(name);
+            let route = Route {
+                by_mx,
+                tls,
+                ..Route::default()
+            };
             enter(&mut kv, Command::SetRoute { domain, route });
         }
         let shared = &["a.test", "e.test"][..];

@@ -1,14 +1,14 @@
-//! The addresses that took no mail of a domain a moment ago, while the domain has others. They are tried last.
+//! The addresses that have just failed for a domain with several addresses. They are tried last.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// After this time, an address has its place in the order again.
+/// After this time, an address is tried in its normal order again.
 const REMEMBERED: Duration = Duration::from_secs(5 * 60);
 
 /// If there are more, all are forgotten. That costs one attempt at each.
@@ -19,7 +19,7 @@ pub struct FailedHosts(Mutex<HashMap<(Domain, SocketAddr), Instant>>);
 
 impl FailedHosts {
     pub fn remember(&self, domain: &Domain, address: SocketAddr) {
-        let mut known = self.known();
+        let mut known = self.0.lock();
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
@@ -27,11 +27,7 @@ impl FailedHosts {
     }
 
     pub(crate) fn has(&self, domain: &Domain, address: SocketAddr) -> bool {
-        let failed_at = self.known().get(&(domain.clone(), address)).copied();
+        let failed_at = self.0.lock().get(&(domain.clone(), address)).copied();
         failed_at.is_some_and(|at| at.elapsed() < REMEMBERED)
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashMap<(Domain, SocketAddr), Instant>> {
-        self.0.lock()
     }
 }

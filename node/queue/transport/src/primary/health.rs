@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
 use holdfast_mail::checkup::Leaves;
-use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_mail::{Domain, DownReason, NodeId, Timestamp};
 use holdfast_net::ping;
 use tokio::time::Instant;
 
@@ -28,8 +28,8 @@ const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long a primary must have been up before senders are sent there. A primary that comes and goes is not reliable.
 const UP_AT_LEAST: Duration = Duration::from_secs(60);
 
-/// Whether senders are asked to deliver to the primary.
-pub fn puts_off(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
+/// Whether senders get a `4xx`, so that they deliver directly to the primary.
+pub fn defers_senders(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Defer && is_surely_up(policy, reach, now)
 }
 
@@ -38,8 +38,8 @@ pub fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Pass && is_surely_up(policy, reach, now)
 }
 
-/// Whether the primary has been up for a while, and was checked lately. A domain whose mail needs a receive session has
-/// no such primary, nor has one whose delivery is stopped.
+/// Whether the primary has been up for a while, and was checked lately. The result is false if delivery is stopped, or
+/// needs the customer to sign in first.
 fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     !policy.signed_in_only
         && policy.stop.is_none()
@@ -63,7 +63,7 @@ pub fn leaves(policy: &Policy) -> Leaves {
 
 /// A failed attempt to open a session.
 pub struct Failed {
-    pub why: String,
+    pub why: DownReason,
     /// The host that was tried last.
     pub host: Option<IpAddr>,
 }
@@ -72,14 +72,14 @@ impl From<Unreachable> for Failed {
     fn from(why: Unreachable) -> Self {
         Self {
             host: why.host(),
-            why: why.to_string(),
+            why: why.reason(),
         }
     }
 }
 
 /// A primary that answered this node's EHLO.
 pub struct Reached {
-    /// Why it would not know the original client of a message, although the route says so.
+    /// Why the primary refuses the XCLIENT or PROXY header that its route asks for.
     pub client_refusal: Option<String>,
 }
 
@@ -105,15 +105,16 @@ pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> 
 /// How other nodes fare with a server that this node has not reached.
 pub enum Compared {
     Down,
-    /// It has come back meanwhile.
+    /// The server is up again for this node too.
     Up,
     /// That node reaches it, and this one still does not.
     UpFor(NodeId),
 }
 
-/// Asks the other nodes. If the fault is this node's, operators are told.
+/// Asks the other nodes whether they reach the server. If only this node fails, its status reports that.
 pub async fn compare(destination: &Destination) -> Compared {
-    let (cluster, domain) = (&destination.cluster, &destination.domain);
+    let cluster = &destination.cluster;
+    let domain = &destination.domain;
     let me = cluster.me().id;
     let members = cluster.members().into_iter().map(|member| member.id);
     let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
@@ -124,16 +125,16 @@ pub async fn compare(destination: &Destination) -> Compared {
         return Compared::Up;
     };
     if !why.is_too_much() {
-        let (text, is_refused) = (why.to_string(), why.is_about_us());
-        let text = text.trim_end_matches("; mail is kept");
-        (cluster.activity().blocked()).note(me, domain.as_str(), text, is_refused);
+        let blocked = cluster.activity().blocked();
+        blocked.note(me, domain.as_str(), &why.reason().cause, why.is_about_us());
     }
     Compared::UpFor(other)
 }
 
 /// What the cluster should record about a primary that this node does not reach, and the node that can deliver instead.
 pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, Option<NodeId>) {
-    let (cluster, domain) = (&destination.cluster, destination.domain.clone());
+    let cluster = &destination.cluster;
+    let domain = destination.domain.clone();
     let other = match compare(destination).await {
         Compared::Up => None,
         Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
@@ -141,10 +142,9 @@ pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, 
             let policy = query::policy(&cluster.view(), &domain);
             let mut why = failed.why;
             if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
-                let kept = "; mail is kept";
-                why = format!("{}; {}{kept}", why.trim_end_matches(kept), hint(host).await);
+                why = DownReason::kept(format!("{}; {}", why.cause, hint(host).await));
             }
-            let down = Some(why);
+            let down = Some(why.to_string());
             return (Observation { domain, down }, None);
         }
     };
@@ -179,16 +179,16 @@ pub async fn note(cluster: &Cluster, seen: Vec<Observation>) {
     }
 }
 
-/// Records an outage whose end this node does not wait for, so that the probation begins again. The other nodes are not
-/// asked: they try the queued mail next, and correct the record if they reach the primary.
+/// Records an outage although this node will not probe for its end. The record restarts the primary's probation, in
+/// which its refusals bounce no mail. Other nodes try the mail next, and correct the record if they reach the primary.
 pub async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
     if !is_recorded_down(cluster, domain) {
-        let (domain, down) = (domain.clone(), Some(why.to_owned()));
+        let domain = domain.clone();
+        let down = Some(why.to_owned());
         note(cluster, vec![Observation { domain, down }]).await;
     }
 }
 
-/// Whether the cluster's record says that the primary is down.
 pub fn is_recorded_down(cluster: &Cluster, domain: &Domain) -> bool {
     recorded_reason(cluster, domain).is_some()
 }
@@ -274,19 +274,23 @@ mod tests {
             (&signed_in_only, &reach, minute(112), false),
             (&Policy::default(), &reach, minute(112), false),
         ] {
-            assert_eq!(puts_off(policy, reach, now), is_asked, "{now:?}");
+            assert_eq!(defers_senders(policy, reach, now), is_asked, "{now:?}");
         }
         let fresh = Reach {
             at: minute(100),
             ..reach
         };
-        assert!(!puts_off(&policy, &fresh, Timestamp(minute(101).0 - 1)));
-        assert!(puts_off(&policy, &fresh, minute(101)));
+        assert!(!defers_senders(
+            &policy,
+            &fresh,
+            Timestamp(minute(101).0 - 1)
+        ));
+        assert!(defers_senders(&policy, &fresh, minute(101)));
         let pass = Policy {
             while_up: WhileUp::Pass,
             ..policy
         };
-        assert!(!puts_off(&pass, &fresh, minute(101)));
+        assert!(!defers_senders(&pass, &fresh, minute(101)));
         assert!(passes_through(&pass, &fresh, minute(101)));
         assert!(!passes_through(&pass, &down, minute(112)));
         assert!(!passes_through(&policy, &fresh, minute(101)));

@@ -17,7 +17,7 @@ use super::dial::{NoSession, literal};
 use super::own_nodes::{self, OwnNodes};
 use holdfast_context::Cluster;
 
-/// If there are so many mail exchangers with an address, worse ones are not looked up.
+/// If there are this many mail exchangers with an address, worse ones are not looked up.
 const EXCHANGERS_ENOUGH: usize = 8;
 
 /// How long the look-up of a mail exchanger may take if a better one has an address.
@@ -25,7 +25,7 @@ const SPARE_LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Debug)]
 pub struct Host {
-    /// Or an address.
+    /// A host name, or an IP address as text.
     pub name: String,
     /// Hosts of equal preference have the same rank. The best is 0.
     pub rank: usize,
@@ -59,10 +59,8 @@ pub async fn exchangers(
     draw: u32,
 ) -> Result<Vec<Host>, NoSession> {
     let ranks = names_by_preference(resolver, domain, draw).await?;
-    let (nodes, ours) = (
-        cluster.members(),
-        OwnNodes::at(cluster, resolver, PORT).await,
-    );
+    let nodes = cluster.members();
+    let ours = OwnNodes::at(cluster, resolver, PORT).await;
     let former = former_names(cluster, domain)?;
     let mut better: Vec<Host> = Vec::new();
     for (rank, names) in ranks.iter().enumerate() {
@@ -95,8 +93,8 @@ pub async fn exchangers(
     Ok(better)
 }
 
-/// The names that must get no mail of this domain, because their addresses may be a stranger's now. The zones of other
-/// people's domains are their own concern.
+/// The former names of nodes. They must get no mail of a customer, because a stranger may own them now. For an external
+/// domain the list is empty.
 fn former_names(cluster: &Cluster, domain: &Domain) -> Result<Vec<String>, NoSession> {
     let view = cluster.view();
     let unreadable = |error: KvError| NoSession::NotNow(error.to_string());

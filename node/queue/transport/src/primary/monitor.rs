@@ -1,7 +1,7 @@
 //! Checks every domain's primary from time to time, whether mail is queued or not, so that the cluster knows which
 //! primaries are up.
 //!
-//! A *round* records the results so far, and searches for the checks that are due (`due.rs`). Checks go on meanwhile.
+//! Each *pass* records the results so far, and searches for the checks that are due (`due.rs`). Checks go on meanwhile.
 //! While mail is queued, the node that delivers it also probes the primary every few seconds.
 
 use std::collections::{HashSet, VecDeque};
@@ -26,10 +26,10 @@ use crate::primary::reversed::ReversedConnections;
 use crate::primary::target::Destination;
 use holdfast_context::Cluster;
 
-/// How often a round begins: half of the shortest interval of a domain.
-const ROUND_EVERY: Duration = Duration::from_secs(5);
+/// How often a pass begins: half of the shortest probe interval of a domain.
+const PASS_EVERY: Duration = Duration::from_secs(5);
 
-/// A search reads all domains. The delay after it is so many times longer than the search.
+/// A search reads all domains. The delay after it is this many times longer than the search.
 const SEARCH_SHARE: u32 = 20;
 
 /// The longest of these delays. After a longer one, the next node in rank would check the same primaries.
@@ -44,7 +44,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(5);
 /// Checks at a time. Each costs a connection, and most primaries answer within a second.
 const CHECKS_MAX: usize = 256;
 
-/// Commands with results that wait for a quorum at a time.
+/// How many `Observe` commands may wait for their commit at a time.
 const RECORDING_MAX: usize = 4;
 
 struct Monitor {
@@ -56,8 +56,8 @@ struct Monitor {
     checked: Vec<Checked>,
     /// Servers from the beginning of their check until its result is recorded.
     under_way: HashSet<Server>,
-    /// One at most.
-    rounds: JoinSet<Round>,
+    /// At most one pass runs at a time.
+    passes: JoinSet<Pass>,
     search_at: Instant,
 }
 
@@ -68,8 +68,7 @@ struct Checked {
     down: Option<String>,
 }
 
-/// The result of a round.
-struct Round {
+struct Pass {
     recorded: Vec<Checked>,
     /// The checks that are due, and when to search again. `None`: there was no search.
     found: Option<(Vec<Check>, Instant)>,
@@ -84,27 +83,27 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
         checks: JoinSet::new(),
         checked: Vec::new(),
         under_way: HashSet::new(),
-        rounds: JoinSet::new(),
+        passes: JoinSet::new(),
         search_at: Instant::now(),
     };
-    let [mut next_round, mut next_check] = [ROUND_EVERY, CHECK_EVERY].map(|period| {
+    let [mut next_pass, mut next_check] = [PASS_EVERY, CHECK_EVERY].map(|period| {
         let mut ticks = interval(period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         ticks
     });
-    let mut rounds = Ticker::of("checks of primaries");
+    let mut ticker = Ticker::of("checks of primaries");
     loop {
         let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
         tokio::select! {
             () = stop.cancelled() => return,
-            _ = next_round.tick(), if monitor.rounds.is_empty() => monitor.begin_round(),
-            () = rounds.asked(monitor.is_busy()), if monitor.rounds.is_empty() => {
+            _ = next_pass.tick(), if monitor.passes.is_empty() => monitor.begin_pass(),
+            () = ticker.asked(monitor.is_busy()), if monitor.passes.is_empty() => {
                 monitor.search_at = Instant::now();
-                monitor.begin_round();
+                monitor.begin_pass();
             }
             _ = next_check.tick(), if may_check => monitor.begin_check(),
-            Some(round) = monitor.rounds.join_next() => match round {
-                Ok(round) => monitor.end_round(round),
+            Some(pass) = monitor.passes.join_next() => match pass {
+                Ok(pass) => monitor.end_pass(pass),
                 Err(error) => monitor.failed(&error),
             },
             Some(checked) = monitor.checks.join_next() => match checked {
@@ -120,25 +119,26 @@ impl Monitor {
         !self.waiting.is_empty() || !self.under_way.is_empty()
     }
 
-    fn begin_round(&mut self) {
-        let (cluster, search_at) = (self.cluster.clone(), self.search_at);
+    fn begin_pass(&mut self) {
+        let cluster = self.cluster.clone();
+        let search_at = self.search_at;
         let recorded = std::mem::take(&mut self.checked);
-        self.rounds.spawn(async move {
+        self.passes.spawn(async move {
             record(&cluster, &recorded).await;
             let found = if search_at <= Instant::now() {
                 Some(search(&cluster).await)
             } else {
                 None
             };
-            Round { recorded, found }
+            Pass { recorded, found }
         });
     }
 
-    fn end_round(&mut self, round: Round) {
-        for checked in round.recorded {
+    fn end_pass(&mut self, pass: Pass) {
+        for checked in pass.recorded {
             self.under_way.remove(&checked.check.server);
         }
-        if let Some((mut due, search_at)) = round.found {
+        if let Some((mut due, search_at)) = pass.found {
             due.retain(|check| !self.under_way.contains(&check.server));
             self.waiting = due.into();
             self.search_at = search_at;
@@ -198,7 +198,8 @@ async fn search(cluster: &Cluster) -> (Vec<Check>, Instant) {
     if !cluster.is_current() || !cluster.has_quorum() {
         return (Vec::new(), began);
     }
-    let (me, members) = (cluster.me().id, cluster.on_duty());
+    let me = cluster.me().id;
+    let members = cluster.on_duty();
     let due = cluster.read_long(move |view| due::checks(view, me, &members, now()));
     let due = due.await.unwrap_or_else(unreadable);
     let delay = (began.elapsed() * SEARCH_SHARE).min(SEARCH_DELAY_MAX);
@@ -247,7 +248,7 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
     }
 }
 
-/// Whether a delivery has learned more since the check began. A result waits some seconds for its round.
+/// Whether a delivery has learned more since the check began. A result waits some seconds for the next pass.
 fn is_outdated(
     view: &dyn KvRead,
     domain: &Domain,

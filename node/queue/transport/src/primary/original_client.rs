@@ -1,5 +1,5 @@
-//! The original client of a message, for a primary that is to know it: its name, and what the primary's answers mean
-//! then.
+//! For a primary that is told each message's original client (XCLIENT or PROXY): looks up the client's names, and
+//! reclassifies the answers that are about that client.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -16,8 +16,8 @@ use tokio::time::timeout;
 /// PTR records of one address that are checked.
 const NAMES_MAX: usize = 3;
 
-/// Whether a primary may learn the client. One with a private address is a proxy before this node, or a neighbour. A
-/// primary may trust all hosts with such an address, and would check no message.
+/// Whether a primary may be told this client. A private address is never passed on, because the primary may trust it
+/// (as Postfix does `mynetworks`) and skip its checks.
 pub fn may_be_named(client: &OriginalClient) -> bool {
     is_public(client.address)
 }
@@ -79,7 +79,7 @@ pub fn judge(outcome: &mut Outcome) {
         if is_refusal {
             result.fate = Fate::Refused;
         }
-        // The primary is not away, and a new session would get the same answer.
+        // The primary is up, and a new session would get the same answer.
         outcome.connection_failed &= is_lost;
         outcome.is_untried = false;
     }

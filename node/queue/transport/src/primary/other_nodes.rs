@@ -23,7 +23,7 @@ impl PeerRequest for TryPrimary {
     type Message = ReachRequest;
     type Reply = ReachReply;
     const METHOD: &'static str = "Reach";
-    /// Most of it is for name servers that do not answer.
+    /// Most of this time allows for name servers that do not answer.
     const TIME_MAX: Duration = Duration::from_secs(40);
 
     fn envelope(message: &mut Self::Message) -> &mut Option<Envelope> {
@@ -35,9 +35,10 @@ impl PeerRequest for TryPrimary {
 pub fn answer_others(cluster: &Cluster, resolver: &Resolver, relay: Option<Arc<Relay>>) {
     let resolver = Arc::new(resolver.clone());
     cluster.answer::<TryPrimary, _>(move |cluster, _: NodeId, asked| {
-        let (resolver, relay) = (resolver.clone(), relay.clone());
+        let resolver = resolver.clone();
+        let relay = relay.clone();
         async move {
-            // Its state may name a former server, and it could not deliver.
+            // A node with old state might try a former primary, and could not deliver anyway.
             if !cluster.is_current() {
                 return Err("this node is behind the log".to_owned());
             }
@@ -79,7 +80,8 @@ pub async fn first_that_reaches(
     for node in nodes {
         asks.push(ask(*node));
     }
-    let (on_duty, mut drained) = (cluster.on_duty(), None);
+    let on_duty = cluster.on_duty();
+    let mut drained = None;
     while let Some(answer) = asks.next().await {
         match answer {
             Some(node) if on_duty.contains(&node) => return Some(node),

@@ -75,8 +75,7 @@ impl OwnNodes {
         })
     }
 
-    /// Whether this is the greeting of one of our nodes.
-    pub(crate) fn greets_so(&self, greeting: &str) -> bool {
+    pub(crate) fn has_greeting(&self, greeting: &str) -> bool {
         has_name(&self.greetings, greeting)
     }
 }
@@ -259,7 +258,7 @@ mod tests {
             ("mx1.ours.example", false),
             ("", false),
         ] {
-            assert_eq!(ours(1).greets_so(greeting), is_ours, "{greeting}");
+            assert_eq!(ours(1).has_greeting(greeting), is_ours, "{greeting}");
         }
     }
 }

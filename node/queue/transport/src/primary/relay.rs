@@ -37,7 +37,7 @@ impl Relay {
         })
     }
 
-    /// Without a login, and with TLS if it offers that.
+    /// A relay without a login, and with opportunistic TLS.
     #[must_use]
     pub fn at(host: &str, port: u16) -> Self {
         Self {

@@ -7,20 +7,21 @@ use holdfast_mail::Domain;
 
 use holdfast_context::Cluster;
 
-/// All that the opening of a session depends on.
+/// The settings that decide how a session is opened. Domains with equal values share a probe.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Server {
     primary: Primary,
     route: Route,
     ping: bool,
-    /// The domain, if its MX records or its receive session say where mail goes.
+    /// The domain, if it cannot share a probe: its MX records or its customer's sign-in decide where mail goes.
     only_for: Option<Domain>,
 }
 
 impl Server {
     pub(super) fn of(view: &dyn KvRead, record: &DomainRecord) -> Result<Self, KvError> {
         let domain = &record.name;
-        let (route, policy) = (query::route(view, domain)?, query::policy(view, domain)?);
+        let route = query::route(view, domain)?;
+        let policy = query::policy(view, domain)?;
         let is_own =
             route.by_mx || policy.signed_in_only || query::receive_session(view, domain)?.is_some();
         Ok(Self {

@@ -1,4 +1,4 @@
-//! The way to a domain's primary: its record, its route, a session.
+//! Reads from the ledger where a domain's mail goes now, and opens an SMTP session with that server.
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, DownReason};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::PORT;
@@ -22,14 +22,15 @@ use crate::primary::reversed::ReversedConnections;
 use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
 use holdfast_context::Cluster;
 
-/// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for now.
+/// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for
+/// now.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub struct Destination {
     pub cluster: Cluster,
     pub resolver: Arc<Resolver>,
     pub domain: Domain,
-    /// Connections that customers made, and that wait for mail.
+    /// Connections that customers have reversed with ATRN, and that wait for mail.
     pub reversed: ReversedConnections,
     /// A relay for mail to external domains.
     pub relay: Option<Arc<Relay>>,
@@ -74,6 +75,17 @@ pub enum Unreachable {
 }
 
 impl Unreachable {
+    #[must_use]
+    pub fn reason(&self) -> DownReason {
+        match self {
+            Self::NoSession(NoSession::NotNow(cause) | NoSession::Policy(cause)) => {
+                DownReason::kept(cause)
+            }
+            Self::NoSession(NoSession::Unavailable(why)) => DownReason::kept(why.cause()),
+            other => DownReason::plain(other.to_string()),
+        }
+    }
+
     /// The DNS says that no server accepts the domain's mail, and waiting does not help. Returns the reply for the
     /// sender, which begins with a status (RFC 3463, RFC 7505 section 4.2).
     pub fn final_reply(&self) -> Option<String> {
@@ -112,7 +124,7 @@ impl Unreachable {
         matches!(self, Self::NoSession(why) if why.is_costly())
     }
 
-    /// Why the host has sent the connection away, if it may have too many.
+    /// The error, if it suggests that the host is at its connection limit.
     pub fn turned_away(&self) -> Option<&NoSession> {
         match self {
             Self::NoSession(why) if why.is_turned_away() => Some(why),
@@ -147,7 +159,6 @@ impl CurrentWay {
     }
 }
 
-/// Where mail goes now.
 #[derive(PartialEq)]
 enum Endpoint {
     Host(String, u16),
@@ -183,7 +194,7 @@ impl Destination {
         }
     }
 
-    /// The same for a domain that belongs to no customer, also if no mail is queued for it.
+    /// Opens a session for a domain that belongs to no customer, even if no mail is queued for it.
     pub async fn open_external(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
         self.open_at(self.external(), Route::default(), purpose)
             .await
@@ -196,7 +207,9 @@ impl Destination {
     }
 
     async fn hosts_at(&self, endpoint: &Endpoint, route: &Route) -> Result<Way<'_>, Unreachable> {
-        let (cluster, resolver, domain) = (&self.cluster, &*self.resolver, &self.domain);
+        let cluster = &self.cluster;
+        let resolver = &*self.resolver;
+        let domain = &self.domain;
         let by_mx = |hosts| Way {
             domain,
             hosts,
@@ -248,7 +261,7 @@ impl Destination {
             Endpoint::Relay(relay) => relay.route().await?,
             _ => route,
         };
-        let (cluster, resolver) = (&self.cluster, &self.resolver);
+        let cluster = &self.cluster;
         let way = self.hosts_at(&endpoint, &route).await?;
         let client_info = self.client_info(&route, purpose.client).await;
         let identity = cluster.certificate().filter(|_| route.certificate);
@@ -268,7 +281,7 @@ impl Destination {
                 purpose.opening_wait_max,
             )
         };
-        Ok(dial::dial(cluster, resolver, &dialing, &way, purpose.tried).await?)
+        Ok(dial::dial(cluster, &self.resolver, &dialing, &way, purpose.tried).await?)
     }
 
     /// What the primary is told of the client, as the route says.
@@ -286,7 +299,7 @@ impl Destination {
         }
     }
 
-    /// Both come from one state, so that no server gets the login that is meant for another one.
+    /// Reads endpoint and route from one snapshot, so that no server gets the login that is meant for another one.
     fn current_way(&self) -> Result<CurrentWay, Unreachable> {
         let view = self.cluster.view();
         Ok(CurrentWay(self.endpoint(&view)?, self.route(&view)?))
@@ -411,5 +424,21 @@ mod tests {
             assert_eq!(security(&route(tls), true), security_then);
         }
         assert_eq!(security(&Route::default(), false), Security::Opportunistic);
+    }
+
+    #[test]
+    fn a_reason_is_stored_as_in_0_3_0_and_read_back() {
+        let why = Unreachable::from(NoSession::Unavailable(
+            crate::smtp_io::client::Unavailable::Connect {
+                address: ([192, 0, 2, 1], 25).into(),
+                why: std::io::Error::other("refused"),
+            },
+        ));
+        let stored = "no connection to 192.0.2.1:25: refused; mail is kept";
+        assert_eq!([why.to_string(), why.reason().to_string()], [stored; 2]);
+        for why in [why, Unreachable::NoPrimary, NoSession::Loop.into()] {
+            let read = holdfast_mail::released::down_reason(&why.to_string());
+            assert_eq!(read, why.reason());
+        }
     }
 }

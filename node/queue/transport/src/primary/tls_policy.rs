@@ -1,7 +1,7 @@
 //! The TLS that a domain's mail exchangers ask for, by MTA-STS (RFC 8461) and DANE (RFC 7672).
 //!
-//! Each policy only adds demands. If a domain has both, a certificate must satisfy both, so that one cannot be forged to
-//! get past the other.
+//! Each policy only adds demands. If a domain has both, a certificate must satisfy both, so that one cannot be forged
+//! to get past the other.
 
 use std::io;
 use std::net::SocketAddr;
@@ -27,7 +27,7 @@ pub(super) struct TlsPolicy<'a> {
 /// What the policies demand of one host.
 pub(super) struct Demand {
     pub(super) security: Security,
-    /// Who demands it, as the beginning of a sentence.
+    /// The names of the policies, for the error message.
     pub(super) by: String,
 }
 
@@ -58,13 +58,12 @@ impl<'a> TlsPolicy<'a> {
         own: &Security,
     ) -> Result<Option<Demand>, NoSession> {
         let domain = self.domain;
-        let (mut trusts, mut by) = (Vec::new(), Vec::new());
+        let mut trusts = Vec::new();
+        let mut by = Vec::new();
         if let Some(sts) = &self.sts {
             let policy = format!("the MTA-STS policy of {domain}");
             if !sts.names(host) {
-                return Err(NoSession::Policy(format!(
-                    "{policy} does not name {host}; mail is kept"
-                )));
+                return Err(NoSession::Policy(format!("{policy} does not name {host}")));
             }
             trusts.push(Trust::Roots);
             by.push(policy);
@@ -75,7 +74,7 @@ impl<'a> TlsPolicy<'a> {
         };
         let dane = dane.map_err(|why| {
             NoSession::Policy(format!(
-                "the DNS does not say whether {host} has TLSA records (DANE), or its signatures are wrong: {why}; mail is kept"
+                "the DNS does not say whether {host} has TLSA records (DANE), or its signatures are wrong: {why}"
             ))
         })?;
         if let Some(mut dane) = dane {

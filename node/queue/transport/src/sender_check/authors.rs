@@ -27,16 +27,16 @@ pub(super) struct Authors {
 pub(super) struct Proofs<'a> {
     pub(super) spf: Option<(&'a Domain, Verdict)>,
     pub(super) signatures: &'a [Signature],
-    /// The signers of signatures that may hold, and that this node could not verify.
+    /// The signers of signatures that may be valid, and that this node could not verify.
     pub(super) unverified: &'a [Domain],
 }
 
-/// The best first.
+/// Sorted from the best to the worst.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Outcome {
     Pass,
     NoPolicy,
-    /// A signature holds that other servers accept, and this one does not.
+    /// A signature verifies, but is too weak for this node. Other servers accept it.
     Weak,
     DnsFailed,
     Undecided,
@@ -118,7 +118,7 @@ impl Proofs<'_> {
 }
 
 impl Judged {
-    /// As in `Authentication-Results`.
+    /// The result's name in an `Authentication-Results` field.
     pub(super) fn word(&self) -> &'static str {
         match self.outcome {
             Outcome::Pass => "pass",

@@ -59,7 +59,6 @@ impl BodyHashes {
         Self(all)
     }
 
-    /// Reads the next piece of the body.
     pub fn read(&mut self, piece: &[u8]) {
         for (body, hashing) in &mut self.0 {
             body.read(piece, |part| hashing.write(part));

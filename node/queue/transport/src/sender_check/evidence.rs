@@ -23,7 +23,7 @@ pub(super) enum MethodResult {
 pub(super) struct Evidence {
     /// Whether the domain's SPF record allows the client.
     pub(super) spf: MethodResult,
-    /// Whether a signature of the domain holds.
+    /// Whether a signature of the domain verifies.
     pub(super) signature: MethodResult,
     /// Whether the client is a mail exchanger of the domain, or has its address.
     pub(super) own_server: MethodResult,

@@ -1,7 +1,7 @@
 //! The public key of a DKIM signature.
 //!
-//! The library's own client for the DNS does not ask name servers in their order. So the node looks the key up, and
-//! hands it over as a cache that is never empty.
+//! The resolver of `mail-auth` does not ask name servers in their order. So the node looks the key up itself, and
+//! passes it to the library as a cache that always hits.
 
 use std::borrow::Borrow;
 use std::hash::Hash;

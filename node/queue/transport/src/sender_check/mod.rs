@@ -1,8 +1,8 @@
 //! Finds out whether the sender of a message is forged: SPF (RFC 7208), DKIM (RFC 6376) and DMARC (RFC 9989).
 //!
 //! The check is made here, because only this node sees the client's address. The results go with the envelope. The
-//! proof (`evidence.rs`) decides who is notified (`node/queue/ledger/src/mail/fate.rs`), and the primary gets the results as an
-//! `Authentication-Results` field.
+//! proof (`evidence.rs`) decides who is notified (`node/queue/ledger/src/mail/fate.rs`), and the primary gets the
+//! results as an `Authentication-Results` field.
 //!
 //! Nothing is refused because of a DNS that does not answer. Such a sender is checked again before it is notified.
 
@@ -30,7 +30,7 @@ use signatures::{Signature, Signatures};
 /// How long the DNS may take for SPF, for the key of one signature, and for one DMARC policy. All are asked at once.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
-/// If they have used up their time, the question about the domain's own servers gets this much.
+/// The look-up of the domain's own servers comes last. It gets this much time even if [`TIME_MAX`] is used up.
 const LAST_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// A header up to this length is checked by the session's own task, octets. Nearly all mail has such a header, and its
@@ -42,7 +42,7 @@ static LONG_HEADERS: Pool = Pool::new(2, 32);
 
 /// A message whose content is complete.
 pub struct Arrived {
-    /// The name of this host, under which the results stand.
+    /// This node's name, the `authserv-id` of the results.
     pub host: String,
     pub client: IpAddr,
     pub helo: String,
@@ -157,7 +157,8 @@ pub async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Proof {
     }
     // An answer from the day of the message is better than one from today.
     if evidence.spf == MethodResult::DnsFailed {
-        let (helo, path) = (name(&envelope.helo), &envelope.reverse_path);
+        let helo = name(&envelope.helo);
+        let path = &envelope.reverse_path;
         let spf = check_spf(resolver, client, Some(domain), helo.as_ref(), path).await;
         evidence.spf = MethodResult::of_spf(spf.word());
     }
@@ -188,7 +189,7 @@ async fn check_spf(
     checked.unwrap_or(Verdict::TempError)
 }
 
-/// A name that may stand in a header field.
+/// The text as a domain name, which is safe in a header field.
 fn name(text: &str) -> Option<Domain> {
     let domain = Domain::parse(text).ok()?;
     (!domain.is_literal()).then_some(domain)

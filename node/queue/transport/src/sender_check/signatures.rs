@@ -23,23 +23,22 @@ const SIGNED_NAMES_OCTETS_MAX: usize = 2048;
 /// In a header with more fields, no signature is verified.
 const FIELDS_MAX: usize = 1000;
 
-/// The result for a signature that holds, and proves too little: it covers a part of the body (`l=`), or uses SHA-1
+/// The result for a signature that verifies, but proves too little: it covers a part of the body (`l=`), or uses SHA-1
 /// (RFC 8301 section 3.1).
 pub(super) const WEAK: &str = "policy";
 
-/// The result for one signature.
 pub(super) struct Signature {
     pub(super) signer: Option<Domain>,
-    /// As in `Authentication-Results`.
+    /// The result's name in an `Authentication-Results` field.
     pub(super) word: &'static str,
 }
 
 /// A header section and its signatures.
 pub(super) struct Signatures<'a> {
-    /// Without signatures.
+    /// The parsed header. Its signatures are moved to `chosen` and `left_out`.
     message: AuthenticatedMessage<'a>,
     chosen: Vec<Header<'a, dkim::Signature>>,
-    /// The signers of those beyond a limit.
+    /// The signers of the signatures that exceed a limit, and are not verified.
     left_out: Vec<String>,
 }
 
@@ -90,7 +89,7 @@ impl<'a> Signatures<'a> {
         self.left_out.iter().filter_map(|signer| name(signer))
     }
 
-    /// Each signature has its own time, so that one whose key does not come spoils no other.
+    /// Each signature has its own time limit, so that a slow look-up of one key fails no other signature.
     pub(super) async fn verify(&self, resolver: &Resolver, body: BodyHashes) -> Vec<Signature> {
         let hashes = body.finish();
         let each = self.chosen.iter().map(async |field| {
@@ -103,15 +102,16 @@ impl<'a> Signatures<'a> {
         join_all(each).await.into_iter().flatten().collect()
     }
 
-    /// `None`: its key is too short, so it counts as none.
+    /// `None`: the key is too short, so the signature is ignored.
     async fn verify_one(
         &self,
         resolver: &Resolver,
         field: &Header<'a, dkim::Signature>,
         body: &BodyHash,
     ) -> Option<&'static str> {
-        let (signature, (form, algorithm, len)) = (&field.header, body.kind);
-        // With another body, the signature fails before its key is needed.
+        let signature = &field.header;
+        let (form, algorithm, len) = body.kind;
+        // With a wrong body hash, the signature fails before its key is needed.
         let key = if signature.bh == body.hash {
             Key::of(resolver, signature).await
         } else {

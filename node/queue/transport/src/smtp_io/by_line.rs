@@ -1,6 +1,6 @@
 //! A connection that is written to line by line.
 //!
-//! fetchmail reads one line whenever its socket has something, and does not look at what OpenSSL holds already. Under
+//! fetchmail reads one line whenever its socket has something, and does not look at what OpenSSL has buffered. Under
 //! TLS it waits for ever for the second line of a record; so each line gets a record of its own.
 
 use std::io;
@@ -32,7 +32,7 @@ impl AsyncWrite for ByLine {
         let end = buf
             .iter()
             .position(|byte| *byte == b'\n')
-            .map_or(buf.len(), |place| place + 1);
+            .map_or(buf.len(), |index| index + 1);
         Pin::new(&mut self.0).poll_write(cx, &buf[..end])
     }
 

@@ -1,5 +1,5 @@
-//! The MTA-STS policies that this node has fetched (RFC 8461 section 5.1). A policy holds until its age is over, also
-//! if its record is gone or a new one cannot be fetched. They are in memory, so a restart forgets them.
+//! The MTA-STS policies that this node has fetched (RFC 8461 section 5.1). A policy applies until its `max_age` is
+//! over, even if its record is gone or a new one cannot be fetched. They are in memory, so a restart forgets them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ pub(crate) struct Policies(Mutex<HashMap<Domain, Arc<tokio::sync::Mutex<Known>>>
 
 #[derive(Debug, Default)]
 struct Known {
-    /// With the end of its age.
+    /// The policy, and when it expires.
     policy: Option<(Arc<Policy>, Timestamp)>,
     /// The id at the last fetch. With that id, there is no fetch before this time.
     fetched: Option<(String, Timestamp)>,
@@ -50,8 +50,9 @@ impl Policies {
         let Some(id) = id.filter(|id| known.is_due(id, now())) else {
             return known.enforced(now());
         };
-        let (resolver, domain) = (resolver.clone(), domain.clone());
-        // In a task of its own, so that the result is kept also if the caller has no patience.
+        let resolver = resolver.clone();
+        let domain = domain.clone();
+        // The fetch has a task of its own, so that its result is cached even if the caller times out.
         let fetching = tokio::spawn(async move {
             let fetched = super::policy(&resolver, &domain, private).await;
             if let Err(why) = &fetched {

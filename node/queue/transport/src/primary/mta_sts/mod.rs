@@ -87,7 +87,7 @@ mod tests {
 
     const HOST: &str = "mta-sts.a.example";
 
-    /// What is made of an answer, under a certificate that is only pinned, or not even that.
+    /// Fetches the policy from a test server that gives this answer.
     async fn fetched(answer: String, is_trusted: bool) -> Result<String, String> {
         let identity = tls::Identity::self_signed(HOST).unwrap();
         let key = identity.key().unwrap();
@@ -101,7 +101,7 @@ mod tests {
             };
             let mut asked = vec![0; 4096];
             let len = stream.read(&mut asked).await.unwrap();
-            // The client may have heard enough.
+            // The client may have closed the connection already.
             let _sent = stream.write_all(answer.as_bytes()).await;
             let _closed = stream.shutdown().await;
             String::from_utf8_lossy(&asked[..len]).into_owned()

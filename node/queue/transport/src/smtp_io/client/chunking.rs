@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_mail::Timestamp;
 use parking_lot::Mutex;
 
-use super::Line;
+use super::Driver;
 
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 
@@ -37,14 +37,14 @@ impl ChunkingFailures {
     }
 
     /// Chooses how the next message of this session is sent.
-    pub(super) fn watch<'a>(&'a self, server: SocketAddr, line: &'a mut Line) -> Watched<'a> {
+    pub(super) fn watch<'a>(&'a self, server: SocketAddr, driver: &'a mut Driver) -> Watched<'a> {
         if self.has(server, holdfast_cluster::now()) {
-            line.session.avoid_chunking();
+            driver.session.avoid_chunking();
         }
         Watched {
             failures: self,
             server,
-            line,
+            driver,
         }
     }
 }
@@ -54,12 +54,12 @@ impl ChunkingFailures {
 pub(super) struct Watched<'a> {
     failures: &'a ChunkingFailures,
     server: SocketAddr,
-    pub(super) line: &'a mut Line,
+    pub(super) driver: &'a mut Driver,
 }
 
 impl Drop for Watched<'_> {
     fn drop(&mut self) {
-        if self.line.session.is_chunk_unconfirmed() {
+        if self.driver.session.is_chunk_unconfirmed() {
             tracing::info!(address = %self.server, "BDAT has failed, so this server gets DATA for a day");
             self.failures.remember(self.server, holdfast_cluster::now());
         }

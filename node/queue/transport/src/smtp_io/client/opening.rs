@@ -1,12 +1,12 @@
-//! From an address to a session that is ready for mail: TLS, the original client, and what happens where the primary
-//! does not take one of them. If one of them fails, the mail goes without it, unless TLS is required, or the
-//! primary has refused the client.
+//! Opens an SMTP session with one address. If TLS or the naming of the original client fails, it connects again without
+//! that, unless TLS is required or the primary has refused the client.
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_mail::DownReason;
 use holdfast_net::tls::{Identity, Trust};
 use holdfast_net::{connect, tls};
 use holdfast_smtp::client::{
@@ -17,7 +17,7 @@ use tokio::io::AsyncWriteExt as _;
 use tokio::time::timeout;
 
 use super::prompt_acks::PromptAcks;
-use super::{Connection, Line, NoContent};
+use super::{Connection, Driver, NoContent};
 
 /// How long the handshake may take that STARTTLS agreed on. RFC 3207 names no time; a minute
 /// covers a slow host, and what fails is tried again without TLS.
@@ -26,15 +26,13 @@ const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The port on which TLS begins at once (RFC 8314 section 3.3).
 const TLS_PORT: u16 = 465;
 
-/// How to reach a primary.
 #[derive(Clone, Debug)]
 pub struct Dialing {
     /// How this host names itself in EHLO.
     pub helo: String,
-    /// How long one TCP connect may take.
     pub connect_timeout: Duration,
-    /// Caps the times of RFC 5321 section 4.5.3.2 until the session is ready for mail; for a
-    /// probe, which is made again if it was too impatient.
+    /// Caps the timeouts of RFC 5321 section 4.5.3.2 until the session is ready. A probe uses a short one, and is
+    /// repeated.
     pub opening_wait_max: Duration,
     pub security: Security,
     pub login: Option<Login>,
@@ -50,11 +48,10 @@ pub enum Security {
     ClearText,
     /// TLS where it is offered and works.
     Opportunistic,
-    /// No mail without it.
     Required(Trust),
 }
 
-/// How the primary learns which client the mail came from. Both ways hold for a whole session.
+/// How the primary learns which client the mail came from. Both methods apply to a whole session.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum ClientInfo {
     #[default]
@@ -67,14 +64,14 @@ pub enum ClientInfo {
 /// Whether the primary knows the original client of a session's mail.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) enum ClientKnown {
-    /// It does, or was not to know.
+    /// The primary knows the client, or the route does not ask for that.
     #[default]
     AsWanted,
     /// The session failed when it named this client, so the mail goes without.
     Unnamed,
-    /// It refuses this client with this answer, so the client's mail must not go without.
+    /// The primary refuses this client with this answer. The mail must not bypass that by hiding the client.
     Denied(String),
-    /// It takes no client from this node, and why.
+    /// The primary does not let this node name any client, for this reason.
     Unsupported(String),
 }
 
@@ -97,30 +94,34 @@ impl Dialing {
 
 /// Why there is no session to deliver through.
 #[derive(Debug, thiserror::Error)]
+#[error("{}", DownReason::kept(self.cause()))]
 pub enum Unavailable {
-    #[error("no connection to {address}: {why}; mail is kept")]
     Connect { address: SocketAddr, why: io::Error },
-    #[error("{address}: {why}; mail is kept")]
     Session { address: SocketAddr, why: Closed },
-    #[error("{address}: the TLS handshake failed: {why}; mail is kept")]
     Handshake { address: SocketAddr, why: io::Error },
 }
 
 impl Unavailable {
+    pub(crate) fn cause(&self) -> String {
+        match self {
+            Self::Connect { address, why } => format!("no connection to {address}: {why}"),
+            Self::Session { address, why } => format!("{address}: {why}"),
+            Self::Handshake { address, why } => {
+                format!("{address}: the TLS handshake failed: {why}")
+            }
+        }
+    }
+
     /// TLS is not offered, or its handshake has failed.
     #[must_use]
     pub(crate) fn is_about_tls(&self) -> bool {
-        matches!(
-            self,
-            Self::Handshake { .. }
-                | Self::Session {
-                    why: Closed::Unfit(_),
-                    ..
-                }
-        )
+        match self {
+            Self::Connect { .. } => false,
+            Self::Session { why, .. } => matches!(why, Closed::Unfit(_)),
+            Self::Handshake { .. } => true,
+        }
     }
 
-    /// Where it was tried.
     #[must_use]
     pub fn address(&self) -> SocketAddr {
         match self {
@@ -189,7 +190,7 @@ pub async fn open(
                 client_info = reduced;
                 refusal = Some(why);
             }
-            // A server that waits for the header says less about itself without one.
+            // The earlier error says more, because a server that expects the PROXY header is silent without it.
             None if client_info == ClientInfo::None => return Err(refusal.unwrap_or(why)),
             None => return Err(why),
         }
@@ -201,7 +202,7 @@ fn client_known(
     client_info: &ClientInfo,
     refusal: Option<Unavailable>,
 ) -> ClientKnown {
-    let session = &connection.line.session;
+    let session = &connection.driver.session;
     let is_offered = session.offers_xclient() || session.has_named_client();
     match (client_info, refusal) {
         (ClientInfo::Xclient(_), None) if !is_offered => {
@@ -220,7 +221,6 @@ fn client_known(
     }
 }
 
-/// When TLS begins.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
     AtOnce,
@@ -240,36 +240,37 @@ async fn open_with(
         Security::Opportunistic => Tls::Opportunistic,
         Security::Required(_) => Tls::Required,
     };
-    let to = (address, host);
     if address.port() == TLS_PORT {
-        match open_as(dialing, client_info, to, Start::AtOnce).await {
-            // It greets in clear text, as on any other port.
+        match open_as(dialing, client_info, address, host, Start::AtOnce).await {
+            // The server greets in clear text, as on any other port.
             Err(Unavailable::Handshake { why, .. }) if tls::is_other_protocol(&why) => {}
             other => return other,
         }
     }
-    match open_as(dialing, client_info, to, Start::ByCommand(tls)).await {
+    match open_as(dialing, client_info, address, host, Start::ByCommand(tls)).await {
         Err(Unavailable::Handshake { why, .. }) if tls == Tls::Opportunistic => {
             tracing::info!(%address, host, %why, "TLS handshake failed, going on in clear text");
-            attempt(dialing, client_info, to, Start::ByCommand(Tls::Never), None).await
+            let start = Start::ByCommand(Tls::Never);
+            attempt(dialing, client_info, address, host, start, None).await
         }
         other => other,
     }
 }
 
-/// With the cluster's certificate if there is one, and then without.
+/// Tries with this node's client certificate, if it has one, and after a failed handshake without it.
 async fn open_as(
     dialing: &Dialing,
     client_info: &ClientInfo,
-    to @ (address, host): (SocketAddr, &str),
+    address: SocketAddr,
+    host: &str,
     start: Start,
 ) -> Result<Connection, Unavailable> {
     let identity = dialing.identity.as_deref();
-    match attempt(dialing, client_info, to, start, identity).await {
+    match attempt(dialing, client_info, address, host, start, identity).await {
         // Public authorities issue certificates for servers only, and a primary may insist on the difference.
         Err(Unavailable::Handshake { why, .. }) if identity.is_some() => {
             tracing::info!(%address, host, %why, "TLS handshake failed, trying without our certificate");
-            attempt(dialing, client_info, to, start, None).await
+            attempt(dialing, client_info, address, host, start, None).await
         }
         other => other,
     }
@@ -278,16 +279,17 @@ async fn open_as(
 async fn attempt(
     dialing: &Dialing,
     client_info: &ClientInfo,
-    (address, host): (SocketAddr, &str),
+    address: SocketAddr,
+    host: &str,
     start: Start,
     identity: Option<&Identity>,
 ) -> Result<Connection, Unavailable> {
     #[cfg(feature = "simulation")]
     if let Some(mut stream) = holdfast_net::simulated::switch().and_then(|it| it.outside()) {
         let session = Session::new(Options::new(&dialing.helo, Tls::Never));
-        let mut line = Line::new(session, dialing.opening_wait_max);
-        let step = line.drive(&mut stream, &mut NoContent).await;
-        return line.opened(step, Box::new(stream), address);
+        let mut driver = Driver::new(session, dialing.opening_wait_max);
+        let step = driver.drive(&mut stream, &mut NoContent).await;
+        return driver.opened(step, Box::new(stream), address);
     }
     let mut stream = connect::tcp(address, dialing.connect_timeout)
         .await
@@ -305,23 +307,24 @@ async fn attempt(
         ClientInfo::None => {}
         ClientInfo::Xclient(xclient) => options.xclient.clone_from(xclient),
         ClientInfo::Proxy(client) => {
-            let (client, primary) = (client.clone(), address);
+            let client = client.clone();
+            let primary = address;
             options.proxy = Some(ProxyHeader { client, primary });
         }
     }
-    let mut line = Line::new(Session::new(options), dialing.opening_wait_max);
+    let mut driver = Driver::new(Session::new(options), dialing.opening_wait_max);
     if start == Start::AtOnce {
         // Only the PROXY header comes before the handshake.
-        if let Step::Write(header) = line.session.next() {
+        if let Step::Write(header) = driver.session.next() {
             let written = stream.write_all(&header).await;
             written.map_err(|why| Unavailable::Connect { address, why })?;
         }
-        line.session.tls_at_once();
+        driver.session.tls_at_once();
     } else {
-        let step = line.drive(&mut stream, &mut NoContent).await;
+        let step = driver.drive(&mut stream, &mut NoContent).await;
         if step != Step::StartTls {
             let stream = PromptAcks::new(stream, |socket| socket);
-            return line.opened(step, Box::new(stream), address);
+            return driver.opened(step, Box::new(stream), address);
         }
     }
     let trust = match &dialing.security {
@@ -333,8 +336,8 @@ async fn attempt(
         .await
         .unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
         .map_err(|why| Unavailable::Handshake { address, why })?;
-    line.session.tls_started();
-    let step = line.drive(&mut stream, &mut NoContent).await;
+    driver.session.tls_started();
+    let step = driver.drive(&mut stream, &mut NoContent).await;
     let stream = PromptAcks::new(stream, |tls| tls.get_ref().0);
     let has_other_way = tls == Tls::Opportunistic || identity.is_some();
     match step {
@@ -343,7 +346,7 @@ async fn attempt(
             let why = io::Error::other(why);
             Err(Unavailable::Handshake { address, why })
         }
-        step => line.opened(step, Box::new(stream), address),
+        step => driver.opened(step, Box::new(stream), address),
     }
 }
 

@@ -13,7 +13,6 @@ use tokio::net::TcpStream;
 
 pub(super) struct PromptAcks<S> {
     stream: S,
-    /// The socket below the stream.
     socket: fn(&S) -> &TcpStream,
     /// Bytes were read since the last write, which would have acknowledged them.
     has_unacknowledged: bool,

@@ -1,8 +1,8 @@
-//! A final answer needs current state.
+//! Keeps a node whose state is behind the Raft log from rejecting mail permanently.
 //!
 //! After a 5xx, a sender bounces its message. But the domain, the recipient or the password may be in an entry that
-//! this node has not applied yet. So every answer of a handler comes through here, and a 5xx passes only if the node had
-//! applied the commits that it knew of. Other answers never wait.
+//! this node has not applied yet. So every answer of a handler comes through here, and a 5xx passes only if the node
+//! had applied the commits that it knew of. Other answers never wait.
 
 use holdfast_cluster::{CommitMark, Replica};
 use holdfast_mail::mutant;
@@ -14,11 +14,10 @@ use super::SessionHandler;
 const CATCHING_UP: &str =
     "this server is still catching up; please try again or another of our mail exchangers";
 
-/// Guards the answers of one session.
 #[derive(Default)]
 pub(super) struct FinalAnswers {
     mark: Option<CommitMark>,
-    /// The last wait was in vain. A client with many recipients must not wait again for each of them.
+    /// The last wait for the log timed out. A client with many recipients must not wait again for each of them.
     is_far_behind: bool,
 }
 

@@ -5,10 +5,8 @@ mod final_answer;
 pub(crate) mod tests;
 
 use std::io;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use holdfast_cluster::Replica;
@@ -17,7 +15,7 @@ use holdfast_smtp::limits::TLS_TIME_MAX;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Named, Question, Session, Step};
 use holdfast_system::failpoint;
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, ReadBuf};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout, timeout_at};
@@ -34,11 +32,11 @@ const WRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// After the last reply, input is read and dropped for this long, or up to this many bytes. A socket that is closed
 /// with unread input is reset (RFC 9293 section 3.6.1), and a client that is still sending would not see the reply.
-const FAREWELL_TIME_MAX: Duration = Duration::from_secs(2);
-const FAREWELL_BYTES_MAX: usize = 1 << 20;
+const LINGER_TIME_MAX: Duration = Duration::from_secs(2);
+const LINGER_BYTES_MAX: usize = 1 << 20;
 
-/// How long a client that has disconnected may take to refuse what is written to it, and how often the socket is
-/// checked. This is longer than any round trip.
+/// How long to wait for the TCP reset of a client that has disconnected, and how often the socket is checked for it.
+/// The time is longer than any round trip.
 const REFUSED_WITHIN: Duration = Duration::from_secs(1);
 const REFUSED_POLL: Duration = Duration::from_millis(25);
 
@@ -68,13 +66,13 @@ pub trait SessionHandler: Send {
         let _ = heard;
         async {}
     }
-    /// The client gets this refusal next, from the handler or from the session. `named` is the address in the refused command.
+    /// The client gets this rejection next, from the handler or from the session. `named` is the address in the
+    /// rejected command.
     fn refused(&mut self, reply: &Reply, named: Option<Named>);
     /// The transaction has ended without a message.
     fn reset(&mut self);
 }
 
-/// A client's connection.
 pub enum Stream {
     Plain(TcpStream),
     Tls(Box<TlsStream<TcpStream>>),
@@ -88,17 +86,26 @@ impl From<TcpStream> for Stream {
 
 impl Stream {
     /// TLS from the first byte (RFC 8314).
-    ///
-    /// # Errors
-    /// The handshake fails, or takes too long.
     pub async fn secured(stream: TcpStream, tls: &SmtpServer) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
         let secured = timeout(TLS_TIME_MAX, tls.accept(stream)).await;
         Ok(Self::Tls(Box::new(secured.map_err(late)??)))
     }
-}
 
-impl Stream {
+    fn io(&mut self) -> &mut dyn Duplex {
+        match self {
+            Self::Plain(stream) => stream,
+            Self::Tls(stream) => stream,
+        }
+    }
+
+    fn into_caller(self) -> Caller {
+        match self {
+            Self::Plain(stream) => Box::new(stream),
+            Self::Tls(stream) => stream,
+        }
+    }
+
     fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
@@ -106,8 +113,8 @@ impl Stream {
         }
     }
 
-    /// Whether the client has closed the whole connection, and not only its own side. Then its host refuses what was
-    /// just written.
+    /// Whether the client has closed the whole connection, and not only its own side. Then its host answers the last
+    /// write with a TCP reset.
     async fn is_refused(&self) -> bool {
         let deadline = Instant::now() + REFUSED_WITHIN;
         while Instant::now() < deadline {
@@ -117,46 +124,6 @@ impl Stream {
             tokio::time::sleep(REFUSED_POLL).await;
         }
         false
-    }
-}
-
-impl AsyncRead for Stream {
-    fn poll_read(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &mut ReadBuf<'_>,
-    ) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_read(cx, buf),
-            Self::Tls(stream) => Pin::new(stream).poll_read(cx, buf),
-        }
-    }
-}
-
-impl AsyncWrite for Stream {
-    fn poll_write(
-        self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-        buf: &[u8],
-    ) -> Poll<io::Result<usize>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_write(cx, buf),
-            Self::Tls(stream) => Pin::new(stream).poll_write(cx, buf),
-        }
-    }
-
-    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_flush(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_flush(cx),
-        }
-    }
-
-    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        match self.get_mut() {
-            Self::Plain(stream) => Pin::new(stream).poll_shutdown(cx),
-            Self::Tls(stream) => Pin::new(stream).poll_shutdown(cx),
-        }
     }
 }
 
@@ -184,8 +151,8 @@ pub async fn serve(
             Step::Write(bytes) => {
                 let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the client does not read");
                 let written = async {
-                    stream.write_all(&bytes).await?;
-                    stream.flush().await
+                    stream.io().write_all(&bytes).await?;
+                    stream.io().flush().await
                 };
                 let written = timeout(WRITE_TIME_MAX, written).await;
                 let written = written.map_err(late).flatten();
@@ -205,7 +172,7 @@ pub async fn serve(
                     tokio::pin!(asked);
                     tokio::select! {
                         reply = &mut asked => (reply, None),
-                        read = stream.read(&mut buffer), if is_message => {
+                        read = stream.io().read(&mut buffer), if is_message => {
                             is_silent = !matches!(read, Ok(1..));
                             silence.store(is_silent, Ordering::Relaxed);
                             (asked.as_mut().await, read.ok())
@@ -233,12 +200,7 @@ pub async fn serve(
                 let (Stream::Plain(plain), Some(tls)) = (stream, &tls) else {
                     return Err(io::Error::other("STARTTLS twice"));
                 };
-                let late =
-                    |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
-                let upgraded = timeout(session.timer().time_max, tls.accept(plain))
-                    .await
-                    .map_err(late)??;
-                stream = Stream::Tls(Box::new(upgraded));
+                stream = Stream::secured(plain, tls).await?;
                 session.tls_started();
             }
             Step::NeedInput => {
@@ -249,7 +211,7 @@ pub async fn serve(
                     continue;
                 }
                 let read = tokio::select! {
-                    read = timeout_at(waiting.deadline(&session), stream.read(&mut buffer)) => read,
+                    read = timeout_at(waiting.deadline(&session), stream.io().read(&mut buffer)) => read,
                     changed = stop.changed(), if session.is_idle() => {
                         if changed.is_err() {
                             session.shut_down("this server is shutting down");
@@ -264,16 +226,16 @@ pub async fn serve(
                     Err(_) => session.timed_out(),
                 }
             }
-            Step::Turn => return Ok(Some(Box::new(stream))),
+            Step::Turn => return Ok(Some(stream.into_caller())),
             Step::Close => {
-                farewell(stream, &mut buffer).await;
+                linger_and_close(stream, &mut buffer).await;
                 return Ok(None);
             }
         }
     }
 }
 
-/// Since when the session waits for what its timer names.
+/// When the session's current timer started.
 struct Waiting {
     turn: u64,
     since: Instant,
@@ -303,17 +265,17 @@ impl Waiting {
 }
 
 /// Closes the connection so that the client can read the last reply. The client may have closed it already.
-async fn farewell(mut stream: Stream, buffer: &mut [u8]) {
+async fn linger_and_close(mut stream: Stream, buffer: &mut [u8]) {
     let listen = async {
-        stream.shutdown().await?;
+        stream.io().shutdown().await?;
         let mut heard = 0;
-        while heard < FAREWELL_BYTES_MAX {
-            match stream.read(buffer).await? {
+        while heard < LINGER_BYTES_MAX {
+            match stream.io().read(buffer).await? {
                 0 => break,
                 count => heard += count,
             }
         }
         io::Result::Ok(())
     };
-    let _gone = timeout(FAREWELL_TIME_MAX, listen).await;
+    let _gone = timeout(LINGER_TIME_MAX, listen).await;
 }

@@ -91,15 +91,15 @@ impl Server {
     }
 
     async fn say(&mut self, text: &str) {
-        self.client.write_all(text.as_bytes()).await.unwrap();
-        self.client.flush().await.unwrap();
+        self.client.io().write_all(text.as_bytes()).await.unwrap();
+        self.client.io().flush().await.unwrap();
     }
 
     /// The next reply. Empty at the end of the connection.
     async fn hear(&mut self) -> String {
         let mut heard = String::new();
         let mut byte = [0];
-        while self.client.read(&mut byte).await.unwrap() > 0 {
+        while self.client.io().read(&mut byte).await.unwrap() > 0 {
             heard.push(char::from(byte[0]));
             let last = heard.lines().last().unwrap_or_default();
             if heard.ends_with("\r\n") && last.as_bytes().get(3) == Some(&b' ') {
@@ -178,7 +178,7 @@ async fn a_message_travels_under_tls_and_nothing_is_remembered_from_before() {
     assert_eq!(lines[lines.len() - 2..], body, "{lines:?}");
 }
 
-/// The reduced table: the whole one, without sockets, is in `smtp/tests/smuggling.rs`.
+/// These are a few of the cases. `smtp/tests/smuggling.rs` has all of them, without sockets.
 #[tokio::test]
 async fn no_variant_of_the_end_of_data_smuggles_a_message_through_tls() {
     for variant in ENDS_OF_DATA {
@@ -228,7 +228,7 @@ async fn a_client_that_still_sends_hears_why_it_is_refused() {
     let content = format!("BDAT many\r\n{}", "more\r\n".repeat(20_000));
     let (answer, ()) = {
         let Server { client, .. } = &mut server;
-        let (mut read, mut write) = tokio::io::split(client);
+        let (mut read, mut write) = tokio::io::split(client.io());
         let mut answer = vec![0; 1024];
         tokio::join!(
             async {
