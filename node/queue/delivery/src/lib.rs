@@ -1,69 +1,49 @@
-//! Delivers queued mail to the customers' primaries.
+//! Delivers queued mail to the customers' own servers, the *primaries*, and to *external* domains. Start with [`run`].
 //!
 //! ```text
-//!   effects, every 2 s ─► scheduler ── plan ──► AcquireLease, RenewLeases, ReleaseLease
-//!                           │ one domain delivery for each domain whose lease this node has
+//!   effects, every 2 s ─► scheduler ──► AcquireLease, RenewLeases, ReleaseLease
+//!                           │ one task for each lease
 //!                           ▼
-//!                         domain_delivery ── concurrency ─► workers: one session, many messages
-//!                           │                                 │ outcomes
-//!                           ▼                                 ▼
-//!                         probe of the primary              recorder ──► Settle
+//!                         domain_delivery ── queue ─► connections: one session, many attempts
+//!                           │                           │ outcomes
+//!                           ▼                           ▼
+//!                         probes of the primary       recorder ──► Settle
 //! ```
 //!
-//! **One node delivers for a domain at a time.** The lease in the ledger says which. The lease's epoch is the
-//! index of the log entry that granted it, and an outcome with an old epoch is not recorded. The node uses the lease
-//! only while its own state shows a recent renewal (`lease/mod.rs`).
+//! - **One node delivers for a domain at a time**: the one with the lease. The lease's epoch is the index of the log
+//!   entry that granted it, and the ledger records no outcome with an old epoch.
+//! - **The ledger decides what is queued.** A delivery reads the rows from the *view*, this node's applied state.
+//!   Effects only wake it, and may be lost.
+//! - **Mail from one sender to one mailbox arrives in order**, unless the primary defers a message or hangs on it.
+//! - **After a crash, only unrecorded messages may arrive twice** (`queue/unrecorded.rs`).
+//! - **A reply has a subject** (`mail/src/answer/`). Only a reply about a recipient or a message can end mail.
 //!
-//! **Work moves to a node that can do it.** If the server takes no connection or no message from this node, the lease
-//! goes to one that has not tried yet (`round/`), whatever words the server uses.
-//!
-//! **Domains of one server share its probes** while it is down (`servers/probes.rs`), and take turns when it is back
-//! (`scheduler/starts.rs`). They share its connections, on all nodes (`servers/`).
-//!
-//! **The ledger decides what is queued.** A domain delivery begins by reading the queued rows, and every effect may be
-//! lost.
-//!
-//! **Mail from one sender to one mailbox arrives in order** (`queue/order.rs`), unless the primary defers or hangs on a
-//! message. Other mail goes in parallel.
-//!
-//! **After a crash, only the unrecorded messages may arrive twice** (`queue/unrecorded.rs`): the connections, and what one
-//! commit records. If the connection broke before the primary's answer, the ledger says when the message is tried again.
-//!
-//! **An answer has a subject** (`node/queue/mail/src/answer/mod.rs`). Only an answer about a recipient or a message can end mail.
-//! An answer about one mailbox holds up no other mailbox (`queue/mailboxes.rs`), and what one host defers goes to the next
-//! one (`attempt/failover.rs`).
-//!
-//! **A session has terms** (`connection/session.rs`). If the primary is to know the original client, a session carries the mail of
-//! one client. If sessions under TLS keep breaking, mail goes in clear text where TLS is optional (`connection/tls_fallback.rs`).
-//!
-//! `outbox/` sends bounces and notices.
-//!
-//! | question | file |
+//! | folder or file | decides |
 //! |---|---|
-//! | Which node delivers for a domain? | `lease/policy.rs` |
-//! | When may a lease be used, and what does an election do to it? | `lease/mod.rs`, `cluster/src/status/lag.rs` |
-//! | When does another node try? | `round/hand_over.rs`, `outbox/turns.rs`, `ledger/src/mail/round/mod.rs` |
-//! | Which domains share the probes of a server, and how many start at once? | `servers/probes.rs`, `scheduler/starts.rs` there |
-//! | Which message goes next, and when is one tried again? | `queue/mod.rs`, `mail/src/routing/retry.rs` |
-//! | Which message may overtake which, and how many may arrive twice? | `queue/order.rs`, `queue/unrecorded.rs` there |
-//! | When does an attempt go on at the next host? | `attempt/failover.rs` |
-//! | Which domain gets the next connection to a server? | `servers/share.rs` |
-//! | How many connections does a domain want, and how many messages does a mailbox get? | `queue/concurrency.rs`, `queue/mailboxes.rs` there |
-//! | Which notice goes next, and where may a webhook lead? | `outbox/notices.rs`, `operations/src/notices/webhook.rs` |
+//! | `scheduler/` | which domains this node delivers for, and how many start at once |
+//! | `lease/` | which node requests a lease, and how long it may use it |
+//! | `domain_delivery/` | when connections open, when a primary is down, and how outcomes are recorded |
+//! | `queue/` | which message goes next: order, retries, rates of mailboxes, the window of connections |
+//! | `connection/` | which session carries a message, and when TLS is left out |
+//! | `attempt/` | what the replies to one message mean, and when the next host is tried |
+//! | `servers/` | how domains and nodes share the connections and probes of one server |
+//! | `round/` | when another node tries a server that accepts nothing from this one |
+//! | `outbox/` | when mail expires, and how bounces and notices are sent |
+//! | `outcomes.rs`, `metrics.rs` | what the history and the metrics get |
 
 // The order of a hash table differs from run to run, and a seed of the simulation would then not repeat.
 #![warn(clippy::iter_over_hash_type)]
 
 mod attempt;
 mod connection;
-pub(crate) mod domain_delivery;
-pub(crate) mod lease;
+mod domain_delivery;
+mod lease;
 pub mod metrics;
-pub(crate) mod outbox;
-pub(crate) mod outcomes;
-pub(crate) mod queue;
+mod outbox;
+mod outcomes;
+mod queue;
 mod round;
-pub(crate) mod scheduler;
+mod scheduler;
 mod servers;
 #[cfg(test)]
 mod tests;
@@ -81,13 +61,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 pub use metrics::Counters;
+pub use outbox::notices::{Notice, Notifier};
 use servers::Servers;
 use servers::probes::Probes;
 
 /// How long messages in delivery may take when the node stops.
 pub(crate) const GRACE_DEFAULT: Duration = Duration::from_secs(20);
 
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct Options {
     /// Connections to one server at a time, for all its domains and of all nodes.
     connections_max: Arc<AtomicUsize>,
@@ -101,8 +82,8 @@ pub struct Options {
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
     /// domains.
     pub relay_via: Option<Arc<Relay>>,
-    /// The URL of the portal, for links in notices.
-    pub portal: Option<String>,
+    /// `None`: notices of events are deferred.
+    pub notifier: Option<Arc<dyn Notifier>>,
     pub counters: Counters,
     /// Connections that customers made, and that wait for mail.
     pub reversed: ReversedConnections,
@@ -119,7 +100,7 @@ impl Default for Options {
             samples: Arc::default(),
             grace: GRACE_DEFAULT,
             relay_via: None,
-            portal: None,
+            notifier: None,
             counters: Counters::default(),
             reversed: ReversedConnections::default(),
         }

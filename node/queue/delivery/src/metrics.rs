@@ -97,8 +97,6 @@ impl Counters {
                 "Messages whose outcome could not be recorded; they may arrive twice",
                 &self.unrecorded,
             ),
-        ];
-        let reports = [
             (
                 "reports_written",
                 "Notifications to senders that this node wrote",
@@ -140,7 +138,7 @@ impl Counters {
                 &self.notices_dropped,
             ),
         ];
-        for (name, help, counter) in counters.into_iter().chain(reports) {
+        for (name, help, counter) in counters {
             registry.register(name, help, counter.clone());
         }
         registry.register(

@@ -1,7 +1,7 @@
-//! What became of messages, for the history, the counters and the log.
+//! Writes the fates of messages to the history, the counters and the log.
 //!
-//! Ends come from the ledger's one exit, as `Effect::Ended`. Every node notes them, so a trace has them whichever node
-//! answers. Only the leader counts them, so a sum over all nodes has each once.
+//! The ledger announces each finished message as `Effect::Ended`. Every node notes it, so any node can answer a trace.
+//! Only the leader counts it, so a sum over all nodes has each message once.
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::observe::activity::Bounced;
@@ -16,7 +16,6 @@ use tokio::sync::broadcast::error::RecvError;
 
 use super::Counters;
 
-/// Notes and counts the ends among `effects`, until there are no more.
 pub(super) async fn follow(cluster: Cluster, counters: Counters, mut effects: Receiver<Effect>) {
     loop {
         match effects.recv().await {
@@ -61,7 +60,7 @@ fn count(cluster: &Cluster, counters: &Counters, domain: &Domain, recipients: &[
         (Cause::ByHand, Bounced::ByHand),
     ] {
         if fates().any(|fate| matches!(fate, Fate::Bounced { cause, .. } if *cause == of)) {
-            cluster.activity().gave_back(domain, 1, why);
+            cluster.activity().count_bounced(domain, 1, why);
         }
     }
     let may_be_forged = |why: &Silence| matches!(why, Silence::Forged | Silence::Spam);
@@ -84,7 +83,7 @@ pub(super) fn note_tried(cluster: &Cluster, domain: &Domain, tried: Vec<(Message
     }
 }
 
-/// Says that nothing is left to do for the message, or that refused recipients are kept.
+/// The event after an attempt: the message is completed, or its refused recipients are kept.
 fn after_attempt(
     view: &dyn KvRead,
     domain: &Domain,
@@ -127,7 +126,8 @@ pub(super) fn of_review(
     seqs: &[Seq],
     now: Timestamp,
 ) -> Result<Vec<TraceEvent>, KvError> {
-    let (policy, level) = (query::policy(view, domain)?, query::level(view)?);
+    let policy = query::policy(view, domain)?;
+    let level = query::level(view)?;
     let delay = query::delay_notice(view, domain, &policy)?;
     let mut events = Vec::new();
     for seq in seqs {

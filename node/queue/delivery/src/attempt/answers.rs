@@ -1,4 +1,4 @@
-//! What a primary's answers mean beyond a single recipient: how many recipients go at once, and whose refusal counts.
+//! Interprets a server's replies: how many recipients fit into one transaction, and which refusals are final.
 //!
 //! Pure.
 
@@ -26,8 +26,8 @@ fn is_one_too_many(result: &RecipientResult) -> bool {
     result.about == Some(Subject::Recipients)
 }
 
-/// Takes out of `outcome` the recipients that the primary wants in a transaction of their own. There are none if it
-/// accepted no recipient: then it would give the same answer again.
+/// Removes and returns the recipients that got "too many recipients". Returns none if all of them got that reply,
+/// because another transaction would get it again.
 pub(crate) fn take_one_too_many(outcome: &mut Outcome) -> Vec<u32> {
     if outcome.connection_failed || outcome.results.iter().all(is_one_too_many) {
         return Vec::new();
@@ -38,8 +38,8 @@ pub(crate) fn take_one_too_many(outcome: &mut Outcome) -> Vec<u32> {
     others.map(|result| result.recipient).collect()
 }
 
-/// An external server that refuses all nodes refuses the message for good: its operator will not exempt the
-/// cluster's addresses, and the sender has to be told. What a relay demands of the session, our own operator can mend.
+/// Makes a 5xx about this node final, because an external server will not exempt the cluster, and the sender must be
+/// told. A relay's demand for a login, TLS or another sender stays temporary: our operator can meet it.
 pub(crate) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
     use Demand::{AnySender, Login, OwnDomain, Tls};
     for result in &mut outcome.results {
@@ -53,11 +53,12 @@ pub(crate) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
     }
 }
 
-/// A server that wants a login from its own people refuses all that they wrote here, to any of its domains. That mail waits.
+/// Defers submitted mail whose sender the primary refuses. A primary may demand a login from its own users.
 pub(crate) fn judge_own(outcome: &mut Outcome) {
     for result in &mut outcome.results {
         if result.fate == Fate::Refused && is_about_the_sender(&result.reply) {
-            (result.fate, result.about) = (Fate::Deferred, Some(Subject::Us(Demand::OwnSender)));
+            result.fate = Fate::Deferred;
+            result.about = Some(Subject::Us(Demand::OwnSender));
         }
     }
 }
@@ -67,7 +68,7 @@ mod tests {
     use super::*;
     use crate::tests::rows;
 
-    /// A message to so many recipients, with so many attempts, and the last answer.
+    /// A message to so many recipients, with this many attempts, and the last answer.
     fn job(recipients: u32, attempts: u32, last_reply: &str) -> Job {
         let mut job = rows::job(recipients);
         job.attempts = attempts;
@@ -128,10 +129,8 @@ mod tests {
 
     #[test]
     fn after_a_refusal_for_their_number_half_as_many_recipients_go_each_time() {
-        let (postfix, exim) = (
-            "550 5.5.3 Multi-recipient bounce",
-            "554 Too many recipients",
-        );
+        let postfix = "550 5.5.3 Multi-recipient bounce";
+        let exim = "554 Too many recipients";
         for (recipients, attempts, last_reply, expected) in [
             (3, 0, "", 3),
             (300, 0, "", 100),

@@ -11,27 +11,27 @@ use tokio::sync::Notify;
 
 use crate::lease::Lease;
 
-/// Content that goes only under a live lease. Without one, a node must not write the end of a message: another node may
-/// be delivering it, or a person may have stopped it.
+/// Content that is sent only under a live lease. Without one, a node must not write the end of a message: another node
+/// may be delivering it, or a person may have stopped it.
 pub(crate) struct LeasedContent<'a> {
-    /// Goes before the body. May be empty.
+    /// Header fields that are sent before the body. May be empty.
     pub(crate) before: Bytes,
     pub(crate) body: BodyReader,
     pub(crate) lease: &'a Lease,
     /// Whether the message may still go to this server.
     pub(crate) is_wanted: &'a (dyn Fn() -> bool + Sync),
-    /// It was not wanted any more, so the server has not got its end.
+    /// `is_wanted` became false, so the server did not get the end of the message.
     pub(crate) is_withdrawn: bool,
     /// Set as soon as the session asks for the content.
     pub(crate) is_begun: &'a AtomicBool,
     /// Notified whenever the session asks for more.
-    pub(crate) moves: &'a Notify,
+    pub(crate) progressed: &'a Notify,
 }
 
 impl Content for LeasedContent<'_> {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         self.is_begun.store(true, Ordering::Relaxed);
-        self.moves.notify_one();
+        self.progressed.notify_one();
         let before = std::mem::take(&mut self.before);
         let chunk = if before.is_empty() {
             self.body.next().await.map_err(|error| error.to_string())?
@@ -49,7 +49,7 @@ impl Content for LeasedContent<'_> {
     }
 }
 
-/// The header fields that go before the content, and the envelope of the message with them.
+/// Returns the header fields that the cluster prepends, and an envelope whose size includes them.
 pub(crate) fn with_results(envelope: &Arc<Envelope>) -> (Arc<Envelope>, Bytes) {
     let fields = envelope.added_fields();
     if fields.is_empty() {

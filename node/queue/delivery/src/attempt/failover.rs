@@ -1,4 +1,4 @@
-//! What one host defers goes to the next host or address, in the same attempt (RFC 5321 section 5.1).
+//! Mail that one host defers goes to the next host or address, in the same attempt (RFC 5321 section 5.1).
 //!
 //! Pure. Nothing goes to another host if the first one may have the message.
 
@@ -33,7 +33,7 @@ impl Attempt {
             .collect()
     }
 
-    /// Whether the host may take no mail at all, by its answers.
+    /// Whether the failure seems to be the host's, and not that of a message or a mailbox.
     pub(crate) fn blames_host(&self) -> bool {
         let is_about_it = |result: &RecipientResult| {
             matches!(
@@ -50,9 +50,9 @@ impl Attempt {
         self.results.iter().any(|it| it.fate == Fate::Delivered)
     }
 
-    /// Adds what the next host has said. Of two deferrals the first one stays, because it is the better host's.
+    /// Adds the results of the next host. Of two deferrals, that of the preferred host stays.
     pub(crate) fn merge(&mut self, mut next: Self) {
-        // The node refuses what does not fit a host's extensions. The better host may still accept that.
+        // Drop our own client's refusals for a missing extension: the preferred host may still accept the message.
         next.results
             .retain(|it| it.fate != Fate::Refused || it.about.is_some());
         if next.asked && !next.connection_failed {

@@ -1,5 +1,4 @@
-//! One attempt to deliver a message: a transaction for as many recipients as the primary accepts at once, then the
-//! next.
+//! One attempt to deliver a message. It takes several SMTP transactions if the primary limits the recipients.
 
 pub(crate) mod answers;
 pub(crate) mod content;
@@ -34,28 +33,27 @@ use crate::queue::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
 use crate::queue::{After, Job};
 use content::{LeasedContent, with_results};
 
-/// How long a worker that is told to stop waits for the answers that come before the content. Without them the primary
-/// has nothing, so another node can deliver the message. It is shorter than the time that a lost lease leaves, so that
-/// what an earlier transaction has delivered is still recorded.
+/// How long a stopping connection waits for the replies that precede the content. The primary has nothing yet, so
+/// another node can deliver. This is less than `LAST_ANSWERS`, so that earlier transactions are still recorded.
 const ANSWERS_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// After this time under way, a message is compared with the state again before each part of its content.
+/// An attempt that lasts longer checks the ledger again before each chunk of the content.
 const TRUSTED_FOR: Duration = Duration::from_secs(1);
 
-/// A message that a worker has taken.
+/// A message that a connection has taken from the queue, and what its attempt needs.
 pub(super) struct Offer<'a> {
     pub(super) state: &'a DeliveryState,
     pub(super) job: &'a Job,
     pub(super) envelope: &'a Arc<Envelope>,
     pub(super) taken: Instant,
     pub(super) stop: &'a CancellationToken,
-    /// Notified whenever the content moves.
-    pub(super) moves: &'a Notify,
+    /// Notified for each chunk of the content.
+    pub(super) progressed: &'a Notify,
 }
 
 impl Offer<'_> {
-    /// Whether no pause, no action on these recipients and no change of the server has come since the message was taken.
-    /// `way`: how mail went when the session was opened, unless the customer has opened it.
+    /// Whether the message may still be sent: delivery is not paused, the recipients are queued, and the route is the
+    /// same. `way` is the route at the start of the session; `None` if the customer opened the session (ATRN).
     fn is_wanted(&self, recipients: &[u32], way: Option<&CurrentWay>) -> bool {
         let state = self.state;
         let is_queued = || match state.row(self.job.entry.seq) {
@@ -68,20 +66,20 @@ impl Offer<'_> {
     }
 }
 
-/// The result, over all transactions.
+/// The result of an attempt, over all its transactions.
 #[derive(Default)]
 pub(super) struct Attempt {
     pub(super) results: Vec<RecipientResult>,
-    /// The recipients that a host has got which sends no notifications on request.
+    /// The recipients that were delivered to a host without the DSN extension.
     pub(super) without_dsn: BTreeSet<u32>,
     pub(super) in_doubt: bool,
     pub(super) connection_failed: bool,
     pub(super) unreadable: bool,
-    /// The worker was told to stop, or the message was withdrawn. The connection is of no more use.
+    /// The delivery stopped, or the message was withdrawn, during a transaction. The session cannot be reused.
     pub(super) is_cut_off: bool,
     /// An external server has refused this node for good, and another node tries next.
     pub(super) is_for_next_node: bool,
-    /// The primary ended the session because of a rate limit, before it was asked about the message: its answer.
+    /// The reply, if the primary ended the session with a rate limit before it was asked about the message.
     pub(super) on_rate_limit: Option<String>,
     /// The primary answered about the message.
     pub(super) asked: bool,
@@ -96,7 +94,7 @@ impl Attempt {
             state,
             envelope,
             stop,
-            moves,
+            progressed,
             ..
         } = offer;
         let connection = &mut session.connection;
@@ -105,7 +103,7 @@ impl Attempt {
             .as_ref()
             .filter(|_| !connection.host().is_empty());
         let mut at_once = answers::recipients_at_once(connection.recipients_max(), offer.job);
-        // The node whose BDAT broke may have been another one.
+        // An earlier attempt ended without a reply, perhaps on another node. BDAT may have been the cause.
         if offer.job.entry.doubts > 0 {
             connection.avoid_chunking();
         }
@@ -139,7 +137,7 @@ impl Attempt {
                 is_wanted: &|| offer.is_wanted(&recipients, way),
                 is_withdrawn: false,
                 is_begun: &is_begun,
-                moves,
+                progressed,
             };
             let mail = Mail {
                 envelope: Arc::clone(&sent),
@@ -165,7 +163,7 @@ impl Attempt {
                 original_client::judge(&mut outcome);
             }
             if outcome.is_untried {
-                // As after MAILMAX: the next session takes it. The primary is not away.
+                // The session ended first, as at MAILMAX (RFC 9422). The next session takes the message.
                 if outcome.is_too_much() {
                     let first = outcome.results.into_iter().next();
                     attempt.on_rate_limit = first.map(|result| result.reply);
@@ -175,7 +173,7 @@ impl Attempt {
             if state.is_external {
                 let mut judged = outcome.clone();
                 answers::judge_external(&mut judged, state.destination.relay.is_some());
-                if judged != outcome && state.holds_back_refusal(&offer.job.entry) {
+                if judged != outcome && state.defers_refusal(&offer.job.entry) {
                     attempt.is_for_next_node = true;
                 } else {
                     outcome = judged;
@@ -212,7 +210,7 @@ impl Attempt {
         self.results.extend(outcome.results);
     }
 
-    /// An answer that is known to be about this node, and that keeps the mail.
+    /// The first deferral whose reply is about this node, such as a blocklist entry.
     pub(super) fn about_us(&self) -> Option<(Subject, &str)> {
         let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
         deferred.find_map(|result| {
@@ -265,8 +263,8 @@ impl Attempt {
         }
     }
 
-    /// For the order of the mail. A broken connection and a rate limit would meet the next message too, so they only
-    /// interrupt. An external server is tried so rarely that no mail waits for an interrupted message.
+    /// What the attempt means for the order of delivery. A broken connection or a rate limit would hit the next message
+    /// too, so this one keeps its position. Not so at an external server, which is retried too rarely.
     pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
         let is_answered = |result: &&RecipientResult| {
             let is_rate = matches!(result.about, Some(Subject::MailboxRate | Subject::Rate));
@@ -289,7 +287,7 @@ impl Attempt {
         }
     }
 
-    /// For the ledger. Versions below [`DOUBTS`] know no doubt, and those below [`FATES`] no spam.
+    /// The outcomes to record. Each verdict is used only from the feature level on that introduced it.
     pub(super) fn outcomes(
         self,
         message: MessageId,
@@ -317,13 +315,13 @@ impl Attempt {
     }
 }
 
-/// Whether every node would get this refusal. One without a subject is the node's own, for an extension or a size that
-/// the server lacks.
+/// Whether every node would get this refusal. A refusal without a subject comes from our own SMTP client, because the
+/// server lacks an extension or limits the size.
 pub(super) fn is_for_all_nodes(refusal: &RecipientResult) -> bool {
     refusal.about.is_none() || names_unknown_mailbox(&refusal.reply)
 }
 
-/// Returns some time after the worker was told to stop, unless the content was begun.
+/// Returns shortly after `stop` is cancelled. Never returns once the content has begun.
 async fn cut_off(stop: &CancellationToken, is_begun: &AtomicBool) {
     stop.cancelled().await;
     sleep(ANSWERS_TIME_MAX).await;
@@ -332,7 +330,7 @@ async fn cut_off(stop: &CancellationToken, is_begun: &AtomicBool) {
     }
 }
 
-/// What comes after an attempt. `delay` is the shortest wait of a message that was deferred.
+/// When the message is tried next. `delay` is the usual back-off after a deferral.
 pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
     let has = |about: fn(Subject) -> bool| {
         let mut answers = attempt.results.iter().filter_map(|result| result.about);
@@ -344,7 +342,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
     } else if attempt.connection_failed || attempt.on_rate_limit.is_some() {
         After::UntilBack(delay)
     } else if is_deferred && has(|about| about == Subject::MailboxRate) {
-        // From now on the mailbox has a pace, which decides when the message's turn comes.
+        // The mailbox now has a rate limit, which sets the time of the retry.
         After::Retry(Duration::ZERO)
     } else if is_deferred && has(|about| matches!(about, Subject::Us(_))) {
         After::Retry(retry::demand_delay(job.attempts.saturating_add(1)))
@@ -357,7 +355,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
     }
 }
 
-/// For the history: one event for all recipients with the same answer.
+/// Writes one event to the history for all recipients with the same reply.
 fn note(
     state: &DeliveryState,
     connection: &Connection,
@@ -399,18 +397,15 @@ fn note(
 fn log(state: &DeliveryState, connection: &Connection, envelope: &Envelope, outcome: &Outcome) {
     let counters = &state.counters;
     let count = |fate: Fate| outcome.results.iter().filter(|r| r.fate == fate).count();
-    let (delivered, deferred, refused) = (
-        count(Fate::Delivered),
-        count(Fate::Deferred),
-        count(Fate::Refused),
-    );
+    let delivered = count(Fate::Delivered);
+    let deferred = count(Fate::Deferred);
+    let refused = count(Fate::Refused);
     counters.delivered.inc_by(delivered as u64);
     if delivered > 0 {
         state.cluster().activity().delivered();
     }
     counters.deferred.inc_by(deferred as u64);
     counters.refused.inc_by(refused as u64);
-    // The worst reply says most.
     let reply = outcome
         .results
         .iter()
@@ -462,10 +457,8 @@ mod tests {
 
     #[test]
     fn a_refusal_as_spam_is_recorded_as_such_once_the_upgrade_is_finalized() {
-        let (spam, unknown) = (
-            "550 5.7.1 Message rejected as spam",
-            "550 5.1.1 No such user",
-        );
+        let spam = "550 5.7.1 Message rejected as spam";
+        let unknown = "550 5.1.1 No such user";
         for (reply, level, verdict) in [
             (spam, FATES, Verdict::RefusedAsSpam),
             (spam, FATES - 1, Verdict::Refused),

@@ -1,4 +1,4 @@
-//! One worker: it has one session with the primary at a time, and delivers one message after another.
+//! A delivery connection: a task that has one SMTP session at a time, and delivers one message after another.
 
 pub(crate) mod session;
 pub(crate) mod tls_fallback;
@@ -28,39 +28,35 @@ use crate::domain_delivery::state::{DeliveryState, jitter};
 use crate::queue::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::queue::{After, Job};
 use crate::round::Step;
-use crate::servers::Seat;
+use crate::servers::ConnectionSlot;
 use session::{Session, Terms};
 
-/// How long a session without work stays open. New mail for a primary that is up then goes out at once, and the
-/// primary's connections are not occupied for long.
+/// How long an idle session stays open for new mail.
 const IDLE_KEPT: Duration = Duration::from_secs(2);
 
-/// How long each step may take until the next host is ready for a message that was deferred. What the first host has
-/// accepted is not recorded until then.
+/// The timeout for each step of opening a session with the next host. The first host's outcomes wait meanwhile.
 const NEXT_HOST_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// A server refuses one connection too many faster than it greets the others. So the refusal is judged after this time.
+/// A server refuses an excess connection faster than it greets the others, so wait before counting the open ones.
 const GREETING_TIME: Duration = Duration::from_millis(250);
 
-/// How a worker ended.
 pub(super) enum Ended {
     Unreachable(Unreachable),
     /// The connection broke during a message, or the primary closed it.
     Lost,
-    /// There is no work, there are too many workers, or the worker was told to stop.
+    /// There is no work, there are too many connections, or the delivery stops.
     Quit,
 }
 
-/// What every worker of a domain gets.
 #[derive(Clone)]
-pub(super) struct Worker {
+pub(super) struct DeliveryConnection {
     pub(super) state: Arc<DeliveryState>,
     pub(super) reports: mpsc::UnboundedSender<Report>,
-    /// The number of workers.
-    pub(super) workers: Arc<AtomicUsize>,
+    /// The number of the domain's connections.
+    pub(super) connections: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
-    /// This worker's part of the server's connections. `None`: the server is not known, or the customer has connected.
-    pub(super) seat: Option<Arc<Seat>>,
+    /// `None`: the server is not known, or the customer has opened the connection.
+    pub(super) slot: Option<Arc<ConnectionSlot>>,
 }
 
 enum Next {
@@ -71,7 +67,7 @@ enum Next {
     Gone,
 }
 
-impl Worker {
+impl DeliveryConnection {
     /// Delivers messages until there are none, or the connection ends.
     pub(super) async fn run(self, session: Option<Session>) -> Ended {
         let state = &*self.state;
@@ -90,8 +86,11 @@ impl Worker {
         loop {
             let leaves = self.stop.is_cancelled()
                 || !session.is_usable(state)
-                || state.is_crowded(self.workers.load(Ordering::Relaxed))
-                || self.seat.as_ref().is_some_and(|seat| seat.gives_way(false));
+                || state.is_crowded(self.connections.load(Ordering::Relaxed))
+                || self
+                    .slot
+                    .as_ref()
+                    .is_some_and(|slot| slot.should_close(false));
             let next = if leaves {
                 Next::Leave
             } else {
@@ -113,24 +112,25 @@ impl Worker {
     }
 
     async fn connect(&self) -> Result<Option<Session>, Unreachable> {
-        let since = self.state.begin_dialing();
+        let since = Instant::now();
+        self.state.queue_state().begin_dialing(since);
         let opened = self.open(&Terms::default(), Duration::MAX).await;
-        self.state.end_dialing(since);
+        self.state.queue_state().end_dialing(since);
         if let Ok(Some(session)) = &opened {
             self.state.mark_up(session.connection.address());
         }
         opened
     }
 
-    /// Whether the server has refused this connection while others work. Then it has a limit, and is not away.
+    /// Whether the server has refused this connection while others work. Then it has a limit, and is not down.
     async fn is_one_too_many(&self, why: &Unreachable) -> bool {
-        let (Some(seat), Some(why)) = (&self.seat, why.turned_away()) else {
+        let (Some(slot), Some(why)) = (&self.slot, why.turned_away()) else {
             return false;
         };
-        let mut limit = seat.refused();
+        let mut limit = slot.refused();
         if limit.is_none() && why.is_answer() {
             sleep(GREETING_TIME).await;
-            limit = seat.refused();
+            limit = slot.refused();
         }
         if let Some(connections) = limit {
             tracing::info!(domain = %self.state.domain(), connections, %why, "the primary takes no more connections");
@@ -138,8 +138,8 @@ impl Worker {
         limit.is_some()
     }
 
-    /// `None`: mail goes another way now, or the worker was told to stop. Then another node may wait for the lease, and
-    /// a primary may take minutes to greet.
+    /// `None`: the route has changed, or the delivery stops. A stop does not wait for a greeting, which may take
+    /// minutes.
     async fn open(
         &self,
         terms: &Terms,
@@ -153,8 +153,8 @@ impl Worker {
 
     fn begin(&self, connection: &Connection) {
         self.state.counters.connections.inc();
-        if let Some(seat) = &self.seat {
-            seat.opened();
+        if let Some(slot) = &self.slot {
+            slot.opened();
         }
         self.state.limit(connection.host(), connection.greeting());
     }
@@ -195,15 +195,15 @@ impl Worker {
         Ended::Quit
     }
 
-    /// A look that finds nothing does not prolong the idle time, because the scheduler asks for one every few seconds.
+    /// Waits for the next message. A wake-up does not restart the idle time, because each scan of the scheduler is one.
     async fn next(&self, connection: &mut Connection, idle_since: Instant) -> Next {
         let work = self.state.work.notified();
         if let Some(job) = self.state.take() {
             return Next::Job(Box::new(job));
         }
         let wanted = async {
-            match &self.seat {
-                Some(seat) => seat.wanted().await,
+            match &self.slot {
+                Some(slot) => slot.wanted().await,
                 None => pending().await,
             }
         };
@@ -219,24 +219,25 @@ impl Worker {
         }
     }
 
-    /// Attempts one message and reports the result. Returns the session for the next one. `Err`: the worker ends.
+    /// Attempts one message and reports the result. Returns the session for the next one. `Err`: the connection ends.
     async fn deliver(&self, session: Session, job: Job) -> Result<Session, Ended> {
-        let (seq, moves) = (job.entry.seq, Notify::new());
+        let seq = job.entry.seq;
+        let progressed = Notify::new();
         select! {
-            next = self.attempt(session, job, &moves) => next,
-            never = self.watch(seq, &moves) => match never {},
+            next = self.attempt(session, job, &progressed) => next,
+            never = self.watch(seq, &progressed) => match never {},
         }
     }
 
     /// Tells the queue if the attempt makes no progress for long. A large message on a slow link makes progress.
-    async fn watch(&self, seq: Seq, moves: &Notify) -> Infallible {
+    async fn watch(&self, seq: Seq, progressed: &Notify) -> Infallible {
         let begun = Instant::now();
         let mut has_content = false;
         loop {
-            if let Some(seat) = &self.seat {
-                seat.moves();
+            if let Some(slot) = &self.slot {
+                slot.progressed();
             }
-            if timeout(HANG_TIME, moves.notified()).await.is_err() {
+            if timeout(HANG_TIME, progressed.notified()).await.is_err() {
                 break;
             }
             if !has_content {
@@ -259,7 +260,7 @@ impl Worker {
         &self,
         mut session: Session,
         mut job: Job,
-        moves: &Notify,
+        progressed: &Notify,
     ) -> Result<Session, Ended> {
         let state = &*self.state;
         let taken = Instant::now();
@@ -302,7 +303,7 @@ impl Worker {
             envelope: &envelope,
             taken,
             stop: &self.stop,
-            moves,
+            progressed,
         };
         let mut attempt = Attempt::make(&offer, &mut session, recipients).await;
         self.learn_about_tls(&session, job.entry.seq, &attempt);
@@ -312,7 +313,7 @@ impl Worker {
             session.failures.saturating_add(1)
         };
         if attempt.in_doubt && session.connection.has_others {
-            // This message goes to no other host now. Later ones need not end in the same way.
+            // The host may have this message, so no other host gets it. Later messages try another host first.
             let hosts = state.cluster().cache::<FailedHosts>();
             hosts.remember(state.domain(), session.connection.address());
         }
@@ -342,26 +343,29 @@ impl Worker {
         next
     }
 
-    /// Whether TLS or clear text fails at the best host.
+    /// Tells the TLS fallback how the attempt at the preferred host went.
     fn learn_about_tls(&self, session: &Session, seq: Seq, attempt: &Attempt) {
-        let (state, connection) = (&*self.state, &session.connection);
+        let state = &*self.state;
+        let connection = &session.connection;
         let is_encrypted = connection.is_encrypted();
         if attempt.connection_failed && is_encrypted && connection.is_lost() {
-            state.on_tls_disconnect(seq, session.opened);
+            let mut fallback = state.tls_fallback.lock();
+            fallback.on_disconnect(seq, session.opened, Instant::now());
         }
         if attempt.has_delivered() {
             state.delivered(seq, is_encrypted);
         }
         let mut answers = attempt.results.iter();
         if !is_encrypted && answers.any(|it| it.about == Some(Subject::Us(Demand::Tls))) {
-            state.clear_text_refused();
+            state.tls_fallback.lock().clear_text_refused();
         }
     }
 
-    /// Offers what was deferred to the next hosts, one after the other. If one of them accepts what the hosts before it
-    /// deferred for reasons of their own, later mail goes there first.
+    /// Offers the deferred recipients to the next hosts in turn. If one accepts, the hosts that failed before it are
+    /// remembered, and later mail tries them last.
     async fn fail_over(&self, mut terms: Terms, offer: &Offer<'_>, attempt: &mut Attempt) {
-        let (state, job) = (offer.state, offer.job);
+        let state = offer.state;
+        let job = offer.job;
         let mut blamed: Vec<_> = terms
             .tried
             .iter()
@@ -430,15 +434,15 @@ impl Worker {
             Err(_) => true,
         };
         if terms.avoid_tls && needs_tls {
-            // The message must not wait for a way that does not exist.
-            self.state.clear_text_refused();
+            // Clear text is not possible, so the message goes under TLS again.
+            self.state.tls_fallback.lock().clear_text_refused();
         }
         let new = opened.map_err(Ended::Unreachable)?.ok_or(Ended::Quit)?;
         self.begin(&new.connection);
         Ok(new)
     }
 
-    /// What the attempt says about the primary and its mailboxes.
+    /// Updates the counters, the window and the back-offs.
     fn learn(&self, job: &Job, attempt: &Attempt) {
         let state = &*self.state;
         let counters = &state.counters;
@@ -451,8 +455,10 @@ impl Worker {
         }
         if attempt.connection_failed {
             counters.lost.inc();
-            // The domain's delivery learns of it when this worker ends.
-            state.on_disconnect(job.entry.seq, &job.turns);
+            // The domain's delivery learns of the break when this connection ends.
+            state
+                .queue_state()
+                .on_disconnect(job.entry.seq, &job.turns, Instant::now());
         } else if attempt.asked {
             state.answered(&job.turns, attempt);
         }
@@ -461,10 +467,11 @@ impl Worker {
         }
     }
 
-    /// Ends the attempt. The next message of its lines may go at once. This one is settled when its outcomes are recorded.
+    /// Ends the attempt, so the next message of its lines may go. This message stays busy until it is recorded.
     fn report(&self, job: Job, progress: &Progress, outcomes: Vec<Outcome>, after: After) {
         let row = job.entry;
-        self.state.finished(row.seq, progress);
+        let now = Instant::now();
+        self.state.queue_state().finished(row.seq, progress, now);
         if outcomes.is_empty() {
             self.state.settle([(row.seq, after)]);
         } else {
@@ -482,7 +489,7 @@ impl Worker {
         if self.state.is_external {
             retry::external_delay(attempt)
         } else {
-            // The try at the end of the time for greylisting decides whether another node goes on.
+            // Retry as soon as greylisting should be over. That try decides whether another node takes over.
             let now = self.state.cluster().time();
             let left = job
                 .entry

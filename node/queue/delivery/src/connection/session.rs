@@ -1,4 +1,4 @@
-//! A worker's session with the primary.
+//! An SMTP session with the primary, and which messages it may carry.
 
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -19,8 +19,7 @@ use crate::domain_delivery::state::DeliveryState;
 /// delays every answer of a session (`smtpd_soft_error_limit`).
 const FAILURES_MAX: u32 = 4;
 
-/// A connection, and how mail went when it was opened. By the time that a slow host answers, mail may go to another
-/// host, or only under TLS.
+/// An open session, with the route (`way`) for which it was opened. The domain's route may change meanwhile.
 pub(crate) struct Session {
     pub(crate) way: Option<CurrentWay>,
     avoids_tls: bool,
@@ -30,19 +29,18 @@ pub(crate) struct Session {
     pub(crate) connection: Connection,
 }
 
-/// What a message needs of a session. The default is for probes, and for a worker without a message.
+/// What a message needs of a session. The default is for probes, and for a connection without a message.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Terms {
-    /// The client that the primary is to know.
+    /// The original client, to be passed on by XCLIENT or PROXY.
     client: Option<OriginalClient>,
     pub(crate) avoid_tls: bool,
-    /// The addresses that have deferred it in this attempt.
+    /// The addresses that have deferred the message in this attempt.
     pub(crate) tried: Vec<SocketAddr>,
 }
 
 impl Session {
-    /// `None` as soon as mail goes another way: a host that says nothing for minutes must not hold up the host that
-    /// mail goes to now.
+    /// Returns `None` as soon as the route changes, so that a silent former host does not delay the new one.
     pub(crate) async fn open(
         state: &DeliveryState,
         opening_wait_max: Duration,
@@ -84,7 +82,6 @@ impl Session {
         state.destination.is_way(&self.way) && self.connection.is_ready() && !is_used_up
     }
 
-    /// What the message needs, as mail goes now.
     pub(crate) fn terms(&self, state: &DeliveryState, message: Seq, envelope: &Envelope) -> Terms {
         let Some(way) = &self.way else {
             return Terms::default();

@@ -1,9 +1,10 @@
 //! When a message goes in clear text although the primary offers TLS.
 //!
 //! Pure. Some servers and middleboxes accept a TLS handshake and then break the connection in the middle of a message,
-//! each time. Postfix with `smtp_tls_security_level = may` sends such a message in clear text with its next try. Here
-//! a few sessions have to break first, because a restart of the primary breaks sessions too: all that are open, so they
-//! count once. All this applies only where the domain's route makes TLS optional, and the primary does not demand it.
+//! each time. Postfix with `smtp_tls_security_level = may` sends such a message in clear text with its next try. Here a
+//! few sessions have to break first, because a restart of the primary breaks sessions too. Sessions that were open
+//! together count once. The fallback applies only where the domain's route makes TLS optional, and the primary does not
+//! demand it.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -14,7 +15,7 @@ use tokio::time::Instant;
 /// Sessions under TLS that one message may break before it goes in clear text.
 const BROKEN_MAX: u32 = 3;
 
-/// If so many different messages break sessions in a row, all mail goes in clear text for a while.
+/// If this many different messages break sessions in a row, all mail goes in clear text for a while.
 const MESSAGES_MAX: usize = 3;
 const CLEAR_TEXT_TIME: Duration = Duration::from_secs(600);
 
@@ -33,7 +34,7 @@ pub(crate) struct TlsFallback {
 }
 
 impl TlsFallback {
-    /// A session under TLS that was opened then broke in the middle of the message.
+    /// Notes that a TLS session, begun at `opened`, broke in the middle of the message.
     pub(crate) fn on_disconnect(&mut self, message: Seq, opened: Instant, now: Instant) {
         if self.broken.len() < KNOWN_MAX || self.broken.contains_key(&message) {
             *self.broken.entry(message).or_default() += 1;
@@ -96,7 +97,8 @@ mod tests {
 
     #[test]
     fn only_the_message_that_keeps_breaking_tls_goes_in_clear_text() {
-        let (mut tls, mut now) = (TlsFallback::default(), Instant::now());
+        let mut tls = TlsFallback::default();
+        let mut now = Instant::now();
         for _ in 0..BROKEN_MAX {
             assert!(!tls.is_due(Seq(1), now));
             now = breaks(&mut tls, [1], now);
@@ -111,7 +113,8 @@ mod tests {
 
     #[test]
     fn a_primary_whose_tls_breaks_for_every_message_gets_all_in_clear_text_for_a_while() {
-        let (mut tls, start) = (TlsFallback::default(), Instant::now());
+        let mut tls = TlsFallback::default();
+        let start = Instant::now();
         let messages = MESSAGES_MAX as u64;
         let now = breaks(&mut tls, 1..messages, start);
         assert!(!tls.is_due(Seq(9), now));
@@ -127,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_restart_of_the_primary_breaks_all_open_sessions_and_counts_once() {
-        let (mut tls, opened) = (TlsFallback::default(), Instant::now());
+        let mut tls = TlsFallback::default();
+        let opened = Instant::now();
         let now = opened + MOMENT;
         for message in 1..=8 {
             tls.on_disconnect(Seq(message), opened, now);
@@ -137,7 +141,8 @@ mod tests {
 
     #[test]
     fn a_primary_that_demands_tls_gets_mail_under_tls_again() {
-        let (mut tls, start) = (TlsFallback::default(), Instant::now());
+        let mut tls = TlsFallback::default();
+        let start = Instant::now();
         let now = breaks(&mut tls, [1, 1, 1, 2, 3], start);
         assert!(tls.is_due(Seq(1), now) && tls.is_due(Seq(4), now));
         tls.clear_text_refused();

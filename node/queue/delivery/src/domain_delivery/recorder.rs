@@ -22,7 +22,7 @@ use crate::queue::After;
 use crate::queue::unrecorded::COMMIT_MESSAGES_MAX;
 
 /// A batch is proposed when it has this many messages. The limit of unrecorded messages has room for as many again, so
-/// the workers go on while it is committed, and they never wait for [`BATCH_WAIT`] alone.
+/// the connections go on while it is committed, and they never wait for [`BATCH_WAIT`] alone.
 const BATCH_MESSAGES: usize = COMMIT_MESSAGES_MAX / 2;
 
 /// A smaller batch is proposed after this time.
@@ -35,7 +35,7 @@ const PROPOSAL_BYTES_MAX: usize = 1 << 20;
 /// The approximate size of an outcome without its reply.
 const OUTCOME_BYTES: usize = 40;
 
-/// Batches that are proposed at the same time. So many use a link between continents fully.
+/// Proposals in flight. Four are enough for the round trip between continents.
 const BATCHES_MAX: usize = 4;
 
 /// How long one proposal may take before it is repeated. The ledger ignores outcomes that it has already.
@@ -63,7 +63,7 @@ pub(crate) struct Report {
     pub(crate) after: After,
 }
 
-/// Records until all senders are gone and all outcomes are recorded.
+/// Runs until the channel is closed and all outcomes are recorded.
 pub(crate) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::UnboundedReceiver<Report>) {
     let mut batch = Vec::with_capacity(BATCH_MESSAGES);
     let mut flush_at: Option<Instant> = None;
@@ -97,7 +97,7 @@ pub(crate) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::UnboundedR
 async fn record(state: &DeliveryState, mut batch: Vec<Report>) {
     let tried = tried(&batch);
     let undelivered: Vec<_> = batch.iter().map(undelivered).collect();
-    // A spared message may leave its row as it is.
+    // `Verdict::Spared` may leave the row unchanged, so only a read barrier shows that it is applied.
     let is_spared = batch
         .last()
         .is_some_and(|last| last.outcomes.iter().all(|it| it.verdict == Verdict::Spared));
@@ -217,7 +217,7 @@ async fn commit(state: &DeliveryState, command: Command) -> bool {
     }
 }
 
-/// Whether this node comes to have applied, in time, what was recorded of the message that `row` is.
+/// Waits until the local state shows the outcome of the attempt at `row`. Returns false after a timeout.
 async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     let until = Instant::now() + VIEW_TIME_MAX;
     let mut delay = VIEW_POLL;
@@ -241,8 +241,8 @@ async fn is_shown(state: &DeliveryState, row: &QueueEntry) -> bool {
     false
 }
 
-/// Whether the row may have no outcome of the attempt yet: all recipients of the attempt are pending, and no new attempt is
-/// counted. Other recipients may be back in the queue meanwhile, with their own attempts.
+/// Whether the row may have no outcome of the attempt yet: all recipients of the attempt are pending, and no new
+/// attempt is counted. Other recipients may be back in the queue meanwhile, with their own attempts.
 fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
     let waits = |recipient: &u32| now.pending.contains(recipient);
     let grown = now.pending.len() > taken.pending.len();

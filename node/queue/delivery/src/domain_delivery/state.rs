@@ -1,9 +1,8 @@
-//! What the workers of one domain share: its queue, the number of connections, and the lease.
+//! The state that the connections of one domain share: its queue, its limits and its lease.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::{Cluster, history};
@@ -26,11 +25,10 @@ use crate::lease::Lease;
 use crate::metrics::Counters;
 use crate::queue::dispatch::{Opening, QueueState, Rows, Unreadable};
 use crate::queue::mailboxes::{Limits, MailboxTurn};
-use crate::queue::order::Progress;
 use crate::queue::{After, Job, Page, QueuedMessage};
 use crate::round::{HandOver, Samples};
-use crate::servers::probes::{Permit, Probes};
-use crate::servers::{Place, ServerName, Servers};
+use crate::servers::probes::{ProbeSlot, Probes};
+use crate::servers::{ServerName, Servers, SlotRequester};
 
 pub(crate) struct DeliveryState {
     pub(crate) destination: Destination,
@@ -38,7 +36,6 @@ pub(crate) struct DeliveryState {
     pub(crate) is_external: bool,
     pub(crate) lease: Lease,
     pub(crate) counters: Counters,
-    /// All domains share them.
     probes: Arc<Probes>,
     servers: Arc<Servers>,
     connections_max: usize,
@@ -46,24 +43,24 @@ pub(crate) struct DeliveryState {
     pub(crate) started: CancellationToken,
     /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
     per_minute: u32,
-    /// Wakes workers without work: there may be some.
+    /// Wakes idle connections when there may be work.
     pub(crate) work: Notify,
-    /// Wakes the domain's delivery: another worker may start, or a probe is wanted.
+    /// Wakes the domain's delivery: another connection may start, or a probe is wanted.
     pub(crate) wake: Arc<Notify>,
     flushes: AtomicU64,
     /// The number of sessions that the primary accepted.
     sessions: AtomicU64,
     queue_state: Mutex<QueueState>,
-    tls_fallback: Mutex<TlsFallback>,
-    /// It may be locked while `queue_state` is, and not the other way round.
+    pub(crate) tls_fallback: Mutex<TlsFallback>,
+    /// Lock order: `queue_state` first, then `hand_over`.
     pub(crate) hand_over: Mutex<HandOver>,
     pub(crate) samples: Arc<Samples>,
     /// See [`ServerName::shared`].
     pub(crate) shared_server: Mutex<Option<String>>,
-    /// While no mail is due and no session is open: when that ends.
+    /// When the next mail is due, if none is due now and no session is open.
     idle_until: Mutex<Option<Instant>>,
-    gives_way: AtomicBool,
-    /// How often mail was said to be queued, new or again.
+    is_slot_wanted: AtomicBool,
+    /// Counts the effects that announced new or requeued mail.
     arrivals: AtomicU64,
 }
 
@@ -95,7 +92,7 @@ impl DeliveryState {
             samples: Arc::clone(&options.samples),
             shared_server: Mutex::default(),
             idle_until: Mutex::default(),
-            gives_way: AtomicBool::new(false),
+            is_slot_wanted: AtomicBool::new(false),
             arrivals: AtomicU64::new(0),
         }
     }
@@ -108,49 +105,44 @@ impl DeliveryState {
         &self.destination.domain
     }
 
-    /// The cluster's feature level. If it cannot be read, the first.
     pub(crate) fn level(&self) -> u32 {
-        query::level(&self.cluster().view()).unwrap_or(1)
+        self.cluster().level()
     }
 
     pub(crate) fn me(&self) -> NodeId {
         self.cluster().me().id
     }
 
-    /// There may be new mail.
+    /// Makes the queue look for new rows.
     pub(crate) fn on_new_mail(&self) {
-        self.queue_state().on_new_mail();
+        self.queue_state().queue.on_new_mail();
         self.announce_work();
     }
 
-    /// There is new mail.
+    /// Like [`Self::on_new_mail`], when new mail is certain.
     pub(crate) fn on_arrival(&self) {
         self.on_new_mail();
         self.arrivals.fetch_add(1, Ordering::Relaxed);
     }
 
-    /// Mail is back at its old place in the queue.
     pub(crate) fn on_requeue(&self) {
-        self.queue_state().on_requeue();
+        self.queue_state().queue.on_requeue();
         self.arrivals.fetch_add(1, Ordering::Relaxed);
         self.announce_work();
     }
 
-    /// The domain's record has changed, so the primary may be another one.
     pub(crate) fn on_domain_change(&self) {
         self.queue_state().on_domain_change();
         self.flush();
     }
 
-    /// All mail is to be tried now: the primary is said to be back. Any client can say so, as often as it likes, so
-    /// connections that work stay as they are.
+    /// Makes all mail due now. Any client can request a flush, however often, so working connections stay open.
     pub(crate) fn flush(&self) {
         self.queue_state().flush(Instant::now());
         self.flushes.fetch_add(1, Ordering::Relaxed);
         self.announce_work();
     }
 
-    /// Changes with every flush.
     pub(crate) fn flushes(&self) -> u64 {
         self.flushes.load(Ordering::Relaxed)
     }
@@ -164,26 +156,20 @@ impl DeliveryState {
         *self.idle_until.lock()
     }
 
-    /// Notes until when the delivery has nothing to do, if all its mail waits. Returns that time if it is to end now.
-    pub(crate) fn rests_until(&self, until: Option<Instant>) -> Option<Instant> {
-        let until = until.filter(|_| self.queue_state().is_idle());
+    /// Notes until when the delivery is idle. Returns that time if the delivery should end to free its slot.
+    pub(crate) fn note_idle(&self, until: Option<Instant>) -> Option<Instant> {
+        let until = until.filter(|_| self.queue_state().queue.is_idle());
         *self.idle_until.lock() = until;
-        let gives_way = self.gives_way.swap(false, Ordering::Relaxed);
-        until.filter(|_| gives_way)
+        let is_slot_wanted = self.is_slot_wanted.swap(false, Ordering::Relaxed);
+        until.filter(|_| is_slot_wanted)
     }
 
-    /// Another domain needs the place. The delivery ends if it still has nothing to do.
-    pub(crate) fn give_way(&self) {
-        self.gives_way.store(true, Ordering::Relaxed);
+    /// Another domain needs the delivery slot. The delivery ends if it still has nothing to do.
+    pub(crate) fn request_slot(&self) {
+        self.is_slot_wanted.store(true, Ordering::Relaxed);
         self.wake.notify_one();
     }
 
-    /// All mail that is left waits for its time.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.queue_state().is_idle()
-    }
-
-    /// These messages wait no longer.
     pub(crate) fn retry_now(&self, messages: &[Seq]) {
         if !messages.is_empty() {
             self.queue_state().retry_now(messages, Instant::now());
@@ -212,7 +198,7 @@ impl DeliveryState {
         health::record_recovery(self.cluster(), self.domain());
     }
 
-    /// For the history: the primary went away, or is back.
+    /// Writes to the history that the primary is down, or back.
     pub(crate) fn note(&self, kind: &str, primary: String, text: String) {
         self.cluster().note(TraceEvent {
             domain: self.domain().to_string(),
@@ -222,7 +208,6 @@ impl DeliveryState {
         });
     }
 
-    /// Changes with every session.
     pub(crate) fn sessions(&self) -> u64 {
         self.sessions.load(Ordering::Relaxed)
     }
@@ -231,11 +216,11 @@ impl DeliveryState {
         Server::of_domain(self.cluster(), self.domain())
     }
 
-    /// The domain's place among those that want connections to its server.
-    pub(crate) fn place_at(&self, server: ServerName) -> Place {
+    pub(crate) fn slot_requester(&self, server: ServerName) -> SlotRequester {
         *self.shared_server.lock() = server.shared();
-        let (domain, wake) = (self.domain().clone(), Arc::clone(&self.wake));
-        Place::new(
+        let domain = self.domain().clone();
+        let wake = Arc::clone(&self.wake);
+        SlotRequester::new(
             Arc::clone(&self.servers),
             server,
             self.connections_max,
@@ -245,16 +230,11 @@ impl DeliveryState {
     }
 
     /// `None`: this node probes too many primaries, or this one for too many domains.
-    pub(crate) fn probe_permit(&self) -> Option<Permit> {
-        self.probes.permit(self.server())
+    pub(crate) fn probe_slot(&self) -> Option<ProbeSlot> {
+        self.probes.probe_slot(self.server())
     }
 
-    /// The primary answered a probe.
-    pub(crate) fn on_primary_back(&self) {
-        self.queue_state().on_primary_back(Instant::now());
-    }
-
-    /// A state that cannot be read gives no way to the primary either, and that is reported.
+    /// Whether delivery is paused. A read error counts as no: the next attempt meets it too, and sends nothing.
     pub(crate) fn is_stopped(&self) -> bool {
         matches!(
             self.cluster().may_leave(self.domain()),
@@ -262,7 +242,6 @@ impl DeliveryState {
         )
     }
 
-    /// The next message, for a worker that has a session.
     pub(crate) fn take(&self) -> Option<Job> {
         if !self.lease.is_live() || self.is_stopped() {
             return None;
@@ -270,31 +249,20 @@ impl DeliveryState {
         self.queue_state().take(self, Instant::now())
     }
 
-    /// Whether one more worker than `workers` has something to do. Wakes workers without work if there is some for
-    /// them.
-    pub(crate) fn opening(&self, workers: usize) -> Opening {
-        let opening = self.queue_state().opening(self, workers, Instant::now());
+    /// When to open one more connection. Wakes the idle connections if there is work for them.
+    pub(crate) fn opening(&self, connections: usize) -> Opening {
+        let opening = self
+            .queue_state()
+            .opening(self, connections, Instant::now());
         if matches!(opening, Opening::ForIdle(_)) {
             self.work.notify_waiters();
         }
         opening
     }
 
-    /// There are more workers than the primary should get connections.
-    pub(crate) fn is_crowded(&self, workers: usize) -> bool {
-        self.queue_state().is_crowded(workers, Instant::now())
-    }
-
-    /// A worker begins to open a session. Returns the time for [`Self::end_dialing`].
-    pub(crate) fn begin_dialing(&self) -> Instant {
-        let now = Instant::now();
-        self.queue_state().begin_dialing(now);
-        now
-    }
-
-    /// The worker that began then has its session, or failed.
-    pub(crate) fn end_dialing(&self, since: Instant) {
-        self.queue_state().end_dialing(since);
+    /// There are more connections than the primary should get connections.
+    pub(crate) fn is_crowded(&self, connections: usize) -> bool {
+        self.queue_state().is_crowded(connections, Instant::now())
     }
 
     /// Sets the limits of a primary with that name and greeting, and those of the domain.
@@ -309,7 +277,7 @@ impl DeliveryState {
         self.queue_state().limit(limits);
     }
 
-    /// The domain's own limit.
+    /// The connection limit in the domain's policy.
     fn own_connections(&self) -> Option<usize> {
         match query::policy(&self.cluster().view(), self.domain()) {
             Ok(policy) => policy.connections?.try_into().ok(),
@@ -320,28 +288,16 @@ impl DeliveryState {
         }
     }
 
-    /// The attempt at a message makes no progress. The mail behind it may go.
     pub(crate) fn on_hang(&self, seq: Seq) {
-        self.queue_state().on_hang(seq);
+        self.queue_state().queue.on_hang(seq);
         self.announce_work();
     }
 
-    /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
-    pub(crate) fn finished(&self, seq: Seq, progress: &Progress) {
-        self.queue_state().finished(seq, progress, Instant::now());
-    }
-
-    /// The primary answered about a message.
     pub(crate) fn answered(&self, turns: &[MailboxTurn], attempt: &Attempt) {
         let now = Instant::now();
         if self.queue_state().answered(turns, attempt, jitter(), now) {
             self.wake.notify_one();
         }
-    }
-
-    /// The connection broke in the middle of the message, which is for these mailboxes.
-    pub(crate) fn on_disconnect(&self, seq: Seq, turns: &[MailboxTurn]) {
-        self.queue_state().on_disconnect(seq, turns, Instant::now());
     }
 
     /// Whether the primary may be up although a connection broke.
@@ -356,31 +312,15 @@ impl DeliveryState {
         self.queue_state().on_rate_limit(jitter(), Instant::now());
     }
 
-    /// A connection could not be made, or broke, while other workers go on.
-    pub(crate) fn failed(&self, backoff: Option<Duration>) {
-        self.queue_state().failed(backoff, Instant::now());
-    }
-
-    /// A session under TLS that was opened then broke in the middle of the message.
-    pub(crate) fn on_tls_disconnect(&self, message: Seq, opened: Instant) {
-        self.tls_fallback()
-            .on_disconnect(message, opened, Instant::now());
-    }
-
-    /// The primary accepts no mail in clear text.
-    pub(crate) fn clear_text_refused(&self) {
-        self.tls_fallback().clear_text_refused();
-    }
-
     pub(crate) fn delivered(&self, message: Seq, is_encrypted: bool) {
-        self.tls_fallback().delivered(message, is_encrypted);
+        self.tls_fallback.lock().delivered(message, is_encrypted);
         let blocked = self.cluster().activity().blocked();
         blocked.clear(self.me(), self.server_for_operators());
     }
 
     /// Whether TLS has failed so often that the message goes in clear text, if the route allows it.
     pub(crate) fn avoids_tls(&self, message: Seq) -> bool {
-        self.tls_fallback().is_due(message, Instant::now())
+        self.tls_fallback.lock().is_due(message, Instant::now())
     }
 
     /// The outcomes of these messages are committed.
@@ -405,11 +345,11 @@ impl DeliveryState {
     }
 
     pub(crate) fn is_all_sent(&self) -> bool {
-        self.queue_state().is_all_sent()
+        self.queue_state().queue.is_all_sent()
     }
 
     pub(crate) fn is_drained(&self) -> bool {
-        self.queue_state().is_drained()
+        self.queue_state().queue.is_drained()
     }
 
     /// Whether the ledger has queued mail for the domain.
@@ -417,7 +357,6 @@ impl DeliveryState {
         Ok(query::pending(&self.cluster().view(), self.domain())? > 0)
     }
 
-    /// The row as the view has it now.
     pub(crate) fn row(&self, seq: Seq) -> Result<Option<QueueEntry>, KvError> {
         query::queued_at(&self.cluster().view(), self.domain(), seq)
     }
@@ -455,13 +394,9 @@ impl DeliveryState {
         })
     }
 
-    /// A worker that panicked leaves nothing half-done here, because every change is one call.
-    fn queue_state(&self) -> MutexGuard<'_, QueueState> {
+    /// A connection that panics leaves the queue consistent, because every change is one call.
+    pub(crate) fn queue_state(&self) -> MutexGuard<'_, QueueState> {
         self.queue_state.lock()
-    }
-
-    fn tls_fallback(&self) -> MutexGuard<'_, TlsFallback> {
-        self.tls_fallback.lock()
     }
 }
 
@@ -494,7 +429,6 @@ impl Rows for DeliveryState {
     }
 }
 
-/// Spreads retries. Without randomness messages are retried together, which does no harm.
 pub(crate) fn jitter() -> u32 {
     u32::from_be_bytes(holdfast_system::random())
 }

@@ -1,12 +1,11 @@
-//! The lease of a domain on the node that holds it.
+//! A delivery lease, as its holder sees it. `policy.rs` decides when to request one, and `requests.rs` proposes that.
 //!
-//! The ledger decides which outcomes are recorded. This decides whether mail may be sent: a holder that could not renew
-//! its lease in time must stop at once, because another node may be delivering the same mail already.
+//! The ledger decides which outcomes are recorded. [`Lease`] decides whether mail may be sent: a holder that could not
+//! renew its lease in time must stop at once, because another node may be delivering the same mail already.
 //!
-//! A renewal counts when the holder's own state shows it. So a lease is *live* only on a node that knows all commands but
-//! those of the last seconds. Without a renewal it *lapses*: no message begins, and no content goes on, but the sessions
-//! stay and their answers are recorded. That is what an election costs. A lapsed lease is *lost* when another node has it,
-//! or when no renewal comes for much longer.
+//! A renewal counts only when the holder has applied it, so a *live* lease implies a recent state. Without a renewal,
+//! as during an election, the lease *lapses*: sending pauses, but sessions stay open and their replies are recorded. A
+//! lapsed lease is *lost* when another node has it, or after [`LAPSE_MAX`].
 
 pub(crate) mod policy;
 pub(crate) mod requests;
@@ -19,13 +18,14 @@ use holdfast_system::select;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
-/// How long a lapsed lease waits for a renewal: longer than any election takes (`node/queue/cluster/src/raft/timing.rs`).
+/// How long a lapsed lease waits for a renewal: longer than any election takes
+/// (`node/queue/cluster/src/raft/timing.rs`).
 const LAPSE_MAX: Duration = Duration::from_secs(15);
 
 #[derive(Clone, Debug)]
 pub(super) struct Lease {
     pub(super) epoch: u64,
-    /// When it lapses. `None` after it is lost. A late renewal does not restore it, because the deliveries were stopped.
+    /// When the lease lapses. `None`: it is lost, and a late renewal does not restore it.
     until: Arc<watch::Sender<Option<Instant>>>,
 }
 
@@ -48,10 +48,10 @@ impl Lease {
     }
 
     pub(super) fn extend(&self, until: Instant) {
-        self.until.send_if_modified(|held| {
-            let longer = ends_at(*held).is_some() && *held < Some(until);
+        self.until.send_if_modified(|current| {
+            let longer = ends_at(*current).is_some() && *current < Some(until);
             if longer {
-                *held = Some(until);
+                *current = Some(until);
             }
             longer
         });

@@ -1,12 +1,10 @@
 //! Which node delivers for a domain, and when to request the lease.
 //!
-//! Pure. Every node ranks the members for a domain in the same way, without messages. The first one requests the lease at
-//! once, and each next one a little later. So the log is not filled with requests that fail, and a dead member costs only
-//! a moment.
+//! Pure. All nodes compute the same ranking of the members for a domain. Rank 0 requests the lease at once, and each
+//! further rank a little later. So few requests fail, and a dead member costs only a moment.
 //!
-//! The lease of another node is free when it was not renewed for its time, by this node's steady clock. Logged time can
-//! jump ahead, and the ledger would then grant a lease that its holder still uses. And no node can renew during an
-//! election, so each gets a moment for that afterwards.
+//! Another node's lease is free when this node has seen no renewal for `LEASE_TTL`, by its monotonic clock. The
+//! ledger's time is not enough: it can jump ahead while the holder still delivers.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -17,10 +15,9 @@ use holdfast_mail::routing::retry;
 use holdfast_mail::{Domain, NodeId, Timestamp, mutant};
 use tokio::time::Instant;
 
-/// How much earlier than for the others a lease lapses for its holder: for clocks that differ, and for bytes under way.
+/// A lease lapses this much earlier for its holder than for others, to allow for clock drift and bytes in flight.
 pub(crate) const LEASE_MARGIN: Duration = Duration::from_secs(1);
 
-/// How often leases are renewed.
 pub(crate) const RENEW_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How much later each next rank requests the lease. A proposal takes less, even between continents.
@@ -29,37 +26,36 @@ pub(crate) const RANK_DELAY: Duration = Duration::from_millis(1500);
 /// The time until the next request after a refused or lost one.
 pub(crate) const ASK_AGAIN: Duration = Duration::from_secs(1);
 
-/// How long after an election, or any other break of the log, no node takes another one's lease. A holder always has a
-/// renewal under way then.
+/// No node can renew during an election. So for this time after commits resume, no node takes another's lease.
 const RENEWAL_TIME: Duration = Duration::from_secs(2);
 
 /// How long a node comes last for a domain whose server has blocked it.
 const LAST_RANK_TIME: Duration = Duration::from_secs(3600);
 
-/// How long until a node tries a primary again that is away, if it has no permit to probe it.
+/// The retry delay for a primary that is down, if no probe slot is free.
 const POSTPONE_TIME: Duration = Duration::from_secs(120);
 
-/// How long until a node asks again for a place at a server where too many domains wait.
+/// The retry delay for a domain at a server where too many domains wait for a connection slot.
 const CROWDED_TIME: Duration = Duration::from_secs(10);
 
-/// The domains with mail that this node does not deliver for.
+/// When to request the lease, for each domain with mail that this node does not deliver for.
 #[derive(Debug, Default)]
 pub(crate) struct Plan {
     domains: BTreeMap<Domain, Watched>,
     /// How often in a row this node did not reach the server of an external domain.
-    rests: BTreeMap<Domain, u32>,
-    /// When this node has given each of these domains to another one.
+    failures: BTreeMap<Domain, u32>,
+    /// When this node handed each domain over to another node.
     handed_over: HashMap<Domain, Instant>,
 }
 
 /// A lease in this node's view, and since when it has not changed.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Sighting {
+pub(crate) struct ObservedLease {
     lease: Option<Lease>,
     since: Instant,
 }
 
-impl Sighting {
+impl ObservedLease {
     pub(crate) fn new(lease: Option<Lease>, now: Instant) -> Self {
         Self { lease, since: now }
     }
@@ -73,7 +69,7 @@ impl Sighting {
         has_changed
     }
 
-    /// From when this node may request the lease. `None`: not while the log is not steady.
+    /// From when this node may request the lease. `None`: not while no entries commit.
     pub(crate) fn free_from(&self, me: NodeId, steady_since: Option<Instant>) -> Option<Instant> {
         match self.lease {
             Some(_) if mutant("election-ends-leases") => Some(self.since + LEASE_TTL),
@@ -84,32 +80,32 @@ impl Sighting {
         }
     }
 
-    /// The members that take turns at requesting the lease. If it is free, its last holder is silent.
-    pub(crate) fn rivals(lease: Option<Lease>, me: NodeId, members: &mut Vec<NodeId>) {
+    /// Leaves the last holder out of the ranking: a node that let its lease expire is probably down.
+    pub(crate) fn skip_last_holder(lease: Option<Lease>, me: NodeId, members: &mut Vec<NodeId>) {
         members.retain(|node| *node == me || lease.is_none_or(|it| it.node != *node));
     }
 }
 
 #[derive(Debug)]
 struct Watched {
-    seen: Sighting,
-    /// The epoch of this node's last lease. A later one in its name is from another node.
+    seen: ObservedLease,
+    /// The epoch of this node's last lease. A newer lease in this node's name was handed over by another node.
     own_epoch: u64,
-    /// Only its turn keeps this node from requesting the lease.
+    /// No other node has an unexpired lease.
     is_free: bool,
     ask_from: Instant,
     /// When to decide again.
     look_at: Instant,
-    /// An attempt was asked for, and no node has taken the lease since.
+    /// A flush was requested, and no node has taken the lease since.
     is_requested: bool,
-    /// It waits only because none of its mail was due.
+    /// The domain waits only because none of its mail was due.
     is_idle: bool,
 }
 
 impl Watched {
     fn new(now: Instant, ask_from: Instant) -> Self {
         Self {
-            seen: Sighting::new(None, now),
+            seen: ObservedLease::new(None, now),
             own_epoch: 0,
             is_free: false,
             ask_from,
@@ -127,13 +123,10 @@ pub(crate) enum Decision {
     Wait(Instant),
 }
 
-/// What a decision depends on.
 pub(crate) struct PolicyInputs<'a> {
     /// This node's rank for the domain. Rank 0 requests the lease first.
     pub(crate) rank: usize,
-    /// The number of ranks.
     pub(crate) ranks: usize,
-    /// The lease in this node's view.
     pub(crate) lease: Option<Lease>,
     pub(crate) me: NodeId,
     /// The cluster's time.
@@ -148,7 +141,7 @@ impl Plan {
         let PolicyInputs { lease, me, .. } = inputs;
         let watched = self.domains.entry(inputs.domain.clone());
         let watched = watched.or_insert_with(|| Watched::new(now, now));
-        // Another node has handed it over, or this node had it before a restart.
+        // Another node has handed the lease over, or this node had it before a restart.
         let is_given = lease.is_some_and(|it| it.node == me && it.epoch > watched.own_epoch);
         if watched.seen.see(lease, now) {
             watched.is_requested &= lease.is_none();
@@ -197,7 +190,7 @@ impl Plan {
         self.handed_over.insert(domain, now);
     }
 
-    /// A round has ended so long ago, and this node goes on. That overrules a hand-over before it.
+    /// A round chose this node for the domain, `ago` before now. That cancels an earlier hand-over.
     pub(crate) fn preferred(&mut self, domain: &Domain, ago: Duration, now: Instant) {
         if self
             .handed_over
@@ -208,7 +201,7 @@ impl Plan {
         }
     }
 
-    /// Nothing is due before `until`, and another domain needs the place.
+    /// Nothing is due before `until`, and another domain needs the delivery slot.
     pub(crate) fn idle(&mut self, domain: Domain, now: Instant, until: Instant) {
         let watched = Watched {
             is_idle: true,
@@ -217,11 +210,12 @@ impl Plan {
         self.domains.insert(domain, watched);
     }
 
-    /// Mail of this domain may be due earlier than was known. `None`: that of any domain.
+    /// Ends the wait of an idle domain, because mail may be due now. `None`: of all idle domains.
     pub(crate) fn wake(&mut self, domain: Option<&Domain>, now: Instant) {
         let wake = |watched: &mut Watched| {
             if std::mem::take(&mut watched.is_idle) {
-                (watched.ask_from, watched.look_at) = (now, now);
+                watched.ask_from = now;
+                watched.look_at = now;
             }
         };
         match domain {
@@ -231,39 +225,38 @@ impl Plan {
     }
 
     /// Whether this node's last attempt at the server of an external domain has failed.
-    pub(crate) fn has_rested(&self, domain: &Domain) -> bool {
-        self.rests.contains_key(domain)
+    pub(crate) fn has_backed_off(&self, domain: &Domain) -> bool {
+        self.failures.contains_key(domain)
     }
 
     /// The server of an external domain was not reached. This node tries it again much later, and later each time. The
-    /// other nodes also try it, because the fault may be in this node's network. Returns the time until the next attempt.
-    pub(crate) fn rest(&mut self, domain: Domain, now: Instant) -> Duration {
-        let times = self.rests.entry(domain.clone()).or_default();
+    /// other nodes also try it, because the fault may be in this node's network. Returns the time until the next
+    /// attempt.
+    pub(crate) fn back_off(&mut self, domain: Domain, now: Instant) -> Duration {
+        let times = self.failures.entry(domain.clone()).or_default();
         *times = times.saturating_add(1);
         let delay = retry::external_delay(*times);
-        self.leave_until(domain, now, now + delay);
+        self.postpone_until(domain, now, now + delay);
         delay
     }
 
-    /// Too many domains wait for a connection to the domain's server.
-    pub(crate) fn make_room(&mut self, domain: Domain, now: Instant) {
-        self.leave_until(domain, now, now + CROWDED_TIME);
+    pub(crate) fn postpone_crowded(&mut self, domain: Domain, now: Instant) {
+        self.postpone_until(domain, now, now + CROWDED_TIME);
     }
 
-    /// The primary is away, and there is no permit to probe it. Returns the time until the next attempt.
+    /// Postpones a domain whose primary is down, and that has no probe slot. Returns the delay.
     pub(crate) fn postpone(&mut self, domain: Domain, now: Instant) -> Duration {
-        self.leave_until(domain, now, now + POSTPONE_TIME);
+        self.postpone_until(domain, now, now + POSTPONE_TIME);
         POSTPONE_TIME
     }
 
-    /// Whether this node does not request the lease now, whatever the ledger says.
-    pub(crate) fn leaves(&self, domain: &Domain, now: Instant) -> bool {
+    pub(crate) fn is_postponed(&self, domain: &Domain, now: Instant) -> bool {
         self.domains
             .get(domain)
             .is_some_and(|watched| now < watched.ask_from)
     }
 
-    /// The primary is said to be back, so there is no reason to wait.
+    /// A flush ends the domain's wait.
     pub(crate) fn ask_now(&mut self, domain: &Domain, now: Instant) {
         if let Some(watched) = self.domains.get_mut(domain) {
             watched.ask_from = now;
@@ -279,10 +272,10 @@ impl Plan {
 
     /// The server of an external domain was reached, or there is no more mail for it.
     pub(crate) fn reached(&mut self, domain: &Domain) {
-        self.rests.remove(domain);
+        self.failures.remove(domain);
     }
 
-    fn leave_until(&mut self, domain: Domain, now: Instant, until: Instant) {
+    fn postpone_until(&mut self, domain: Domain, now: Instant, until: Instant) {
         self.domains.insert(domain, Watched::new(now, until));
     }
 
@@ -307,19 +300,18 @@ impl Plan {
     }
 }
 
-/// Until when the holder may deliver. The time counts from before the request, because the entry may have been logged at
-/// any time since.
+/// Until when the holder may deliver. The time counts from before the request, because the entry may have been logged
+/// at any time since.
 pub(crate) fn deliver_until(asked: Instant) -> Instant {
     asked + (LEASE_TTL - LEASE_MARGIN)
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use holdfast_fixtures::ledger::domain;
 
-    fn domain(name: &str) -> Domain {
-        Domain::parse(name).unwrap()
-    }
+    use super::Decision::{Acquire, Wait};
+    use super::*;
 
     fn lease(node: u64, epoch: u64, until: u64) -> Option<Lease> {
         Some(Lease {
@@ -329,7 +321,27 @@ mod tests {
         })
     }
 
-    /// Decides at `clock` milliseconds, for node 1.
+    /// Decides at `clock` milliseconds, for node 1, if the log has been steady since `steady` milliseconds.
+    fn decide_after(
+        plan: &mut Plan,
+        start: Instant,
+        clock: u64,
+        rank: usize,
+        lease: Option<Lease>,
+        steady: Option<u64>,
+    ) -> Decision {
+        let inputs = PolicyInputs {
+            rank,
+            ranks: 3,
+            lease,
+            me: NodeId(1),
+            clock: Timestamp(clock),
+            steady_since: steady.map(|ms| start + Duration::from_millis(ms)),
+            domain: &domain("x.y"),
+        };
+        plan.decide(inputs, start + Duration::from_millis(clock))
+    }
+
     fn decide(
         plan: &mut Plan,
         start: Instant,
@@ -340,53 +352,29 @@ mod tests {
         decide_after(plan, start, clock, rank, lease, Some(0))
     }
 
-    /// The same, if the log has been steady since `steady` milliseconds.
-    fn decide_after(
-        plan: &mut Plan,
-        start: Instant,
-        clock: u64,
-        rank: usize,
-        lease: Option<Lease>,
-        steady: Option<u64>,
-    ) -> Decision {
-        let domain = domain("x.y");
-        let inputs = PolicyInputs {
-            rank,
-            ranks: 3,
-            lease,
-            me: NodeId(1),
-            clock: Timestamp(clock),
-            steady_since: steady.map(|ms| start + Duration::from_millis(ms)),
-            domain: &domain,
-        };
-        plan.decide(inputs, start + Duration::from_millis(clock))
-    }
-
     #[test]
     fn the_first_rank_requests_the_lease_at_once_and_the_others_in_turn() {
         let start = Instant::now();
-        for (place, after_ms) in [(0, 0), (1, 1500), (2, 3000)] {
+        for (rank, after_ms) in [(0, 0), (1, 1500), (2, 3000)] {
             let mut plan = Plan::default();
             for clock in (0..after_ms).step_by(100) {
                 let at = start + Duration::from_millis(after_ms);
-                let decision = decide(&mut plan, start, clock, place, None);
-                assert_eq!(decision, Decision::Wait(at), "{clock}");
+                let decision = decide(&mut plan, start, clock, rank, None);
+                assert_eq!(decision, Wait(at), "{clock}");
             }
-            assert_eq!(
-                decide(&mut plan, start, after_ms, place, None),
-                Decision::Acquire
-            );
+            assert_eq!(decide(&mut plan, start, after_ms, rank, None), Acquire);
         }
     }
 
     #[test]
     fn a_lease_that_is_renewed_is_left_alone() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
+        let mut plan = Plan::default();
+        let start = Instant::now();
         for clock in (0..60_000).step_by(500) {
             let renewed = lease(5, 7, clock / 2000 * 2000 + 6000);
             assert!(matches!(
                 decide(&mut plan, start, clock, 0, renewed),
-                Decision::Wait(_)
+                Wait(_)
             ));
         }
     }
@@ -394,64 +382,66 @@ mod tests {
     #[test]
     fn a_lease_is_taken_over_when_it_was_not_renewed_for_its_time_whatever_the_clocks_say() {
         for until in [0, 4000, 1_000_000] {
-            let (mut plan, start) = (Plan::default(), Instant::now());
-            let held = lease(5, 7, until);
-            let free = Decision::Wait(start + LEASE_TTL);
-            assert_eq!(decide(&mut plan, start, 0, 0, held), free);
-            assert_eq!(decide(&mut plan, start, 5900, 0, held), free);
-            assert_eq!(decide(&mut plan, start, 6000, 0, held), Decision::Acquire);
+            let mut plan = Plan::default();
+            let start = Instant::now();
+            let theirs = lease(5, 7, until);
+            let free = Wait(start + LEASE_TTL);
+            assert_eq!(decide(&mut plan, start, 0, 0, theirs), free);
+            assert_eq!(decide(&mut plan, start, 5900, 0, theirs), free);
+            assert_eq!(decide(&mut plan, start, 6000, 0, theirs), Acquire);
         }
     }
 
     #[test]
     fn however_often_delivery_is_requested_the_nodes_after_a_dead_one_get_their_turn() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let held = lease(5, 7, 4000);
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        let theirs = lease(5, 7, 4000);
         for clock in (0..9000).step_by(500) {
             let now = start + Duration::from_millis(clock);
             plan.ask_now(&domain("x.y"), now);
-            let decision = decide(&mut plan, start, clock, 2, held);
-            assert!(matches!(decision, Decision::Wait(_)), "{clock}");
+            let decision = decide(&mut plan, start, clock, 2, theirs);
+            assert!(matches!(decision, Wait(_)), "{clock}");
         }
-        assert_eq!(decide(&mut plan, start, 9000, 2, held), Decision::Acquire);
+        assert_eq!(decide(&mut plan, start, 9000, 2, theirs), Acquire);
     }
 
     #[test]
     fn after_a_restart_a_node_requests_its_own_lease_at_once() {
         let mut plan = Plan::default();
         let ours = lease(1, 7, 1_000_000);
-        assert_eq!(
-            decide(&mut plan, Instant::now(), 0, 0, ours),
-            Decision::Acquire
-        );
+        assert_eq!(decide(&mut plan, Instant::now(), 0, 0, ours), Acquire);
     }
 
     #[test]
     fn an_external_server_that_is_down_is_tried_less_and_less_often_until_it_answers() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let (name, minute) = (domain("x.y"), 60_000);
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        let name = domain("x.y");
+        let minute = 60_000;
         let mut clock = 0;
         for wait in [5, 10, 20] {
             plan.forget(&name);
-            plan.rest(name.clone(), start + Duration::from_millis(clock));
+            plan.back_off(name.clone(), start + Duration::from_millis(clock));
             let until = clock + wait * minute;
             assert!(matches!(
                 decide(&mut plan, start, until - 1, 0, None),
-                Decision::Wait(_)
+                Wait(_)
             ));
-            assert_eq!(decide(&mut plan, start, until, 0, None), Decision::Acquire);
+            assert_eq!(decide(&mut plan, start, until, 0, None), Acquire);
             clock = until;
         }
         plan.reached(&name);
-        plan.rest(name.clone(), start + Duration::from_millis(clock));
+        plan.back_off(name.clone(), start + Duration::from_millis(clock));
         let until = clock + 5 * minute;
-        assert_eq!(decide(&mut plan, start, until, 0, None), Decision::Acquire);
+        assert_eq!(decide(&mut plan, start, until, 0, None), Acquire);
     }
 
     #[test]
     fn after_an_election_a_holder_has_time_to_renew() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let held = lease(5, 7, 6000);
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        let theirs = lease(5, 7, 6000);
         for (clock, steady, acquires) in [
             (0, Some(0), false),
             (7000, None, false),
@@ -459,46 +449,47 @@ mod tests {
             (10_900, Some(9000), false),
             (11_000, Some(9000), true),
         ] {
-            let decision = decide_after(&mut plan, start, clock, 0, held, steady);
-            assert_eq!(decision == Decision::Acquire, acquires, "{clock}");
+            let decision = decide_after(&mut plan, start, clock, 0, theirs, steady);
+            assert_eq!(decision == Acquire, acquires, "{clock}");
         }
     }
 
     #[test]
     fn a_node_that_has_handed_a_domain_over_comes_last_unless_it_is_given_the_lease() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
+        let mut plan = Plan::default();
+        let start = Instant::now();
         plan.handed_over(domain("x.y"), start);
         plan.ended(domain("x.y"), 7, start);
-        let last = Decision::Wait(start + 3 * RANK_DELAY);
+        let last = Wait(start + 3 * RANK_DELAY);
         assert_eq!(decide(&mut plan, start, 0, 0, lease(1, 7, 6000)), last);
         assert_eq!(decide(&mut plan, start, 0, 0, None), last);
         let given = lease(1, 9, 7000);
-        assert_eq!(decide(&mut plan, start, 1000, 2, given), Decision::Acquire);
+        assert_eq!(decide(&mut plan, start, 1000, 2, given), Acquire);
     }
 
     #[test]
-    fn a_domain_that_has_given_its_place_away_returns_for_new_mail() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        let (name, due) = (domain("x.y"), start + Duration::from_secs(600));
+    fn a_domain_that_has_freed_its_slot_returns_for_new_mail() {
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        let name = domain("x.y");
+        let due = start + Duration::from_secs(600);
         plan.idle(name.clone(), start, due);
-        assert_eq!(decide(&mut plan, start, 10, 0, None), Decision::Wait(due));
+        assert_eq!(decide(&mut plan, start, 10, 0, None), Wait(due));
         plan.wake(Some(&name), start);
-        assert_eq!(decide(&mut plan, start, 20, 0, None), Decision::Acquire);
+        assert_eq!(decide(&mut plan, start, 20, 0, None), Acquire);
         // A server that is down is not tried for each new message.
-        plan.rest(name.clone(), start);
+        plan.back_off(name.clone(), start);
         plan.wake(None, start);
-        assert!(plan.leaves(&name, start));
+        assert!(plan.is_postponed(&name, start));
     }
 
     #[test]
     fn a_refused_request_is_not_repeated_at_once() {
-        let (mut plan, start) = (Plan::default(), Instant::now());
-        assert_eq!(decide(&mut plan, start, 0, 0, None), Decision::Acquire);
+        let mut plan = Plan::default();
+        let start = Instant::now();
+        assert_eq!(decide(&mut plan, start, 0, 0, None), Acquire);
         plan.refused(&domain("x.y"), start);
-        assert!(matches!(
-            decide(&mut plan, start, 10, 0, None),
-            Decision::Wait(_)
-        ));
-        assert_eq!(decide(&mut plan, start, 1000, 0, None), Decision::Acquire);
+        assert!(matches!(decide(&mut plan, start, 10, 0, None), Wait(_)));
+        assert_eq!(decide(&mut plan, start, 1000, 0, None), Acquire);
     }
 }

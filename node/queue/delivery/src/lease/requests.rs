@@ -68,8 +68,7 @@ pub(crate) async fn acquire(cluster: &Cluster, domain: &Domain) -> Option<Lease>
     None
 }
 
-/// Waits until this node has applied the grant or renewal that it has asked for at `asked`. Returns until when it may
-/// deliver then.
+/// Waits until this node has applied the grant or renewal requested at `asked`. Returns when the lease lapses.
 pub(crate) async fn applied(cluster: &Cluster, asked: Instant) -> Option<Instant> {
     let until = policy::deliver_until(asked);
     let limit = until.saturating_duration_since(Instant::now());
@@ -79,7 +78,7 @@ pub(crate) async fn applied(cluster: &Cluster, asked: Instant) -> Option<Instant
 
 /// Extends the leases that are still this node's, and ends the others.
 pub(crate) async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
-    // The renewal would be of no use here, and would keep the other nodes from delivering.
+    // A node that is behind cannot deliver, and its renewal would keep the other nodes from delivering.
     if cluster.behind_for().is_some() && !mutant("lease-needs-no-current-state") {
         return;
     }
@@ -113,10 +112,10 @@ pub(crate) async fn renew(cluster: &Cluster, leases: Vec<(Domain, Lease)>) {
     }
 }
 
-/// Releases the lease, so that the next node does not have to wait for its end. If it is to go to one node, it is granted
-/// to that node, which keeps the others away until that node has taken it up. One attempt is enough.
+/// Releases the lease, and acquires it for the node `to`, if there is one. If this fails, the lease expires.
 pub(crate) async fn release(state: &DeliveryState, to: Option<NodeId>) {
-    let (cluster, domain) = (state.cluster(), state.domain());
+    let cluster = state.cluster();
+    let domain = state.domain();
     let release = Command::ReleaseLease {
         domain: domain.clone(),
         node: state.me(),
@@ -136,7 +135,7 @@ pub(crate) async fn release(state: &DeliveryState, to: Option<NodeId>) {
     }
 }
 
-/// A request to try all mail has come while the lease was handed over. Repeats it when the next node has begun.
+/// Proposes a flush again that came during a hand-over, once the next node has had time to start.
 pub(crate) async fn repeat_flush(state: Arc<DeliveryState>) {
     sleep(PROPOSAL_TIMEOUT).await;
     let flush = Command::Flush {

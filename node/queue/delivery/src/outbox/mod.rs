@@ -1,39 +1,39 @@
-//! The outbox: the one engine for all that the cluster sends of its own. That is notifications to senders (RFC 3464)
-//! of mail that was not delivered, that is late, or that was relayed; and notices of events (`notices.rs`).
+//! The outbox sends all that the cluster writes itself. A *notification* or *report* is a DSN (RFC 3464) to the sender
+//! of failed, late or relayed mail. A *notice* tells a customer or operator of an event (`notices.rs`).
 //!
 //! ```text
-//!   every second, ReportDue ─► turn ──► Review         messages that are due for a review
+//!   every second, ReportDue ─► pass ──► Review         messages that are due for a review
 //!                               │──► recheck ► Recheck senders whose DNS failed
 //!                               │──► write ──► Report  pending notifications: written and accepted
 //!                               └──► send ──► SettleReports, SettleNotices
 //! ```
 //!
-//! The way of a notification:
+//! The life of a notification:
 //!
-//! 1. **Settled.** The outcome of a delivery is proposed as `Settle`. `node/queue/ledger/src/mail/probation/mod.rs` has the rule
-//!    that decides whether a `5xx` counts. Mail that needs an extension which the primary lacks is refused too,
-//!    unless it has another form (8-bit content in 7 bits). A message whose refusal does not count is kept as
+//! 1. **Settled.** The outcome of a delivery is proposed as `Settle`. `node/queue/ledger/src/mail/probation/mod.rs` has
+//!    the rule that decides whether a `5xx` counts. Mail that needs an extension which the primary lacks is refused
+//!    too, unless it has another form (8-bit content in 7 bits). A message whose refusal does not count is kept as
 //!    *refused*: it is tried again automatically, or when an operator says so (`Dispose`). Mail on hold and deleted
 //!    mail is in no queue: it is neither tried nor returned. Deleted mail is dropped after a day.
-//! 2. **Reviewed.** A message is due for a review when its hold is over, when it is late, or when it is to be tried
-//!    again. A node that finds one proposes `Review`. `apply` looks at the message again by the policy of that
-//!    moment, so no node's clock decides.
-//! 3. **Pending.** A recipient whose delivery has failed becomes part of a row for each message and kind of
-//!    notification, with a version (`node/queue/ledger/src/mail/notification/pending_dsn.rs`). So does a recipient whose server accepts
-//!    mail and sends no notifications. `node/queue/mail/src/dsn/mod.rs` decides whether a notification may be sent at
-//!    all. The message is kept until the notification is written. Its quota is free at once.
-//!    `node/queue/ledger/src/mail/fate.rs` says who gets no notification. A sender whose DNS failed is checked again first
-//!    (`recheck.rs`). An address that is not proven gets many notifications as one (`pending.rs`).
-//! 4. **Written.** One node at a time writes and sends. It holds a lease of the whole cluster, which exists only
-//!    while there is work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in
-//!    one entry, if the row still has the version that the notification was written from. So exactly one
-//!    notification is accepted, whichever node fails.
+//! 2. **Reviewed.** A message is due for a review when its lifetime is over, when it is late, or when it is to be tried
+//!    again. A node that finds one proposes `Review`. `apply` looks at the message again by the policy of that moment,
+//!    so no node's clock decides.
+//! 3. **Pending.** A failed recipient joins the versioned row for its message and kind of notification
+//!    (`node/queue/ledger/src/mail/notification/pending_dsn.rs`). So does a recipient whose server accepts the mail and
+//!    lacks DSN. `node/queue/mail/src/dsn/mod.rs` decides whether a notification may be sent at all. The message is
+//!    kept until the notification is written. Its quota is free at once. `node/queue/ledger/src/mail/fate.rs` says who
+//!    gets no notification. A sender whose DNS failed is checked again first (`recheck.rs`). The notifications to an
+//!    unproven address are merged (`pending.rs`).
+//! 4. **Written.** One node at a time writes and sends. It has a cluster-wide lease, which exists only while there is
+//!    work (`LeaseBounceSender`). `Report` accepts the notification as a message and removes the row in one entry, if
+//!    the row still has the version that the notification was written from. So exactly one notification is accepted,
+//!    whichever node fails.
 //! 5. **Sent.** A notification to a customer's domain is queued with the mail of that domain. Others go by MX, never
 //!    to our own nodes, and have their own retry times. The outcome of one is recorded before the next is sent. After
 //!    five days a notification is dropped, logged and counted. Before that, and after a refusal, the other nodes try
 //!    (`turns.rs`, `other_nodes.rs`).
 
-mod notices;
+pub(crate) mod notices;
 pub(crate) mod other_nodes;
 mod pending;
 mod recheck;
@@ -61,69 +61,65 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use super::{Options, outcomes};
-use crate::lease::policy::{RANK_DELAY, RENEW_INTERVAL, Sighting};
+use crate::lease::policy::{ObservedLease, RANK_DELAY, RENEW_INTERVAL};
 use crate::lease::{Lease, requests};
 use crate::metrics::Counters;
 
 /// How often to look for work, in case an effect was lost.
-const TURN_INTERVAL: Duration = Duration::from_secs(1);
+const PASS_INTERVAL: Duration = Duration::from_secs(1);
 
-/// How long one proposal may take. If it fails, the next turn finds the same work.
+/// How long one proposal may take. If it fails, the next pass finds the same work.
 const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to wait until the local state has a committed entry, and how often to look.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(5);
 const VIEW_POLL: Duration = Duration::from_millis(10);
 
-/// How long to try to record an outcome, even without the lease: no other node may have it yet, and what has a recorded
-/// outcome does not arrive twice.
+/// How long to try to record an outcome, even after the lease is lost. Success prevents a duplicate.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
 const RECORD_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How this node sends.
-struct Ways {
+struct Settings {
     resolver: Arc<Resolver>,
     counters: Counters,
     via: Option<Arc<Relay>>,
-    portal: Option<String>,
+    notifier: Option<Arc<dyn notices::Notifier>>,
 }
 
-/// What writing and sending need.
+/// What the tasks of the outbox share.
 pub(super) struct Context {
     cluster: Cluster,
-    ways: Arc<Ways>,
+    settings: Arc<Settings>,
     turns: parking_lot::Mutex<turns::Turns>,
 }
 
 pub(super) struct Outbox {
     context: Arc<Context>,
     reviewer: review::Reviewer,
-    /// Found by the last search, and not proposed yet. They are kept, because the next search is seconds away and a
-    /// node that waits for the lease would see no work until then.
+    /// Reviews that are not proposed yet. Searches are seconds apart, so these are kept while the lease is awaited.
     reviews: Vec<Command>,
     finder: pending::Finder,
     rechecker: recheck::Rechecker,
     lease: Option<Lease>,
     renewed_at: Instant,
-    seen: Sighting,
+    seen: ObservedLease,
     /// Since when there has been work while no node has the lease.
     waiting_since: Option<Instant>,
     sending: JoinSet<Lane>,
-    /// What the tasks of `sending` send to.
+    /// The destinations of the tasks in `sending`.
     busy_domains: BTreeSet<Domain>,
     busy_targets: BTreeSet<notices::Lane>,
-    /// The searches go on after these.
+    /// The cursors of the searches.
     last_report: Option<Seq>,
     last_notice: Option<QueuedNotice>,
 }
 
-/// What one task sends to.
+/// The destination of one task.
 enum Lane {
     Domain(Domain),
     Target(notices::Lane),
 }
 
-/// What is to be done now.
 struct Work {
     pending: pending::Found,
     reports: send::Due,
@@ -132,16 +128,16 @@ struct Work {
 
 impl Outbox {
     pub(super) fn new(options: &Options, cluster: Cluster, resolver: Arc<Resolver>) -> Self {
-        let ways = Arc::new(Ways {
+        let settings = Arc::new(Settings {
             resolver,
             counters: options.counters.clone(),
             via: options.relay_via.clone(),
-            portal: options.portal.clone(),
+            notifier: options.notifier.clone(),
         });
-        other_nodes::answer_others(&cluster, &ways);
+        other_nodes::answer_others(&cluster, &settings);
         Self {
-            context: Arc::new(Context::new(cluster, ways)),
-            seen: Sighting::new(None, Instant::now()),
+            context: Arc::new(Context::new(cluster, settings)),
+            seen: ObservedLease::new(None, Instant::now()),
             reviewer: review::Reviewer::default(),
             reviews: Vec::new(),
             finder: pending::Finder::default(),
@@ -160,9 +156,9 @@ impl Outbox {
     pub(super) async fn run(mut self, stop: CancellationToken) {
         let mut effects = self.context.cluster.effects();
         let mut effects_open = true;
-        let mut ticks = interval(TURN_INTERVAL);
+        let mut ticks = interval(PASS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut rounds = Ticker::of("outbox");
+        let mut ticker = Ticker::of("outbox");
         loop {
             let is_busy = self.is_busy();
             select! {
@@ -183,11 +179,11 @@ impl Outbox {
                     }
                 }
                 _ = ticks.tick() => {}
-                () = rounds.asked(is_busy) => self.reviewer.search_now(),
+                () = ticker.asked(is_busy) => self.reviewer.search_now(),
             }
-            // One turn finds the work of all effects until now.
+            // One pass finds the work of all effects until now.
             effects = effects.resubscribe();
-            if let Err(error) = self.turn().await {
+            if let Err(error) = self.pass().await {
                 tracing::error!(%error, "the pending notifications cannot be read");
             }
         }
@@ -198,16 +194,16 @@ impl Outbox {
         !self.sending.is_empty() || self.rechecker.is_busy() || self.waiting_since.is_some()
     }
 
-    async fn turn(&mut self) -> Result<(), KvError> {
+    async fn pass(&mut self) -> Result<(), KvError> {
         let cluster = self.context.cluster.clone();
         if !cluster.is_current() || !cluster.has_quorum() {
             return Ok(());
         }
         (self.seen).see(query::bounce_sender(&cluster.view())?, Instant::now());
         if cluster.is_drained() {
-            // Sessions end and are recorded. Then the lease expires.
+            // A drained node keeps the lease only until its open sessions are recorded.
             if !self.sending.is_empty() {
-                self.holds_lease().await?;
+                self.ensure_lease().await?;
             }
             return Ok(());
         }
@@ -216,15 +212,16 @@ impl Outbox {
         let has_nothing_to_send = work.reports.by_domain.is_empty() && work.notices.due.is_empty();
         let idle = self.reviews.is_empty() && !self.finder.has_work() && has_nothing_to_send;
         if idle && self.sending.is_empty() {
-            (self.last_report, self.last_notice) = (work.reports.next, work.notices.next);
+            self.last_report = work.reports.next;
+            self.last_notice = work.notices.next;
             self.waiting_since = None;
             return Ok(());
         }
         let epoch = self.lease.as_ref().map(|lease| lease.epoch);
-        if !self.holds_lease().await? {
+        if !self.ensure_lease().await? {
             return Ok(());
         }
-        // The node that had the lease before may have sent some of them since they were read.
+        // Under a new lease, search again: the last holder may have sent some of this work meanwhile.
         let Work {
             pending,
             reports,
@@ -238,24 +235,25 @@ impl Outbox {
         self.send(reports, notices);
         self.rechecker.start(&self.context, pending.unchecked);
         for command in std::mem::take(&mut self.reviews) {
-            // All proposals of a turn may take longer than the lease lasts.
-            if !self.holds_lease().await? {
+            // All proposals of a pass may take longer than the lease lasts.
+            if !self.ensure_lease().await? {
                 return Ok(());
             }
             self.context.review(command).await?;
         }
-        for notice in pending.ready {
-            if !self.holds_lease().await? {
+        for notification in pending.ready {
+            if !self.ensure_lease().await? {
                 return Ok(());
             }
-            self.write(&notice).await?;
+            self.write(&notification).await?;
         }
         Ok(())
     }
 
     async fn find_reviews(&mut self) -> Result<(), KvError> {
         let cluster = &self.context.cluster;
-        let (mut reviewer, now) = (std::mem::take(&mut self.reviewer), cluster.time());
+        let mut reviewer = std::mem::take(&mut self.reviewer);
+        let now = cluster.time();
         let search = cluster.read_long(move |view| Ok((reviewer.due(view, now)?, reviewer)));
         let (found, reviewer) = search.await?;
         self.reviewer = reviewer;
@@ -267,9 +265,12 @@ impl Outbox {
 
     async fn find_work(&mut self) -> Result<Work, KvError> {
         let cluster = &self.context.cluster;
-        let (mut finder, now) = (std::mem::take(&mut self.finder), cluster.time());
-        let (domains, targets) = (self.busy_domains.clone(), self.busy_targets.clone());
-        let (report, notice) = (self.last_report, self.last_notice.clone());
+        let mut finder = std::mem::take(&mut self.finder);
+        let now = cluster.time();
+        let domains = self.busy_domains.clone();
+        let targets = self.busy_targets.clone();
+        let report = self.last_report;
+        let notice = self.last_notice.clone();
         let search = cluster.read_long(move |view| {
             let work = Work {
                 pending: finder.search(view, now)?,
@@ -283,19 +284,20 @@ impl Outbox {
         Ok(work)
     }
 
-    /// Whether this node may request the lease. The members ask one after another, each a little later than the one
-    /// before it, as for a domain.
+    /// Whether this node may request the lease now. The members ask by rank, as for a domain.
     fn has_its_turn(&mut self) -> Result<bool, KvError> {
-        let (cluster, now) = (&self.context.cluster, Instant::now());
-        let (me, mut members) = (cluster.me().id, cluster.on_duty());
-        let held = query::bounce_sender(&cluster.view())?;
-        self.seen.see(held, now);
-        if held.is_some_and(|held| held.node != me && held.until > cluster.time()) {
+        let cluster = &self.context.cluster;
+        let now = Instant::now();
+        let me = cluster.me().id;
+        let mut members = cluster.on_duty();
+        let lease = query::bounce_sender(&cluster.view())?;
+        self.seen.see(lease, now);
+        if lease.is_some_and(|lease| lease.node != me && lease.until > cluster.time()) {
             self.waiting_since = None;
             return Ok(false);
         }
         let waiting_since = *self.waiting_since.get_or_insert(now);
-        Sighting::rivals(held, me, &mut members);
+        ObservedLease::skip_last_holder(lease, me, &mut members);
         let free_from = self.seen.free_from(me, cluster.steady_since());
         Ok(rank(me, &members)
             .zip(free_from)
@@ -305,8 +307,8 @@ impl Outbox {
             }))
     }
 
-    /// Acquires the lease, or renews it.
-    async fn holds_lease(&mut self) -> Result<bool, KvError> {
+    /// Acquires or renews the lease. Returns whether it is live.
+    async fn ensure_lease(&mut self) -> Result<bool, KvError> {
         let cluster = self.context.cluster.clone();
         // Without work under way, a lapsed lease is requested anew, in the order of the ranks.
         let is_used = !self.sending.is_empty();
@@ -329,13 +331,14 @@ impl Outbox {
         };
         match self.context.propose(command).await {
             Ok(Reply::Lease { epoch: granted, .. }) => {
-                (self.waiting_since, self.renewed_at) = (None, asked);
+                self.waiting_since = None;
+                self.renewed_at = asked;
                 let until = requests::applied(&cluster, asked).await;
                 match (&self.lease, until) {
                     (_, None) => {}
                     (Some(lease), Some(until)) if granted == epoch => lease.extend(until),
                     (_, Some(until)) => {
-                        // Then the local state has all outcomes of earlier leases too.
+                        // A state that shows this lease also has all outcomes of earlier leases.
                         let is_shown = self.context.await_view(|view| {
                             let lease = query::bounce_sender(view)?;
                             Ok(lease.is_some_and(|lease| lease.epoch >= granted))
@@ -372,12 +375,16 @@ impl Outbox {
         self.waiting_since = None;
     }
 
-    async fn write(&mut self, notice: &pending::Notice) -> Result<(), KvError> {
+    async fn write(&mut self, notification: &pending::Notification) -> Result<(), KvError> {
         let Some(lease) = self.lease.clone().filter(Lease::is_live) else {
             return Ok(());
         };
         let context = Arc::clone(&self.context);
-        let dsns = write::dsns(&context.cluster.view(), notice, context.cluster.time())?;
+        let dsns = write::dsns(
+            &context.cluster.view(),
+            notification,
+            context.cluster.time(),
+        )?;
         let Some((first, others)) = dsns.split_first() else {
             return Ok(());
         };
@@ -399,7 +406,7 @@ impl Outbox {
                 for event in prepared.events {
                     context.cluster.note(event);
                 }
-                context.ways.counters.reports_written.inc();
+                context.settings.counters.reports_written.inc();
                 tracing::info!(
                     msg = %pending.about,
                     kind = ?pending.kind,
@@ -409,7 +416,7 @@ impl Outbox {
                 );
             }
             Ok(reply) => {
-                // Nothing has changed, so there is nothing to wait for. The next turn looks again.
+                // Nothing has changed, so there is nothing to wait for. The next pass looks again.
                 tracing::debug!(msg = %pending.about, ?reply, "a notification was not accepted");
                 return Ok(());
             }
@@ -434,10 +441,10 @@ impl Outbox {
     ) -> Result<Option<T>, KvError> {
         tokio::pin!(work);
         loop {
-            if let Ok(done) = timeout(TURN_INTERVAL, &mut work).await {
+            if let Ok(done) = timeout(PASS_INTERVAL, &mut work).await {
                 return Ok(Some(done));
             }
-            if !self.holds_lease().await? {
+            if !self.ensure_lease().await? {
                 return Ok(None);
             }
         }
@@ -448,10 +455,12 @@ impl Outbox {
         let Some(lease) = self.lease.clone() else {
             return;
         };
-        (self.last_report, self.last_notice) = (reports.next, notices.next);
+        self.last_report = reports.next;
+        self.last_notice = notices.next;
         for (domain, reports) in reports.by_domain {
             self.busy_domains.insert(domain.clone());
-            let (context, lease) = (Arc::clone(&self.context), lease.clone());
+            let context = Arc::clone(&self.context);
+            let lease = lease.clone();
             self.sending.spawn(async move {
                 send::send(&context, &lease, &domain, reports).await;
                 Lane::Domain(domain)
@@ -463,18 +472,18 @@ impl Outbox {
             .map(|first| (first.owner, first.target))
         {
             self.busy_targets.insert(lane.clone());
-            let (context, lease) = (Arc::clone(&self.context), lease.clone());
+            let context = Arc::clone(&self.context);
+            let lease = lease.clone();
             self.sending.spawn(async move {
                 if let Err(error) = notices::send(&context, &lease, &lane).await {
                     tracing::error!(%error, "the queued notices cannot be read");
-                    sleep(TURN_INTERVAL).await;
+                    sleep(PASS_INTERVAL).await;
                 }
                 Lane::Target(lane)
             });
         }
     }
 
-    /// A task has ended.
     fn sent(&mut self, sent: Result<Lane, tokio::task::JoinError>) {
         match sent {
             Ok(Lane::Domain(domain)) => drop(self.busy_domains.remove(&domain)),
@@ -489,10 +498,10 @@ impl Outbox {
 }
 
 impl Context {
-    fn new(cluster: Cluster, ways: Arc<Ways>) -> Self {
+    fn new(cluster: Cluster, settings: Arc<Settings>) -> Self {
         Self {
             cluster,
-            ways,
+            settings,
             turns: parking_lot::Mutex::default(),
         }
     }
@@ -517,8 +526,8 @@ impl Context {
         Ok(())
     }
 
-    /// Records outcomes, and waits until the local state shows them. Otherwise the lease is given up, because the next
-    /// turn would send the same again.
+    /// Records outcomes, and waits until the local state shows them. A failure ends the lease, because the next pass
+    /// would send the same items again.
     async fn record(
         &self,
         lease: &Lease,
@@ -550,8 +559,7 @@ impl Context {
         proposed.map_err(|why| why.to_string())
     }
 
-    /// Waits until the local state has a committed entry, so that no work is done twice. `false`: this node is too far
-    /// behind, and must not keep the lease.
+    /// Waits until `shown` is true of the local state. `false`: this node is too far behind to keep the lease.
     async fn await_view(
         &self,
         shown: impl Fn(&holdfast_storage::View) -> Result<bool, KvError>,
@@ -568,7 +576,7 @@ impl Context {
     }
 }
 
-/// This node's rank among the members that may hold the lease.
+/// This node's rank among the members that may request the lease.
 fn rank(me: NodeId, members: &[NodeId]) -> Option<usize> {
     /// Cannot be registered (RFC 2606). All nodes must use the same name.
     const KEY: &str = "post.invalid";

@@ -1,30 +1,28 @@
-//! Sends notices. Each target gets its own in order, from a task of its own, so one that hangs delays no other.
+//! Sends notices to their targets: mailboxes and webhooks. Each target has its own task, which keeps the order.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_cluster_proto::send_request::{Notices, What};
+use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::{
     Event, EventKind, NOTICE_KEPT, Target, TargetKind, shown_address,
 };
 use holdfast_ledger::query::{self, QueuedNotice};
 use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome};
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient, Timestamp};
-use holdfast_net::dns::ascii;
-use holdfast_operations::notices::message::Letter;
-use holdfast_operations::notices::{event_type, webhook};
-use holdfast_operations::provider::brand::Branding;
 use tokio::time::{Instant, timeout};
 
-use super::other_nodes::{Item, Sent};
+use super::other_nodes::{Item, Sent, Server};
 use super::send::{self, Outgoing};
 use super::turns::Attempted;
 use super::{Context, route};
 use crate::lease::Lease;
 
-/// Targets that get notices at a time. Those that have failed before leave half of the places to the others.
+/// Targets that get notices at a time. Targets that have failed before may use only half of these slots.
 const TARGETS_MAX: usize = 256;
 
 /// Targets that one search looks at.
@@ -39,8 +37,35 @@ const RECORD_AFTER: Duration = Duration::from_secs(1);
 /// If more notices wait for a person, they go as one summary. A server that is down can have thousands of domains.
 const SEPARATE_MAX: usize = 5;
 
-/// For one mail, with the connection.
+/// The time limit for one mail, including the connection.
 const MAIL_TIME_MAX: Duration = Duration::from_secs(120);
+
+/// Events that go to one target in one mail or request.
+#[derive(Clone, Copy)]
+pub struct Notice<'a> {
+    /// The domain that has the target. `None`: the operators have it.
+    pub owner: Option<&'a Domain>,
+    pub target: &'a Target,
+    /// Never empty.
+    pub events: &'a [Event],
+}
+
+/// Gives notices their words and formats, which the queue does not know. The node passes an implementation in.
+/// It must not own a [`Cluster`]: the replica keeps it for requests of other nodes, and would never be dropped.
+pub trait Notifier: Send + Sync {
+    /// The name of the event's kind, for the log.
+    fn event_type(&self, event: &Event) -> &'static str;
+
+    /// The notice as a whole message.
+    fn write_mail(&self, cluster: &Cluster, notice: Notice<'_>) -> Result<Vec<u8>, KvError>;
+
+    /// Sends the notice to its webhook, and returns the outcome with the reply.
+    fn post<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        notice: Notice<'a>,
+    ) -> BoxFuture<'a, Result<(Outcome, String), KvError>>;
+}
 
 /// The owner of a target, and its id.
 pub(super) type Lane = (Option<Domain>, u32);
@@ -59,11 +84,11 @@ pub(super) fn search(
     now: Timestamp,
 ) -> Result<Found, KvError> {
     let mut found = Found::default();
-    // A store may have to step over every deleted row.
+    // A scan of an empty table may have to step over many deleted rows.
     if query::queued_notices(view)? == 0 {
         return Ok(found);
     }
-    // The operator hears of a mass outage, however many customers wait for a place.
+    // The operators' targets come first, so that they hear of a mass outage however many customers wait.
     for target in query::targets(view, None)? {
         let first = query::notices(view, None, target.id, 1)?.pop();
         found
@@ -79,10 +104,10 @@ pub(super) fn search(
         }
         after = query::next_notice(view, after.as_ref())?;
         let Some(first) = &after else { break };
-        let has_place = first.attempts == 0 || running < TARGETS_MAX / 2;
+        let has_room = first.attempts == 0 || running < TARGETS_MAX / 2;
         let is_taken =
             busy.contains(&(first.owner.clone(), first.target)) || is_found(&found.due, first);
-        if first.next_at <= now && has_place && !is_taken {
+        if first.next_at <= now && has_room && !is_taken {
             found.due.push(first.clone());
         }
     }
@@ -96,7 +121,8 @@ pub(super) async fn send(
     lease: &Lease,
     (owner, id): &Lane,
 ) -> Result<(), KvError> {
-    let (owner, cluster) = (owner.as_ref(), &context.cluster);
+    let owner = owner.as_ref();
+    let cluster = &context.cluster;
     let target = query::targets(&cluster.view(), owner)?
         .into_iter()
         .find(|it| it.id == *id);
@@ -104,27 +130,19 @@ pub(super) async fn send(
     let Some(first) = queued.first().map(|it| (it.number, it.attempts)) else {
         return Ok(());
     };
+    let drop_all = |why| {
+        let dropped = |notice| outcome(notice, ReportFate::Dropped, why);
+        queued.iter().map(dropped).collect()
+    };
     let outcomes = match target {
         Some(target) if target.gone_at_ms == 0 => attempts(context, lease, &target, &queued).await,
-        Some(_) => queued
-            .iter()
-            .map(|it| {
-                outcome(
-                    it,
-                    ReportFate::Dropped,
-                    "not sent: the target has answered 410 Gone",
-                )
-            })
-            .collect(),
-        None => queued
-            .iter()
-            .map(|it| outcome(it, ReportFate::Dropped, "the target was removed"))
-            .collect(),
+        Some(_) => drop_all("not sent: the target has answered 410 Gone"),
+        None => drop_all("the target was removed"),
     };
     if outcomes.is_empty() {
         return Ok(());
     }
-    context.ways.counters.count_notices(&outcomes);
+    context.settings.counters.count_notices(&outcomes);
     let command = Command::SettleNotices {
         node: cluster.me().id,
         epoch: lease.epoch,
@@ -154,8 +172,11 @@ async fn attempts(
     target: &Target,
     queued: &[QueuedNotice],
 ) -> Vec<ReportOutcome> {
-    let (owner, cluster) = (queued[0].owner.as_ref(), &context.cluster);
-    let (mut rest, mut outcomes, began) = (queued, Vec::new(), Instant::now());
+    let owner = queued[0].owner.as_ref();
+    let cluster = &context.cluster;
+    let mut rest = queued;
+    let mut outcomes = Vec::new();
+    let began = Instant::now();
     while !rest.is_empty() && lease.is_live() && began.elapsed() < RECORD_AFTER {
         let (part, later) = rest.split_at(together(target, rest));
         let events: Vec<Event> = part.iter().map(|it| it.event.clone()).collect();
@@ -166,7 +187,7 @@ async fn attempts(
             destination: destination(target),
             server: match mailbox(&target.address).filter(|_| target.kind() == TargetKind::Mail) {
                 Some((domain, _)) => context.server_of(&domain),
-                None => target.address.clone(),
+                None => Server::Named(target.address.clone()),
             },
             what: What::Notices(Notices {
                 owner: owner.map(Domain::to_string),
@@ -177,12 +198,19 @@ async fn attempts(
             attempts: part[0].attempts,
             is_last: old > 0,
         };
-        let here = attempt(context, lease, owner, target, &events);
+        let notice = Notice {
+            owner,
+            target,
+            events: &events,
+        };
+        let here = attempt(context, lease, notice);
         let Attempted { sent, may_end } = context.by_any_node(lease, item, here).await;
         let old = if may_end { old } else { 0 };
         let Some(fate) = sent.fate() else { break };
         let reply = for_owner(context, target, fate, sent.reply);
-        let (to, event) = (shown_address(target), event_type(&events[0]));
+        let to = shown_address(target);
+        let notifier = context.settings.notifier.as_ref();
+        let event = notifier.map(|it| it.event_type(&events[0]));
         tracing::info!(to, event, events = events.len(), outcome = ?fate, reply, "a notice was tried");
         let outcome = |notice, fate| outcome(notice, fate, &reply);
         if fate == ReportFate::Deferred {
@@ -195,7 +223,7 @@ async fn attempts(
             break;
         }
         outcomes.extend(part.iter().map(|it| outcome(it, fate)));
-        // The target may be gone now.
+        // A webhook may have answered 410 Gone, which applies to the later notices too.
         if fate == ReportFate::Dropped {
             break;
         }
@@ -212,7 +240,8 @@ pub(super) async fn for_holder(
 ) -> Result<Option<Sent>, KvError> {
     let owner = which.owner.as_deref().map(Domain::from_stored).transpose();
     let owner = owner.map_err(|error| KvError(error.to_string()))?;
-    let (owner, cluster) = (owner.as_ref(), &context.cluster);
+    let owner = owner.as_ref();
+    let cluster = &context.cluster;
     let targets = query::targets(&cluster.view(), owner)?;
     let queued = query::notices(&cluster.view(), owner, which.target, PER_TASK_MAX)?;
     let part = queued
@@ -221,7 +250,12 @@ pub(super) async fn for_holder(
     let events: Vec<Event> = part.take(which.count as usize).map(|it| it.event).collect();
     Ok(match targets.iter().find(|it| it.id == which.target) {
         Some(target) if !events.is_empty() => {
-            Some(attempt(context, lease, owner, target, &events).await)
+            let notice = Notice {
+                owner,
+                target,
+                events: &events,
+            };
+            Some(attempt(context, lease, notice).await)
         }
         _ => None,
     })
@@ -261,7 +295,7 @@ fn for_owner(context: &Context, target: &Target, fate: ReportFate, reply: String
     format!("its server {verb} accepted it")
 }
 
-/// How many of the first notices go as one message. Programs get each by itself.
+/// How many of the first notices go as one message. A JSON webhook gets each notice separately.
 fn together(target: &Target, queued: &[QueuedNotice]) -> usize {
     let is_news =
         |it: &&QueuedNotice| !matches!(it.event.kind(), EventKind::Test | EventKind::Confirm);
@@ -271,48 +305,25 @@ fn together(target: &Target, queued: &[QueuedNotice]) -> usize {
     }
 }
 
-async fn attempt(
-    context: &Context,
-    lease: &Lease,
-    owner: Option<&Domain>,
-    target: &Target,
-    events: &[Event],
-) -> Sent {
-    let (cluster, portal) = (&context.cluster, context.ways.portal.as_deref());
-    let head = match Branding::read(&cluster.view()) {
-        Ok(head) => head,
+async fn attempt(context: &Context, lease: &Lease, notice: Notice<'_>) -> Sent {
+    let Some(notifier) = &context.settings.notifier else {
+        return Sent::new(Outcome::Deferred, "this node sends no notices");
+    };
+    if notice.target.kind() != TargetKind::Mail {
+        return match notifier.post(&context.cluster, notice).await {
+            Ok((outcome, reply)) => Sent { outcome, reply },
+            Err(error) => Sent::new(Outcome::Deferred, error),
+        };
+    }
+    let sending = match notifier.write_mail(&context.cluster, notice) {
+        Ok(content) => mail(context, lease, &notice.target.address, content),
         Err(error) => return Sent::new(Outcome::Deferred, error),
     };
-    if target.kind() != TargetKind::Mail {
-        let (outcome, reply) = webhook::send(
-            cluster,
-            &context.ways.resolver,
-            (owner, target),
-            events,
-            (portal, &head.brand),
-        )
-        .await;
-        return Sent { outcome, reply };
-    }
-    let first = cluster.members().into_iter().min_by_key(|it| it.id);
-    let letter = Letter {
-        events,
-        owner,
-        target,
-        node: &ascii(&cluster.me().smtp_name),
-        cluster: &ascii(&first.as_ref().unwrap_or(cluster.me()).smtp_name),
-        portal,
-        head: &head,
-    };
-    let sent = timeout(
-        MAIL_TIME_MAX,
-        mail(context, lease, &target.address, letter.write()),
-    )
-    .await;
+    let sent = timeout(MAIL_TIME_MAX, sending).await;
     sent.unwrap_or_else(|_| Sent::new(Outcome::InDoubt, "its server does not answer in time"))
 }
 
-/// From the null sender, so that nothing comes back.
+/// Sends with the null sender, so that no bounce comes back.
 async fn mail(context: &Context, lease: &Lease, to: &str, content: Vec<u8>) -> Sent {
     let Some((domain, to)) = mailbox(to) else {
         return Sent::new(Outcome::Dropped, "the address is not valid");
@@ -345,14 +356,16 @@ mod tests {
                 kind: TargetKind::Json.into(),
                 ..Target::default()
             };
-            let (domain, event) = (Some(domain(name)), MessageId::new(state.now, 0));
+            let domain = Some(domain(name));
+            let event = MessageId::new(state.now, 0);
             state.enter(Command::AddTarget {
                 domain: domain.clone(),
                 target,
                 event,
             });
             for number in 0..notices {
-                let (domain, event) = (domain.clone(), MessageId::new(state.now, number));
+                let domain = domain.clone();
+                let event = MessageId::new(state.now, number);
                 state.enter(Command::TestTarget {
                     domain,
                     target: 0,
@@ -360,10 +373,8 @@ mod tests {
                 });
             }
         }
-        let (view, busy) = (
-            Counting::new(&state.kv),
-            BTreeSet::from([(Some(domain("a.example")), 0)]),
-        );
+        let view = Counting::new(&state.kv);
+        let busy = BTreeSet::from([(Some(domain("a.example")), 0)]);
         let found = search(&view, None, &busy, state.now).unwrap();
         let owners: Vec<_> = found.due.iter().map(|it| it.owner.clone()).collect();
         assert_eq!(owners, [Some(domain("b.example"))]);

@@ -1,8 +1,8 @@
-//! What a server does not take from this node, another node tries.
+//! Lets other nodes try a bounce or a notice that a server does not accept from this node.
 //!
-//! The lease of the outbox is for all destinations, and each of them may block another node. So the lease stays, and its
-//! holder asks the others, one after the other. The node that is asked reads the item from its own state, and only while
-//! that state shows the lease. The holder records the outcome. `turns.rs` says who tries.
+//! The outbox has one lease for all destinations, and each destination may block a different node. So the holder keeps
+//! the lease, asks the others in turn (`turns.rs`), and records the outcome. A node that is asked reads the item from
+//! its own state, and only if that state shows the holder's lease.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use holdfast_system::select;
 use tokio::time::{Instant, timeout};
 
 use super::turns::Attempted;
-use super::{Context, Ways, notices, route, send};
+use super::{Context, Settings, notices, route, send};
 use crate::lease::Lease;
 use crate::round::RELAY;
 
@@ -39,7 +39,7 @@ impl Sent {
         Self { outcome, reply }
     }
 
-    /// `None`: it was not tried.
+    /// `None`: the item was not tried.
     pub(super) fn fate(&self) -> Option<ReportFate> {
         match self.outcome {
             Outcome::NotTried => None,
@@ -55,21 +55,28 @@ impl Sent {
     }
 }
 
-/// Something that is due.
+/// Items with equal values go to the same server.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Server {
+    Relay,
+    /// A domain, or the URL of a webhook.
+    Named(String),
+}
+
+/// A notification to a sender, or a group of notices, that is due.
 pub(super) struct Item {
     /// The domain or host, as operators read it.
     pub(super) destination: String,
-    /// Items with the same name here go to the same server.
-    pub(super) server: String,
+    pub(super) server: Server,
     pub(super) what: What,
     /// Earlier attempts.
     pub(super) attempts: u32,
-    /// It is dropped if this attempt fails.
+    /// The item is dropped if this attempt fails.
     pub(super) is_last: bool,
 }
 
 impl Context {
-    /// Makes one attempt, with as many nodes as it takes. `here` is this node's own.
+    /// Makes one attempt, with as many nodes as it takes. `here` is this node's own try.
     pub(super) async fn by_any_node(
         &self,
         lease: &Lease,
@@ -82,7 +89,9 @@ impl Context {
         self.turns
             .lock()
             .order(&item, &mut nodes, self.cluster.time());
-        let (mut here, mut fit, mut tries) = (Some(here), None, Vec::new());
+        let mut here = Some(here);
+        let mut fit = None;
+        let mut tries = Vec::new();
         for &node in &nodes {
             if !self
                 .turns
@@ -115,33 +124,28 @@ impl Context {
                 Outcome::Delivered | Outcome::Deferred | Outcome::Dropped
             )
         {
-            self.report_blocks(
-                if item.server == RELAY {
-                    RELAY
-                } else {
-                    &item.destination
-                },
-                failed,
-                *node,
-            );
+            let destination = match item.server {
+                Server::Relay => RELAY,
+                Server::Named(_) => &item.destination,
+            };
+            self.report_blocks(destination, failed, *node);
         }
         self.turns
             .lock()
             .end(&item, &nodes, &tries, self.cluster.time())
     }
 
-    /// For [`Item::server`].
-    pub(super) fn server_of(&self, domain: &Domain) -> String {
-        let is_relayed = self.ways.via.is_some()
+    pub(super) fn server_of(&self, domain: &Domain) -> Server {
+        let is_relayed = self.settings.via.is_some()
             && matches!(route::customer(&self.cluster.view(), domain), Ok(None));
         if is_relayed {
-            RELAY.to_owned()
+            Server::Relay
         } else {
-            domain.to_string()
+            Server::Named(domain.to_string())
         }
     }
 
-    /// The nodes that this one talks with, and that are current and know the request.
+    /// The nodes that this node reaches, that are current, and whose version knows [`SendOne`].
     async fn fit_nodes(&self) -> Vec<NodeId> {
         let reports = self.cluster.reports().await;
         let fit = Fitness::of_all(&reports).filter(|(report, fitness)| {
@@ -172,7 +176,7 @@ impl Context {
         }
     }
 
-    /// The fault is that of the nodes that have failed, because `answered` got through.
+    /// Reports the `failed` nodes as blocked at the destination, because the node `answered` got through.
     fn report_blocks(&self, destination: &str, failed: &[(NodeId, Sent)], answered: NodeId) {
         let blocked = self.cluster.activity().blocked();
         blocked.clear(answered, destination);
@@ -201,10 +205,10 @@ impl PeerRequest for SendOne {
 }
 
 /// Tries what the holder of the outbox's lease asks for.
-pub(super) fn answer_others(cluster: &Cluster, ways: &Arc<Ways>) {
-    let ways = Arc::clone(ways);
+pub(super) fn answer_others(cluster: &Cluster, settings: &Arc<Settings>) {
+    let settings = Arc::clone(settings);
     cluster.answer::<SendOne, _>(move |cluster, holder, asked| {
-        let context = Context::new(cluster, Arc::clone(&ways));
+        let context = Context::new(cluster, Arc::clone(&settings));
         async move {
             let sent = timeout(SEND_TIME_MAX, send_for(&context, holder, asked)).await;
             let Sent { outcome, reply } = sent.map_err(|_| "the server takes too long")??;

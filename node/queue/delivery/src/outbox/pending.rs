@@ -1,7 +1,6 @@
-//! Finds the pending notifications that are due: those that can be written, and those whose sender must be checked again.
+//! Finds the pending notifications that can be written now, and those whose sender must be checked again.
 //!
-//! One search reads a part of the table, and the next one goes on after it. So rows that wait, however many, keep no
-//! other row from its turn.
+//! Each search reads a part of the table from a cursor, so rows that are not due cannot starve the others.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -16,18 +15,18 @@ const PAGE: usize = 256;
 /// Rows that one search reads.
 const ROWS_MAX: usize = 16 * PAGE;
 
-/// A search ends when it has this many notifications. Those that are ready to be sent must not wait for all others.
+/// A search ends with this many notifications, so that sending need not wait until all are written.
 const WRITTEN_MAX: usize = 64;
 
 /// Merged notifications that one pass over the table collects. Others wait for the next pass.
 const GROUPS_MAX: usize = 256;
 
 /// Merged notifications that one pass keeps back for a sender check. Further ones go out in parts.
-const HELD_MAX: usize = 10_000;
+const AWAITING_CHECK_MAX: usize = 10_000;
 
 /// A notification to be written.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Notice {
+pub(super) struct Notification {
     pub(super) kind: Kind,
     /// Messages of one sender. Never empty.
     pub(super) about: Vec<MessageId>,
@@ -38,7 +37,7 @@ pub(super) type Unchecked = BTreeMap<Domain, BTreeMap<MessageId, Timestamp>>;
 
 #[derive(Debug, Default)]
 pub(super) struct Found {
-    pub(super) ready: Vec<Notice>,
+    pub(super) ready: Vec<Notification>,
     pub(super) unchecked: Unchecked,
 }
 
@@ -51,7 +50,7 @@ pub(super) struct Finder {
     after: Option<(MessageId, Kind)>,
     groups: HashMap<Group, Vec<MessageId>>,
     /// Groups with a message that waits for a check. They wait too, so that they stay one notification.
-    held: HashSet<Group>,
+    awaiting_check: HashSet<Group>,
     /// Whether this pass has found a row that is due, and whether the pass before it has.
     has_found: bool,
     had_found: bool,
@@ -107,18 +106,18 @@ impl Finder {
             // A message may have notifications of two kinds.
             let since = messages.entry(pending.about).or_insert(pending.not_before);
             *since = pending.not_before.min(*since);
-            if pending.is_merged && self.held.len() < HELD_MAX {
+            if pending.is_merged && self.awaiting_check.len() < AWAITING_CHECK_MAX {
                 self.groups.remove(&group);
-                self.held.insert(group);
+                self.awaiting_check.insert(group);
             }
         } else if !pending.is_merged {
             let about = vec![pending.about];
-            found.ready.push(Notice { kind, about });
+            found.ready.push(Notification { kind, about });
         } else if self.collects(&group) {
             let mut about = self.groups.remove(&group).unwrap_or_default();
             about.push(pending.about);
             if about.len() == MERGED_MAX {
-                found.ready.push(Notice { kind, about });
+                found.ready.push(Notification { kind, about });
             } else {
                 self.groups.insert(group, about);
             }
@@ -128,12 +127,12 @@ impl Finder {
 
     fn collects(&self, group: &Group) -> bool {
         let has_room = self.groups.len() < GROUPS_MAX || self.groups.contains_key(group);
-        has_room && !self.held.contains(group)
+        has_room && !self.awaiting_check.contains(group)
     }
 
     fn end_pass(&mut self, found: &mut Found) {
-        let notice = |((_, kind, _), about)| Notice { kind, about };
-        let mut merged: Vec<Notice> = self.groups.drain().map(notice).collect();
+        let notification = |((_, kind, _), about)| Notification { kind, about };
+        let mut merged: Vec<Notification> = self.groups.drain().map(notification).collect();
         merged.sort_by_key(|it| (it.about.first().copied(), it.kind));
         found.ready.append(&mut merged);
         *self = Self {

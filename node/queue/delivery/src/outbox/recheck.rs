@@ -1,7 +1,6 @@
-//! Checks senders again whose DNS failed when their mail came. Their notifications wait for the result.
+//! Repeats sender checks that failed in the DNS when the mail arrived. Notifications wait for the result.
 //!
-//! Each sender domain has a task of its own. So a silent name server holds up neither other domains, nor the writing
-//! and sending of notifications, nor the lease.
+//! Each sender domain has its own task, so a silent name server delays neither other domains nor the outbox.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,7 +28,7 @@ const DOMAINS_MAX: usize = 64;
 /// Messages that one task decides.
 const MESSAGES_MAX: usize = 256;
 
-/// A task begins no further check after this time, so that a slow domain gives its place to another.
+/// A task begins no further check after this time, so that a slow domain frees its slot.
 const TASK_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// The back-off after a failure. It doubles with each further one.
@@ -43,7 +42,7 @@ const FAILURE_KEPT: Duration = Duration::from_secs(600);
 pub(super) struct Rechecker {
     /// Each task returns whether it has decided a message.
     tasks: JoinSet<bool>,
-    /// Those of them that have not ended.
+    /// The tasks that have not ended.
     running: TaskTracker,
     busy: BTreeMap<Id, Domain>,
     failures: BTreeMap<Domain, Failures>,
@@ -78,7 +77,7 @@ impl Rechecker {
             let mut messages: Vec<_> = messages.into_iter().collect();
             messages.sort_by_key(|(_, since)| *since);
             messages.truncate(MESSAGES_MAX);
-            // The DNS may fail for one client only. Another message is the first each time.
+            // The look-up may fail for one client address only, so start with a different message each time.
             let first = (failures.count as usize).checked_rem(messages.len());
             messages.rotate_left(first.unwrap_or(0));
             let checking = check(Arc::clone(context), messages);
@@ -113,8 +112,10 @@ impl Rechecker {
 
 /// Checks messages of one sender domain, each with the time since which it waits. Returns whether any is decided.
 async fn check(context: Arc<Context>, messages: Vec<(MessageId, Timestamp)>) -> bool {
-    let (cluster, begin) = (&context.cluster, Instant::now());
-    let (mut decided, mut is_failing) = (Vec::new(), false);
+    let cluster = &context.cluster;
+    let begin = Instant::now();
+    let mut decided = Vec::new();
+    let mut is_failing = false;
     for (message, since) in messages {
         // After one failure the domain's DNS is not asked again.
         if !is_failing {
@@ -129,7 +130,7 @@ async fn check(context: Arc<Context>, messages: Vec<(MessageId, Timestamp)>) -> 
                     continue;
                 }
             };
-            match sender_check::check_again(&context.ways.resolver, &envelope).await {
+            match sender_check::check_again(&context.settings.resolver, &envelope).await {
                 Proof::DnsFailed => is_failing = true,
                 proof => decided.push((message, proof)),
             }

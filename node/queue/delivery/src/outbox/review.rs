@@ -1,5 +1,5 @@
-//! Finds messages that are due for a review. The ledger checks each again, so a message that is found too early, or by a
-//! wrong clock, does no harm.
+//! Finds messages for a `Review`: those that have expired, are late, or are refused and due for a retry. The ledger
+//! checks each again, so a message that is found too early, or by a wrong clock, does no harm.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,25 +23,24 @@ pub(super) struct Reviewer {
     last: Option<Instant>,
     /// The last domain that was searched, if more may follow.
     after: Option<Domain>,
-    /// From the last pass over all domains.
-    places: BTreeMap<Domain, ReviewQueues>,
-    /// From this pass. So only domains with mail keep an entry.
-    next_places: BTreeMap<Domain, ReviewQueues>,
+    /// The cursors from the last pass over all domains.
+    cursors: BTreeMap<Domain, Cursors>,
+    /// The cursors from this pass. They replace the old ones, so only domains with mail keep an entry.
+    next_cursors: BTreeMap<Domain, Cursors>,
 }
 
 /// Where the next search of a domain's mail begins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct ReviewQueues {
+struct Cursors {
     /// The senders of the mail up to here know that it is late.
     notified_up_to: Option<Seq>,
     /// The last search ended here after `ROWS_MAX` rows, and there are more.
     queued: Option<Seq>,
     refused: Option<Seq>,
-    suspended: Option<Seq>,
+    on_hold: Option<Seq>,
 }
 
 impl Reviewer {
-    /// The next call of [`Self::due`] is not too early.
     pub(super) fn search_now(&mut self) {
         self.last = None;
     }
@@ -62,10 +61,10 @@ impl Reviewer {
         let mut commands = Vec::new();
         let domains = query::domains_with_mail(view, self.after.as_ref(), DOMAINS_MAX)?;
         for domain in &domains {
-            let mut place = self.places.get(domain).copied().unwrap_or_default();
-            let seqs = of_domain(&mut place, view, domain, now)?;
-            if place != ReviewQueues::default() {
-                self.next_places.insert(domain.clone(), place);
+            let mut cursor = self.cursors.get(domain).copied().unwrap_or_default();
+            let seqs = of_domain(&mut cursor, view, domain, now)?;
+            if cursor != Cursors::default() {
+                self.next_cursors.insert(domain.clone(), cursor);
             }
             commands.extend(seqs.chunks(REVIEW_MAX).map(|seqs| Command::Review {
                 domain: domain.clone(),
@@ -74,14 +73,14 @@ impl Reviewer {
         }
         self.after = domains.get(DOMAINS_MAX - 1).cloned();
         if self.after.is_none() {
-            self.places = std::mem::take(&mut self.next_places);
+            self.cursors = std::mem::take(&mut self.next_cursors);
         }
         Ok(Some(commands))
     }
 }
 
 fn of_domain(
-    places: &mut ReviewQueues,
+    cursors: &mut Cursors,
     view: &dyn KvRead,
     domain: &Domain,
     now: Timestamp,
@@ -89,8 +88,7 @@ fn of_domain(
     let policy = query::policy(view, domain)?;
     let has_waited = |row: &QueueEntry, time: Option<Duration>| {
         let Some(time) = time else { return Ok(false) };
-        // The time in the message's id is not used: the clock of the node that accepted it may have been wrong, and the
-        // mail behind it would wait.
+        // The message's id has the time of the accepting node. A wrong clock there would block the mail behind it.
         let envelope = query::envelope(view, row.message)?;
         Ok(envelope.is_some_and(|envelope| envelope.received_at.plus(time) <= now))
     };
@@ -108,12 +106,12 @@ fn of_domain(
         })
     };
     let queued = |after, limit| query::queued(view, domain, after, limit);
-    let (mut due, more) = walk(places.queued, queued, expiry)?;
-    places.queued = more;
+    let (mut due, more) = walk(cursors.queued, queued, expiry)?;
+    cursors.queued = more;
     let delay = query::delay_notice(view, domain, &policy)?;
     if delay.is_some() {
-        let mut notified_up_to = places.notified_up_to;
-        let (late, _) = walk(places.notified_up_to, queued, |row| {
+        let mut notified_up_to = cursors.notified_up_to;
+        let (late, _) = walk(cursors.notified_up_to, queued, |row| {
             let late = has_waited(row, delay)?;
             if late && row.delay_notified {
                 notified_up_to = Some(row.seq);
@@ -122,15 +120,15 @@ fn of_domain(
             Ok(Some(late))
         })?;
         due.extend(late);
-        places.notified_up_to = notified_up_to;
+        cursors.notified_up_to = notified_up_to;
     } else {
-        places.notified_up_to = None;
+        cursors.notified_up_to = None;
     }
     // Each refused message has its own time for the next try, but they expire in order.
     let mut may_expire = true;
     let level = query::level(view)?;
     let (refused, more) = walk(
-        places.refused,
+        cursors.refused,
         |after, limit| query::refused_after(view, domain, after, limit),
         |row| {
             let is_over = if may_expire { expiry(row)? } else { None };
@@ -140,9 +138,9 @@ fn of_domain(
         },
     )?;
     due.extend(refused);
-    places.refused = more;
+    cursors.refused = more;
     let (on_hold, more) = walk(
-        places.suspended,
+        cursors.on_hold,
         |after, limit| query::on_hold(view, domain, after, limit),
         |row| {
             let discard = row.discard_at.is_some_and(|at| at <= now);
@@ -150,7 +148,7 @@ fn of_domain(
         },
     )?;
     due.extend(on_hold);
-    places.suspended = more;
+    cursors.on_hold = more;
     due.sort_unstable();
     due.dedup();
     Ok(due)
@@ -163,7 +161,8 @@ fn walk(
     read: impl Fn(Option<Seq>, usize) -> Result<Vec<QueueEntry>, KvError>,
     mut which: impl FnMut(&QueueEntry) -> Result<Option<bool>, KvError>,
 ) -> Result<(Vec<Seq>, Option<Seq>), KvError> {
-    let (mut found, mut last) = (Vec::new(), None);
+    let mut found = Vec::new();
+    let mut last = None;
     for (looked, row) in query::in_order(from, read).enumerate() {
         let row = row?;
         // The rows of one message stay in one search.
@@ -182,9 +181,9 @@ fn walk(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_fixtures::ledger::Counting;
-    use holdfast_ledger::{Batch, Disposal, MemoryKv, PolicyChange, Primary, Reply, apply_batch};
-    use holdfast_mail::{Address, BodyRef, Envelope, MessageId, Recipient};
+    use holdfast_fixtures::ledger::{Counting, TestState, envelope};
+    use holdfast_ledger::{Batch, Disposal, MemoryKv, PolicyChange, Reply, apply_batch};
+    use holdfast_mail::MessageId;
 
     use super::*;
 
@@ -211,24 +210,12 @@ mod tests {
                 now: START,
                 reviewer: Reviewer::default(),
             };
-            world.add(domain());
+            world.enter(TestState::new_domain("example.org"));
             world.enter(Command::SetPolicy {
                 domain: domain(),
                 change: policy,
             });
             world
-        }
-
-        fn add(&mut self, domain: Domain) {
-            self.enter(Command::SetDomain {
-                domain,
-                primary: Primary {
-                    host: "mx.example".to_owned(),
-                    port: 25,
-                },
-                must_be_new: true,
-                must_exist: false,
-            });
         }
 
         fn enter(&mut self, command: Command) -> Reply {
@@ -248,14 +235,8 @@ mod tests {
 
         fn accept_for(&mut self, domain: &str, ahead_ms: u64) -> MessageId {
             let id = MessageId::new(Timestamp(self.now + ahead_ms), u128::from(self.index));
-            let body = BodyRef {
-                id,
-                len: 1,
-                digest: [0; 32],
-            };
-            let to = Address::parse(&format!("joe@{domain}"), false).unwrap();
             let accepted = self.enter(Command::Accept {
-                envelope: Envelope::new(body, vec![Recipient::new(to)]),
+                envelope: envelope(id, &format!("joe@{domain}")),
             });
             assert!(matches!(accepted, Reply::Accepted { .. }), "{accepted:?}");
             id
@@ -298,7 +279,7 @@ mod tests {
         world.accept(0);
         world.now += DAY;
         for name in (0..DOMAINS_MAX).map(|number| format!("a{number}.test")) {
-            world.add(Domain::parse(&name).unwrap());
+            world.enter(TestState::new_domain(&name));
             world.accept_for(&name, 0);
         }
         world.now += 4 * DAY;

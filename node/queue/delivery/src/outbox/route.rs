@@ -1,4 +1,4 @@
-//! The way to the domain of a sender that is notified.
+//! Opens the SMTP session for a notification or a notice.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -53,11 +53,11 @@ pub(super) async fn open(
     let customer = customer(&context.cluster.view(), domain)?;
     let destination = Destination {
         cluster: context.cluster.clone(),
-        resolver: Arc::clone(&context.ways.resolver),
+        resolver: Arc::clone(&context.settings.resolver),
         domain: customer.as_ref().unwrap_or(domain).clone(),
         // The customer's own connections are for the queued mail.
         reversed: ReversedConnections::default(),
-        relay: context.ways.via.clone(),
+        relay: context.settings.via.clone(),
     };
     let purpose = Purpose {
         tried,
@@ -83,7 +83,8 @@ pub(super) fn customer(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Domain
 
 #[cfg(test)]
 mod tests {
-    use holdfast_ledger::{Batch, Command, MemoryKv, Primary, apply_batch};
+    use holdfast_fixtures::ledger::local_primary;
+    use holdfast_ledger::{Batch, MemoryKv, apply_batch};
     use holdfast_mail::Timestamp;
 
     use super::*;
@@ -94,15 +95,7 @@ mod tests {
         let stored = Domain::from_stored("grün.test").unwrap();
         let batch = Batch {
             at: Timestamp(1_800_000_000_000),
-            commands: vec![Command::SetDomain {
-                domain: stored.clone(),
-                primary: Primary {
-                    host: "mx.example".to_owned(),
-                    port: 25,
-                },
-                must_be_new: true,
-                must_exist: false,
-            }],
+            commands: vec![local_primary(stored.clone(), 25)],
         };
         apply_batch(&mut kv, 1, &batch, &mut Vec::new()).unwrap();
         let find = |name| customer(&kv, &Domain::parse(name).unwrap()).unwrap();

@@ -31,8 +31,7 @@ use crate::lease::Lease;
 /// Notifications read from the view at a time.
 const PAGE: usize = 256;
 
-/// Domains that notifications are sent to at a time. There are many, because a server that does not answer takes
-/// minutes and must not hold up the others.
+/// Domains that are served at a time. The limit is high, because a silent server occupies a task for minutes.
 const DOMAINS_MAX: usize = 64;
 
 /// Notifications sent over one connection.
@@ -48,18 +47,20 @@ pub(super) struct Due {
     pub(super) next: Option<Seq>,
 }
 
-/// One search reads a part of the table. So the notifications of a `busy` domain keep no others from their turn.
+/// Reads a part of the table from `after` on, so the notifications of a `busy` domain cannot starve the others.
 pub(super) fn due(
     view: &dyn KvRead,
     after: Option<Seq>,
     busy: &BTreeSet<Domain>,
     now: Timestamp,
 ) -> Result<Due, KvError> {
-    let (mut found, mut next, mut searched) = (BTreeMap::<_, Vec<_>>::new(), after, 0);
+    let mut found = BTreeMap::<_, Vec<_>>::new();
+    let mut next = after;
+    let mut searched = 0;
     while busy.len() + found.len() < DOMAINS_MAX && searched < SEARCHED_MAX {
         let page = query::reports(view, next, PAGE)?;
         next = page.get(PAGE - 1).map(|report| report.seq);
-        // Those that wait cost less, but one domain may have very many.
+        // Rows that are not due count a sixteenth: they are cheap, but one domain may have very many.
         searched += page.len() / 16;
         for report in page.into_iter().filter(|report| report.next_at <= now) {
             searched += 1;
@@ -70,14 +71,16 @@ pub(super) fn due(
                 .recipients
                 .first()
                 .and_then(|to| to.address.domain());
-            let has_place = |to| found.contains_key(to) || busy.len() + found.len() < DOMAINS_MAX;
-            let Some(domain) = to.filter(|to| !busy.contains(*to) && has_place(*to)) else {
+            let has_room = |to| found.contains_key(to) || busy.len() + found.len() < DOMAINS_MAX;
+            let Some(domain) = to.filter(|to| !busy.contains(*to) && has_room(*to)) else {
                 continue;
             };
             let reports = found.entry(domain.clone()).or_default();
             if reports.len() < PER_CONNECTION_MAX {
-                let (envelope, content) = (Arc::new(envelope), None);
-                let mail = Outgoing { envelope, content };
+                let mail = Outgoing {
+                    envelope: Arc::new(envelope),
+                    content: None,
+                };
                 reports.push(OutgoingReport { report, mail });
             }
         }
@@ -94,7 +97,7 @@ pub(super) fn due(
 /// A mail of the cluster's own, to one recipient.
 pub(super) struct Outgoing {
     pub(super) envelope: Arc<Envelope>,
-    /// `None`: it is in the body store.
+    /// `None`: the content is in the body store.
     pub(super) content: Option<Bytes>,
 }
 
@@ -107,7 +110,6 @@ impl Content for Written {
     }
 }
 
-/// A notification to be sent.
 pub(super) struct OutgoingReport {
     report: QueuedDsn,
     mail: Outgoing,
@@ -180,7 +182,7 @@ pub(super) async fn send(
         };
         let here = send_here(context, lease, domain, &report.mail, &mut connection);
         let Attempted { sent, may_end } = context.by_any_node(lease, item, here).await;
-        // The next turn opens another connection for the others.
+        // The next pass opens another connection for the others.
         let Some(fate) = sent.fate() else { return };
         let is_about_all = sent.outcome == Ended::Unreached;
         let concerned = &reports[done..if is_about_all {
@@ -226,8 +228,10 @@ pub(super) async fn for_holder(
     let Some((domain, envelope)) = envelope.as_ref().and_then(domain).zip(envelope) else {
         return Ok(None);
     };
-    let (envelope, content) = (Arc::new(envelope), None);
-    let mail = Outgoing { envelope, content };
+    let mail = Outgoing {
+        envelope: Arc::new(envelope),
+        content: None,
+    };
     Ok(Some(send_alone(context, lease, &domain, &mail).await))
 }
 
@@ -284,9 +288,9 @@ async fn record(context: &Context, lease: &Lease, outcomes: Vec<ReportOutcome>) 
     };
     for outcome in &outcomes {
         match outcome.fate {
-            ReportFate::Delivered => context.ways.counters.reports_delivered.inc(),
-            ReportFate::Deferred => context.ways.counters.reports_deferred.inc(),
-            ReportFate::Dropped => context.ways.counters.reports_dropped.inc(),
+            ReportFate::Delivered => context.settings.counters.reports_delivered.inc(),
+            ReportFate::Deferred => context.settings.counters.reports_deferred.inc(),
+            ReportFate::Dropped => context.settings.counters.reports_dropped.inc(),
         };
     }
     let command = Command::SettleReports {
@@ -301,8 +305,7 @@ async fn record(context: &Context, lease: &Lease, outcomes: Vec<ReportOutcome>) 
     context.record(lease, command, is_shown).await;
 }
 
-/// `None`: the session ended before it was tried. A notification that is deferred goes to the next host, and so do
-/// those after it.
+/// `None`: the session ended first. After a deferral, `connection` is replaced by one to the next host.
 async fn send_one(
     context: &Context,
     lease: &Lease,
@@ -310,7 +313,8 @@ async fn send_one(
     mail: &Outgoing,
     connection: &mut Connection,
 ) -> Option<Sent> {
-    let (mut tried, mut deferral) = (Vec::new(), None);
+    let mut tried = Vec::new();
+    let mut deferral = None;
     let outcome = loop {
         let outcome = match offer(context, lease, domain, mail, connection).await {
             Ok(outcome) => outcome,
@@ -349,14 +353,13 @@ async fn send_one(
     Some(Sent::new(ended, result.reply))
 }
 
-/// The node refuses what does not fit a host's extensions, without asking it. A better host that has only deferred the
-/// notification may still accept it.
+/// The outcome that counts. A deferral by the preferred host wins if the next host was not even asked, as when it lacks
+/// an extension.
 fn counting(deferral: Option<Outcome>, next: Outcome) -> Outcome {
     deferral.filter(|_| !next.asked).unwrap_or(next)
 }
 
-/// # Errors
-/// Why nothing was sent.
+/// Runs one SMTP transaction. The error says why nothing was sent.
 async fn offer(
     context: &Context,
     lease: &Lease,
@@ -387,7 +390,7 @@ async fn offer(
             is_wanted: &|| true,
             is_withdrawn: false,
             is_begun: &AtomicBool::new(false),
-            moves: &Notify::new(),
+            progressed: &Notify::new(),
         };
         connection.deliver(clearance, mail, &mut content).await
     };
@@ -420,7 +423,8 @@ mod tests {
     #[test]
     fn a_deferred_notification_is_not_dropped_because_it_does_not_fit_a_worse_host() {
         let deferred = outcome(Fate::Deferred, true);
-        let (unfit, refused) = (outcome(Fate::Refused, false), outcome(Fate::Refused, true));
+        let unfit = outcome(Fate::Refused, false);
+        let refused = outcome(Fate::Refused, true);
         assert_eq!(counting(Some(deferred.clone()), unfit.clone()), deferred);
         assert_eq!(counting(Some(deferred), refused.clone()), refused);
         assert_eq!(counting(None, unfit.clone()), unfit);

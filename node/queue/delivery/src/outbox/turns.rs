@@ -1,11 +1,11 @@
 //! Which nodes try an item of the outbox, and when it may be dropped.
 //!
-//! Pure. One attempt is a whole round (`ledger/src/mail/round/`): after a failure, the next node tries at once. A deferral
-//! ends the attempt, and the same node comes back until greylisting would be over. The node that got mail through
+//! Pure. One attempt is a whole round (`ledger/src/mail/round/`): after a failure, the next node tries at once. A
+//! deferral ends the attempt, and the same node retries until greylisting would be over. The node that got mail through
 //! begins the next time. If no node has got through, further attempts are made by one node, in turns. But an item is
 //! dropped only after a round.
 //!
-//! All this is in the memory of the lease's holder. A new holder begins with whole rounds, and so drops nothing earlier.
+//! Only the lease holder's memory has this state. A new holder starts with whole rounds, so it drops nothing early.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,19 +16,19 @@ use holdfast_ledger::mail::round::{self, GREYLISTING_TIME, RESULT_KEPT};
 use holdfast_mail::answer::likeness;
 use holdfast_mail::{NodeId, Timestamp, mutant};
 
-use super::other_nodes::{Item, Sent};
+use super::other_nodes::{Item, Sent, Server};
 
-/// Rounds in which all nodes get the same refusal. After them, that refusal needs no round at this server for a day.
+/// After this many rounds with the same refusal for all nodes, that refusal is final at the server for a day.
 const SAMPLES: u32 = 2;
 
-/// Servers in memory, and items. Strangers choose the domains that bounces go to.
+/// The bound of each table, because strangers choose the domains that bounces go to.
 const REMEMBERED_MAX: usize = 10_000;
 
 #[derive(Debug, Default)]
 pub(super) struct Turns {
-    servers: BTreeMap<String, (LastRound, Timestamp)>,
+    servers: BTreeMap<Server, (LastRound, Timestamp)>,
     /// The node whose mail each server has accepted last.
-    got_through: BTreeMap<String, NodeId>,
+    got_through: BTreeMap<Server, NodeId>,
     items: BTreeMap<ItemId, Waiting>,
 }
 
@@ -61,7 +61,6 @@ struct Deferred {
 /// The nodes that have tried in one attempt, in their order.
 pub(super) type Tries = [(NodeId, Sent)];
 
-/// The result of an attempt.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Attempted {
     pub(super) sent: Sent,
@@ -70,9 +69,9 @@ pub(super) struct Attempted {
 }
 
 impl Turns {
-    /// Puts the nodes into the order in which they try. The holder of the lease is the first of them.
+    /// Rotates `nodes`, which begins with the lease holder, into the order in which they try.
     pub(super) fn order(&self, item: &Item, nodes: &mut [NodeId], now: Timestamp) {
-        let place = |node| nodes.iter().position(|it| *it == node).unwrap_or(0);
+        let position = |node| nodes.iter().position(|it| *it == node).unwrap_or(0);
         let deferred = self
             .items
             .get(&id(item))
@@ -81,14 +80,14 @@ impl Turns {
             (Some(deferred), _) => {
                 let is_stuck =
                     deferred.has_come_back && now.since(deferred.since) >= GREYLISTING_TIME;
-                place(deferred.node) + usize::from(is_stuck)
+                position(deferred.node) + usize::from(is_stuck)
             }
 
             (None, Some(LastRound::AllFailed)) => item.attempts as usize,
             (None, Some(LastRound::AllRefused { .. }) | None) => self
                 .got_through
                 .get(&item.server)
-                .map_or(0, |node| place(*node)),
+                .map_or(0, |node| position(*node)),
         };
         nodes.rotate_left(first % nodes.len());
     }
@@ -139,7 +138,7 @@ impl Turns {
                     may_end: true,
                 };
             }
-            // The server may have it. The silence may be this node's fault, so the nodes take turns from now on.
+            // The server may have the item. The silence may be this node's fault, so the nodes take turns from now on.
             Outcome::InDoubt => self.remember(item, LastRound::AllFailed, now),
             Outcome::Deferred if !item.is_last => {
                 let same = before.deferred.filter(|deferred| deferred.node == *node);
@@ -148,13 +147,7 @@ impl Turns {
                     since: same.map_or(now, |same| same.since),
                     has_come_back: same.is_some(),
                 };
-                self.keep(
-                    item,
-                    Waiting {
-                        deferred: Some(deferred),
-                        ..Waiting::default()
-                    },
-                );
+                self.keep(item).deferred = Some(deferred);
                 return Attempted {
                     sent: last.clone(),
                     may_end: false,
@@ -197,14 +190,7 @@ impl Turns {
             .map_or(Duration::ZERO, |since| now.since(since));
         let next = round::next(on_duty, &failed, waited);
         if !next.may_end && (is_refused || item.is_last) {
-            let lacks_node_since = before.lacks_node_since.or(Some(now));
-            self.keep(
-                item,
-                Waiting {
-                    lacks_node_since,
-                    ..Waiting::default()
-                },
-            );
+            self.keep(item).lacks_node_since = before.lacks_node_since.or(Some(now));
         }
         let answer = likeness(&sent.reply);
         if is_refused && next.untried.is_empty() && all().all(|own| likeness(&own.reply) == answer)
@@ -244,7 +230,8 @@ impl Turns {
         self.got_through.insert(item.server.clone(), node);
     }
 
-    /// The same words may shut a node out, so only the node that got through is believed, if there is one.
+    /// Whether earlier rounds show that all nodes get this refusal. A server may block one node in the same words, so
+    /// if a node has got mail through, only the refusals of that node count.
     fn is_common(&self, item: &Item, node: NodeId, sent: &Sent, now: Timestamp) -> bool {
         if self
             .got_through
@@ -269,12 +256,12 @@ impl Turns {
         self.servers.insert(item.server.clone(), (round, now));
     }
 
-    /// An item that is forgotten waits longer.
-    fn keep(&mut self, item: &Item, waiting: Waiting) {
+    /// Evicting an item is safe: it is only dropped later.
+    fn keep(&mut self, item: &Item) -> &mut Waiting {
         if self.items.len() >= REMEMBERED_MAX {
             self.items.pop_first();
         }
-        self.items.insert(id(item), waiting);
+        self.items.entry(id(item)).or_default()
     }
 }
 
@@ -299,7 +286,7 @@ mod tests {
             let now = Timestamp(1).plus(Duration::from_secs(60) * words[0].parse().unwrap());
             let item = Item {
                 destination: String::new(),
-                server: String::new(),
+                server: Server::Named(String::new()),
                 what: What::Report(words[1].trim_start_matches('#').parse().unwrap()),
                 attempts,
                 is_last: words[2] == "last",

@@ -12,13 +12,13 @@ use holdfast_mail::{Address, Envelope, MessageId, Recipient, ReversePath, Timest
 use holdfast_message::Header;
 
 use super::Context;
-use super::pending::Notice;
+use super::pending::Notification;
 
 /// A notification whose body is durable.
 pub(super) struct Prepared {
-    /// The Report that accepts it, or WithholdReports if none may be written.
+    /// `Report`, which accepts the notification, or `WithholdReports` if none may be written.
     pub(super) command: Command,
-    /// For the history: one for each message that it is about.
+    /// One event of the history for each original message.
     pub(super) events: Vec<TraceEvent>,
 }
 
@@ -30,15 +30,15 @@ pub(super) struct Dsn {
     is_withheld: bool,
 }
 
-/// The messages of a notice that are still pending, and due.
+/// The messages of the notification that are still pending, and due.
 pub(super) fn dsns(
     view: &dyn KvRead,
-    notice: &Notice,
+    notification: &Notification,
     now: Timestamp,
 ) -> Result<Vec<Dsn>, KvError> {
     let mut all = Vec::new();
-    for message in &notice.about {
-        let pending = query::pending_dsn(view, *message, notice.kind)?;
+    for message in &notification.about {
+        let pending = query::pending_dsn(view, *message, notification.kind)?;
         let pending = pending.filter(|it| it.not_before <= now);
         if let Some((pending, original)) = pending.zip(query::envelope(view, *message)?) {
             let is_withheld = query::is_from_former_owner(view, &original)?;
@@ -68,7 +68,7 @@ impl Dsn {
         reported.collect()
     }
 
-    /// What [`read`] returns. A notification without the original's header is better than none.
+    /// Calls [`read`], with one retry. `None`: the notification goes without the original's header.
     async fn beginning(&self, context: &Context, whole: bool) -> Option<(Vec<u8>, bool)> {
         let read = match read(context, &self.original, whole).await {
             // The node has noted its bad copy, and fetches a good one for the next reader.
@@ -155,7 +155,7 @@ pub(super) async fn write(
     })
 }
 
-/// What both forms of a notification have.
+/// The fields that single and merged notifications share.
 #[derive(Clone, Copy)]
 struct Heading<'a> {
     kind: Kind,
@@ -166,9 +166,9 @@ struct Heading<'a> {
 }
 
 /// Also returns whether the whole message belongs between head and tail.
-async fn single(context: &Context, heading: Heading<'_>, dsns: &Dsn) -> (Written, bool) {
-    let wants_whole = dsn::returns_whole(heading.kind, &dsns.original);
-    let beginning = dsns.beginning(context, wants_whole).await;
+async fn single(context: &Context, heading: Heading<'_>, about: &Dsn) -> (Written, bool) {
+    let wants_whole = dsn::returns_whole(heading.kind, &about.original);
+    let beginning = about.beginning(context, wants_whole).await;
     let returned = match &beginning {
         Some((_, is_ascii)) if wants_whole => Returned::Whole {
             is_ascii: *is_ascii,
@@ -182,8 +182,8 @@ async fn single(context: &Context, heading: Heading<'_>, dsns: &Dsn) -> (Written
         at: heading.at,
         reporting: heading.reporting,
         to: heading.to,
-        original: &dsns.original,
-        recipients: &dsns.reported(),
+        original: &about.original,
+        recipients: &about.reported(),
     };
     let is_whole = matches!(returned, Returned::Whole { .. });
     (dsn::write(&report, returned), is_whole)
@@ -191,8 +191,8 @@ async fn single(context: &Context, heading: Heading<'_>, dsns: &Dsn) -> (Written
 
 async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Dsn>) -> Written {
     let mut names = Vec::new();
-    for dsns in &all {
-        let (header, _) = dsns.beginning(context, false).await.unwrap_or_default();
+    for about in &all {
+        let (header, _) = about.beginning(context, false).await.unwrap_or_default();
         let header = Header::read(&header);
         names.push((
             Some(header.subject).filter(|it| !it.is_empty()),
@@ -204,11 +204,11 @@ async fn several(context: &Context, heading: Heading<'_>, all: Vec<&Dsn>) -> Wri
     let messages = all
         .iter()
         .zip(&names)
-        .map(|(dsns, (subject, id))| Original {
-            received_at: dsns.original.received_at,
+        .map(|(about, (subject, id))| Original {
+            received_at: about.original.received_at,
             subject: subject.as_deref(),
             message_id: id.as_deref(),
-            recipients: dsns.reported(),
+            recipients: about.reported(),
         });
     merged::write(&Merged {
         kind: heading.kind,
@@ -236,15 +236,15 @@ fn event(heading: Heading<'_>, about: &Dsn, bytes: u64) -> TraceEvent {
     }
 }
 
-/// The beginning of the original, with its header section, and whether what was read is ASCII: of a message
-/// that is returned whole, all of it.
+/// Returns the start of the original, and whether the bytes read are ASCII. With `whole`, all bytes are checked.
 async fn read(
     context: &Context,
     original: &Envelope,
     whole: bool,
 ) -> Result<(Vec<u8>, bool), BodyError> {
     let mut reader = context.cluster.bodies().read(&original.body).await?;
-    let (mut header, mut is_ascii) = (Vec::new(), true);
+    let mut header = Vec::new();
+    let mut is_ascii = true;
     while whole || header.len() < dsn::HEADER_OCTETS_MAX {
         let Some(chunk) = reader.next().await? else {
             break;

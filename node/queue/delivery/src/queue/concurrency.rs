@@ -1,15 +1,13 @@
 //! How many connections a primary gets, and when to back off.
 //!
-//! Pure. A primary that has just come back gets one connection, and another with every message that it judges. At the
-//! first sign of trouble it gets half as many. From then on it gets one more after as many messages as it has
-//! connections, so that the rate settles just below what the primary can bear.
+//! Pure, and like TCP's congestion window. A primary starts with one connection, and gets another for each message that
+//! it answers. A failure halves the window. After that, the window grows by one for each window of messages.
 
 use std::time::Duration;
 
 use holdfast_mail::routing::retry;
 
-/// Messages that the primary defers in a row for reasons of its own, such as a full disk, before retries back off. A
-/// full mailbox or a greylisted sender is no such reason.
+/// Retries back off after this many consecutive deferrals about the server itself, such as a full disk.
 pub(crate) const DEFERRALS_IN_A_ROW_MAX: u32 = 20;
 
 /// The longest back-off between two attempts at a primary that is up and defers everything.
@@ -18,15 +16,15 @@ pub(crate) const BACKOFF_MAX: Duration = Duration::from_secs(60);
 #[derive(Debug)]
 pub(crate) struct Window {
     configured: usize,
-    /// What the primary's provider publishes as its limit.
+    /// The connection limit of the primary's provider, or of the domain's policy.
     published: Option<usize>,
     size: usize,
     /// Messages accepted since the size last changed. It counts only if `cautious`.
     taken: usize,
-    /// There was trouble since the primary was found up.
+    /// The window has been halved since the primary came up.
     cautious: bool,
     deferrals_in_a_row: u32,
-    /// One of these answers named a rate limit.
+    /// One of the consecutive deferrals named a rate limit.
     is_too_much: bool,
 }
 
@@ -44,12 +42,10 @@ impl Window {
         }
     }
 
-    /// How many connections may be open.
     pub(crate) fn size(&self) -> usize {
         self.size
     }
 
-    /// How many connections may ever be open.
     pub(crate) fn max(&self) -> usize {
         self.cap(self.configured)
     }
@@ -60,21 +56,19 @@ impl Window {
             .map_or(connections, |max| max.min(connections))
     }
 
-    /// The provider of the primary accepts no more connections than this.
     pub(crate) fn limit(&mut self, published: Option<usize>) {
         self.published = published.map(|max| max.max(1));
         self.size = self.cap(self.size);
     }
 
-    /// The primary accepted a message, or refused it for good, so it works. Returns whether another connection may be
-    /// opened now.
+    /// Notes a delivery or a permanent refusal. Returns whether the window has grown.
     pub(crate) fn answered(&mut self) -> bool {
         self.deferrals_in_a_row = 0;
         self.is_too_much = false;
         self.grow()
     }
 
-    /// The primary has dealt with a message. Returns whether another connection may be opened now.
+    /// Counts an answered message. Returns whether the window has grown.
     pub(crate) fn grow(&mut self) -> bool {
         if self.size >= self.max() {
             return false;
@@ -88,7 +82,7 @@ impl Window {
         true
     }
 
-    /// The primary accepts no mail now, for any recipient. Returns how long to back off.
+    /// Notes a deferral about the whole server. Returns how long to back off.
     pub(crate) fn deferred(&mut self, jitter: u32) -> Option<Duration> {
         self.shrink();
         self.deferrals_in_a_row = self.deferrals_in_a_row.saturating_add(1);
@@ -98,15 +92,14 @@ impl Window {
         Some(retry::delay(backoffs + 1, jitter).min(BACKOFF_MAX))
     }
 
-    /// The primary names a rate limit. Then there is a back-off at once.
+    /// Like [`Self::deferred`], but backs off at once.
     pub(crate) fn on_rate_limit(&mut self, jitter: u32) -> Option<Duration> {
         self.is_too_much = true;
         self.deferrals_in_a_row = self.deferrals_in_a_row.max(DEFERRALS_IN_A_ROW_MAX - 1);
         self.deferred(jitter)
     }
 
-    /// All mail is to be tried now, so earlier deferrals do not count. After a rate limit one attempt shows whether the
-    /// primary accepts mail again.
+    /// A flush forgets earlier deferrals, unless they named a rate limit: then one more deferral backs off again.
     pub(crate) fn flush(&mut self) {
         if !self.is_too_much {
             self.deferrals_in_a_row = 0;
@@ -118,7 +111,7 @@ impl Window {
         self.shrink();
     }
 
-    /// The primary is up after an outage, or is another one.
+    /// Starts with one connection again, after an outage or a change of the primary.
     pub(crate) fn reset(&mut self) {
         *self = Self {
             published: self.published,

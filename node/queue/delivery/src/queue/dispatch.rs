@@ -1,4 +1,4 @@
-//! What the workers of one domain do next, and how many there may be.
+//! Hands the messages of one domain to its connections, and decides how many connections there may be.
 //!
 //! Pure: rows, times and random numbers are arguments. The queue decides which message goes next, and the window how
 //! many connections the primary gets. Both learn from the primary's answers here.
@@ -18,8 +18,7 @@ use super::unrecorded::Unrecorded;
 use crate::attempt::Attempt;
 use crate::queue::{After, Job, Look, Page, Queue, QueuedMessage};
 
-/// How often the queue is asked in one call, and how many messages are read. If no message's turn has come by then, other
-/// tasks may run first.
+/// The work of one search for the next message. After that, other tasks run first.
 const LOOKS_MAX: usize = 64;
 const READS_MAX: usize = 1024;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -27,10 +26,10 @@ const LOOK_AGAIN: Duration = Duration::from_millis(10);
 /// The back-off after the state could not be read. The replica stops the node if this goes on.
 const STATE_WAIT: Duration = Duration::from_secs(1);
 
-/// If so many different messages break sessions in a row, the reason is the primary, and not a message.
+/// If this many different messages break sessions in a row, the reason is the primary, and not a message.
 const BROKEN_MAX: usize = 3;
 
-/// If so many different senders in a row get an answer about a rate, the limit is for this cluster, and not for a sender.
+/// If this many senders in a row hit a rate limit, the limit applies to the cluster, and not to one sender.
 const THROTTLED_MAX: usize = 3;
 
 /// The rows of the queue in the ledger.
@@ -53,12 +52,12 @@ pub(crate) struct Unreadable;
 
 #[derive(Debug)]
 pub(crate) struct QueueState {
-    queue: Queue,
+    pub(crate) queue: Queue,
     window: Window,
     unrecorded: Unrecorded,
-    /// Workers with a message.
+    /// Connections with a message under way.
     active: usize,
-    /// Since when workers have waited for a session.
+    /// The start times of the connections that are still opening.
     dialing: Vec<Instant>,
     /// No message is begun before this: the primary names a rate limit, or refused a connection.
     not_before: Option<Instant>,
@@ -68,13 +67,13 @@ pub(crate) struct QueueState {
     throttled: Vec<Key>,
 }
 
-/// What there is to do for one more worker.
+/// When one more connection should be opened.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Opening {
     Now,
-    /// Not before then, as far as is known.
+    /// Not before this time. `None`: not until something changes.
     Later(Option<Instant>),
-    /// The same, but there is work for idle workers.
+    /// Like `Later`, but there is work for idle connections now.
     ForIdle(Option<Instant>),
 }
 
@@ -94,7 +93,6 @@ impl QueueState {
         }
     }
 
-    /// The next message, for a worker that has a session.
     pub(crate) fn take(&mut self, rows: &impl Rows, now: Instant) -> Option<Job> {
         if self.not_before.is_some_and(|at| at > now) {
             return None;
@@ -106,8 +104,12 @@ impl QueueState {
         Some(job)
     }
 
-    /// Whether one more worker than `workers` has something to do.
-    pub(crate) fn opening(&mut self, rows: &impl Rows, workers: usize, now: Instant) -> Opening {
+    pub(crate) fn opening(
+        &mut self,
+        rows: &impl Rows,
+        connections: usize,
+        now: Instant,
+    ) -> Opening {
         if let Some(at) = self.not_before.filter(|at| *at > now) {
             return Opening::Later(Some(at));
         }
@@ -115,10 +117,10 @@ impl QueueState {
             return Opening::Later(until);
         }
         let hung = self.dialing.iter().filter(|since| is_slow(**since, now));
-        let idle = workers.saturating_sub(self.active + hung.count());
+        let idle = connections.saturating_sub(self.active + hung.count());
         let is_work_left = self.queue.ready() > idle;
         let (room, room_at) = self.room(now);
-        if workers < room && is_work_left {
+        if connections < room && is_work_left {
             return Opening::Now;
         }
         let at = room_at.filter(|_| is_work_left);
@@ -128,44 +130,35 @@ impl QueueState {
         }
     }
 
-    /// There are more workers than the primary should get connections.
-    pub(crate) fn is_crowded(&self, workers: usize, now: Instant) -> bool {
-        workers > self.room(now).0
+    /// Whether more connections are open than the primary should get.
+    pub(crate) fn is_crowded(&self, connections: usize, now: Instant) -> bool {
+        connections > self.room(now).0
     }
 
-    /// A worker begins to open a session.
     pub(crate) fn begin_dialing(&mut self, now: Instant) {
         self.dialing.push(now);
     }
 
-    /// The worker that began then has its session, or failed.
     pub(crate) fn end_dialing(&mut self, since: Instant) {
         if let Some(at) = self.dialing.iter().position(|at| *at == since) {
             self.dialing.swap_remove(at);
         }
     }
 
-    /// What the primary accepts.
     pub(crate) fn limit(&mut self, limits: Limits) {
         self.queue.mailboxes.limit(limits);
         self.window.limit(limits.connections);
     }
 
-    /// The attempt at a message makes no progress.
-    pub(crate) fn on_hang(&mut self, seq: Seq) {
-        self.queue.on_hang(seq);
-    }
-
-    /// A worker has finished its attempt at a message. The message counts as busy until it is settled.
+    /// Ends an attempt. The message stays busy until [`Self::settle`].
     pub(crate) fn finished(&mut self, seq: Seq, progress: &Progress, now: Instant) {
         self.queue.ended(seq, progress, now);
         self.unrecorded.end(seq, now);
         self.active = self.active.saturating_sub(1);
     }
 
-    /// The primary answered about a message. An answer about a mailbox or a message says nothing about the primary. One
-    /// that seems to be about the primary may be a wrong guess, so it holds up no message that was never tried, unless
-    /// the primary has seen the same of that one. Returns whether another worker may start.
+    /// Adjusts back-offs and the window to the replies of an attempt. Returns whether the window has grown. A reply may
+    /// only seem to be about the whole server, so it delays untried mail only of the same sender and mailbox.
     pub(crate) fn answered(
         &mut self,
         turns: &[MailboxTurn],
@@ -181,21 +174,21 @@ impl QueueState {
             };
             let mailboxes = &mut self.queue.mailboxes;
             match result.about {
-                _ if result.fate == Fate::Delivered => mailboxes.took(*turn),
+                _ if result.fate == Fate::Delivered => mailboxes.accepted(*turn),
                 _ if result.fate != Fate::Deferred => {}
                 Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*turn, now),
                 Some(Subject::Mailbox) => mailboxes.deferred(*turn, now),
-                // The next message has another content.
+                // The content may be the reason, so neither mailbox nor sender backs off.
                 _ if attempt.is_begun => {}
                 Some(Subject::Message) => mailboxes.deferred(*turn, now),
-                Some(Subject::Server | Subject::Us(_)) => mailboxes.put_off_sender(*turn, now),
+                Some(Subject::Server | Subject::Us(_)) => mailboxes.back_off_sender(*turn, now),
                 Some(Subject::Rate) => mailboxes.throttle_sender(*turn, now),
                 _ => {}
             }
         }
         let has = |about: fn(Subject) -> bool| results.iter().any(|r| r.about.is_some_and(about));
         if results.iter().any(|result| result.fate != Fate::Deferred) {
-            self.queue.put_off_retries(None);
+            self.queue.back_off_retries(None);
             self.throttled.clear();
             return self.window.answered();
         } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
@@ -203,7 +196,7 @@ impl QueueState {
         } else if has(Subject::concerns_all_mail)
             && let Some(backoff) = self.window.deferred(jitter)
         {
-            self.queue.put_off_retries(Some(now + backoff));
+            self.queue.back_off_retries(Some(now + backoff));
         } else if has(|about| about.may_end_mail() || matches!(about, Subject::Us(_)))
             && !has(Subject::concerns_all_mail)
         {
@@ -213,7 +206,7 @@ impl QueueState {
         false
     }
 
-    /// Counts an answer about a rate. Returns whether it is known to hold for all senders.
+    /// Counts an answer about a rate. Returns whether it is known to apply to all senders.
     fn throttles_all(&mut self, turns: &[MailboxTurn]) -> bool {
         let sender = turns.first().map(|turn| turn.origin);
         let new = sender.filter(|it| !self.throttled.contains(it));
@@ -229,25 +222,24 @@ impl QueueState {
             self.broken.push(seq);
         }
         for turn in turns {
-            self.queue.mailboxes.put_off(*turn, now);
+            self.queue.mailboxes.back_off(*turn, now);
         }
     }
 
-    /// Whether the primary may be up although a connection broke. The next one shows it.
+    /// Whether the primary may be up although a connection broke. The next connection decides.
     pub(crate) fn may_be_up(&self) -> bool {
         self.broken.len() < BROKEN_MAX
     }
 
-    /// A connection could not be made, or broke, while other workers go on.
+    /// Notes that one connection has failed to open, or broke, while others work.
     pub(crate) fn failed(&mut self, backoff: Option<Duration>, now: Instant) {
         self.window.failed();
         if let Some(backoff) = backoff {
-            // The primary may have asked for a longer one.
+            // The primary may have asked for a longer back-off.
             self.not_before = self.not_before.max(Some(now + backoff));
         }
     }
 
-    /// The primary accepted no mail because of a rate limit.
     pub(crate) fn on_rate_limit(&mut self, jitter: u32, now: Instant) {
         let backoff = self.window.on_rate_limit(jitter);
         self.not_before = backoff.map(|backoff| now + backoff).or(self.not_before);
@@ -264,17 +256,6 @@ impl QueueState {
         self.queue.settle(seq, after, now);
     }
 
-    /// There may be new mail.
-    pub(crate) fn on_new_mail(&mut self) {
-        self.queue.on_new_mail();
-    }
-
-    /// Mail is back at its old place in the queue.
-    pub(crate) fn on_requeue(&mut self) {
-        self.queue.on_requeue();
-    }
-
-    /// Everything is to be tried now.
     pub(crate) fn flush(&mut self, now: Instant) {
         self.queue.flush(now);
         self.window.flush();
@@ -286,20 +267,11 @@ impl QueueState {
         self.window.reset();
     }
 
-    /// The primary answered a probe.
     pub(crate) fn on_primary_back(&mut self, now: Instant) {
         self.broken.clear();
         self.queue.on_primary_back(now);
         self.window.reset();
         self.not_before = None;
-    }
-
-    pub(crate) fn is_all_sent(&self) -> bool {
-        self.queue.is_all_sent()
-    }
-
-    pub(crate) fn is_idle(&self) -> bool {
-        self.queue.is_idle()
     }
 
     pub(crate) fn retry_now(&mut self, messages: &[Seq], now: Instant) {
@@ -308,11 +280,7 @@ impl QueueState {
         }
     }
 
-    pub(crate) fn is_drained(&self) -> bool {
-        self.queue.is_drained()
-    }
-
-    /// `Ok`: a message can be taken.
+    /// Reads rows until a message can be taken. The error says when to look again.
     fn look(&mut self, rows: &impl Rows, now: Instant) -> Result<(), Option<Instant>> {
         if !self.unrecorded.has_room(self.window.max(), now) {
             return Err(None);
@@ -339,8 +307,8 @@ impl QueueState {
         Err(Some(now + LOOK_AGAIN))
     }
 
-    /// How many workers there may be, and when there may be another. For each message that has been under way for long,
-    /// and each session that takes long to open, there may be one more, so that other mail does not wait.
+    /// How many connections may be open, and when that number grows. Each slow attempt and each slow opening adds one
+    /// to the window, so that other mail does not wait.
     fn room(&self, now: Instant) -> (usize, Option<Instant>) {
         let (slow, next) = self.queue.slow(now);
         let hung = self.dialing.iter().filter(|since| is_slow(**since, now));
@@ -396,7 +364,8 @@ mod tests {
 
     #[test]
     fn a_message_that_breaks_every_session_makes_no_outage_and_several_do() {
-        let (mut queue_state, now) = (QueueState::new(8), Instant::now());
+        let mut queue_state = QueueState::new(8);
+        let now = Instant::now();
         for _ in 0..10 {
             queue_state.on_disconnect(Seq(1), &[], now);
             assert!(queue_state.may_be_up());

@@ -1,11 +1,10 @@
-//! When a message's turn comes for each of its recipients, so that one mailbox never delays the mail of another.
+//! Rate limits and back-offs for each mailbox, so that one mailbox never delays the mail of another.
 //!
-//! Pure. Two things delay the mail of a mailbox, and only that mail: a session about it that gets no answer for long,
-//! and a rate. The rate is what the provider publishes ([`Limits`]), or what the primary has said: after an answer about
-//! a rate limit the mailbox gets nothing for a minute, then for longer and longer, and its mail slowly afterwards.
+//! Pure. A mailbox's mail is delayed by a slow transaction for that mailbox, and by a rate. The rate is what the
+//! provider publishes ([`Limits`]). A reply that names a rate limit starts a back-off, and lowers the rate.
 //!
-//! Rates are kept as in GCRA: each mailbox has the time at which it would have used up all that it was sent. This time
-//! may be ahead of the clock by a burst.
+//! Rates use GCRA: each message moves the mailbox's theoretical arrival time, which may be one burst ahead of the
+//! clock. A message that has to wait gets a *reservation*: its time within the rate.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
@@ -17,29 +16,29 @@ use tokio::time::Instant;
 
 use super::order::Line;
 
-/// A session without an answer for so long says something about its message.
+/// A transaction without a reply for this long counts as slow.
 pub(crate) const SLOW: Duration = Duration::from_secs(3);
 
-/// Mail that waits for slow sessions of its mailbox looks so often whether they have ended.
+/// Mail that waits behind slow transactions is looked at again after this time at most.
 const SLOW_WAIT_MAX: Duration = Duration::from_secs(20);
 
 /// The first and the longest back-off of a mailbox after an answer about its rate.
 const BACKOFF_MIN: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
-/// The same after a session about the mailbox broke, and for one sender after an answer that may be about the server.
-const PUT_OFF_MIN: Duration = Duration::from_secs(2);
-const PUT_OFF_MAX: Duration = Duration::from_secs(60);
+/// The back-off of a mailbox after a broken connection, and of one sender after a deferral before the content.
+const SHORT_BACKOFF_MIN: Duration = Duration::from_secs(2);
+const SHORT_BACKOFF_MAX: Duration = Duration::from_secs(60);
 
-/// After so many messages in a row that a mailbox does not accept, its retries back off. A message that was never tried
-/// does not wait for that, because the answers may be about the other messages.
+/// After this many messages in a row that a mailbox does not accept, its retries back off. A message that was never
+/// tried does not wait for that, because the answers may be about the other messages.
 const DEFERRED_IN_A_ROW_MAX: u32 = 20;
 const DEFERRED_BACKOFF: Duration = Duration::from_secs(10);
 
-/// The same back-off if the answers seem to be about the server, which then has one of its own.
+/// Replaces [`DEFERRED_BACKOFF`] if the replies seem to be about the server, which has its own back-off.
 const SERVER_BACKOFF: Duration = Duration::from_secs(1);
 
-/// All mail of that mailbox waits so long, which lets other mailboxes' mail get past.
+/// When a mailbox's retries back off, its new mail waits this long too, so that other mailboxes get a turn.
 const STEP_ASIDE: Duration = Duration::from_millis(200);
 
 /// The rate of a mailbox after an answer about its rate: 50 a minute.
@@ -51,13 +50,11 @@ const CAREFUL: Pace = Pace {
 /// Mailboxes whose rate is remembered. Those without a wait are forgotten first.
 const KNOWN_MAX: usize = 16_384;
 
-/// Recipients that may wait with a place in the rate of their mailbox.
-const PLACES_MAX: usize = 1 << 18;
+const RESERVATIONS_MAX: usize = 1 << 18;
 
 /// A rate of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pace {
-    /// Between two messages.
     pub(crate) interval: Duration,
     /// Messages that may come at once.
     pub(crate) burst: u32,
@@ -111,7 +108,7 @@ impl Limits {
         }
     }
 
-    /// For one mailbox. `is_careful`: the primary has named a rate limit for it.
+    /// The rate for one mailbox. `is_careful`: the primary has named a rate limit for it.
     fn pace(self, is_careful: bool) -> Option<Pace> {
         match self.mailbox {
             Some(pace) if !is_careful || pace.interval > CAREFUL.interval => Some(pace),
@@ -119,9 +116,9 @@ impl Limits {
         }
     }
 
-    /// By the host's name and greeting. Gmail and Google Workspace accept 60 messages a minute for a mailbox, 3,600 an
-    /// hour and 86,400 a day, and lock a mailbox that gets more for a day. Exchange Online accepts 3,600 an hour for a
-    /// mailbox, 1,200 of them from one sender. Both accept five connections from one address.
+    /// The provider's limits. Gmail and Google Workspace accept 60 messages a minute for a mailbox, 3,600 an hour and
+    /// 86,400 a day, and lock a mailbox that gets more for a day. Exchange Online accepts 3,600 an hour for a mailbox,
+    /// 1,200 of them from one sender. Both accept five connections from one address.
     pub(crate) fn of(host: &str, greeting: &str) -> Self {
         let provider = Provider::of(host, greeting);
         if provider == Some(Provider::Google) {
@@ -151,13 +148,13 @@ impl Limits {
     }
 }
 
-/// The keys of one recipient of a message, by which its turn is decided.
+/// One recipient of a message, with the hashes under which its rate limits are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MailboxTurn {
     /// Index in the envelope.
     pub(crate) recipient: u32,
     mailbox: Key,
-    /// The sender for this mailbox, and for all.
+    /// The hash of sender and mailbox. `origin` is that of the sender alone.
     sender: Key,
     pub(crate) origin: Key,
 }
@@ -168,8 +165,8 @@ pub(crate) type Key = u64;
 pub(crate) struct Mailboxes {
     limits: Limits,
     rates: BTreeMap<Key, Rate>,
-    /// Recipients of messages that have a place in a rate, and its time.
-    places: BTreeMap<(Seq, u32), Instant>,
+    /// The reserved time, by message and recipient.
+    reservations: BTreeMap<(Seq, u32), Instant>,
     /// Mailboxes with a session under way, and since when.
     under_way: HashMap<Key, Vec<Instant>>,
     /// Mailboxes whose last session was slow, because of a filter for example.
@@ -180,9 +177,9 @@ pub(crate) struct Mailboxes {
 
 #[derive(Clone, Copy, Debug)]
 struct Rate {
-    /// When all messages that were sent, and all that have a place, are used up.
+    /// GCRA's theoretical arrival time, with the sent messages and the reservations.
     used_up: Instant,
-    /// When all messages that were sent are used up.
+    /// The same time without the reservations.
     sent: Instant,
     /// The mailbox gets no mail before this.
     not_before: Instant,
@@ -272,8 +269,7 @@ impl Mailboxes {
         self.limits = limits;
     }
 
-    /// Decides which recipients can get a message now. The others get a place in the rates of their mailboxes. If there
-    /// is no memory for the message's wait (`may_wait` is false), they get none.
+    /// Decides which recipients can get the message now. The others get a reservation if `may_wait` is set.
     pub(crate) fn admit(
         &mut self,
         seq: Seq,
@@ -284,7 +280,7 @@ impl Mailboxes {
         let mut admitted = Admitted::default();
         for turn in turns {
             let at = self.slow_until(turn.mailbox, now);
-            let at = at.unwrap_or_else(|| self.place(seq, *turn, may_wait, now));
+            let at = at.unwrap_or_else(|| self.reserve(seq, *turn, may_wait, now));
             if at <= now {
                 admitted.now.push(*turn);
             } else {
@@ -294,24 +290,23 @@ impl Mailboxes {
         admitted
     }
 
-    /// The end of the back-off of the mailbox's retries, if it has one.
     pub(crate) fn no_retries_until(&self, turn: MailboxTurn, now: Instant) -> Option<Instant> {
         Some(self.rates.get(&turn.mailbox)?.no_retries_until).filter(|at| *at > now)
     }
 
-    /// The primary was asked about the recipient. Another attempt needs a new place.
-    pub(crate) fn used_place(&mut self, seq: Seq, turn: MailboxTurn) {
-        self.places.remove(&(seq, turn.recipient));
+    /// The primary was asked about the recipient. Another attempt needs a new reservation.
+    pub(crate) fn use_reservation(&mut self, seq: Seq, turn: MailboxTurn) {
+        self.reservations.remove(&(seq, turn.recipient));
     }
 
-    /// The message gives up its places.
+    /// Cancels the message's reservations.
     pub(crate) fn forget(&mut self, seq: Seq) {
-        while let Some((&place, _)) = self.places.range((seq, 0)..=(seq, u32::MAX)).next() {
-            self.places.remove(&place);
+        while let Some((&id, _)) = self.reservations.range((seq, 0)..=(seq, u32::MAX)).next() {
+            self.reservations.remove(&id);
         }
     }
 
-    /// A session about these mailboxes begins.
+    /// Notes the start of a transaction for these mailboxes.
     pub(crate) fn begin(&mut self, turns: &[MailboxTurn], now: Instant) {
         for turn in turns {
             for (key, pace) in self.paces(*turn) {
@@ -322,7 +317,6 @@ impl Mailboxes {
         }
     }
 
-    /// The session that began then is over.
     pub(crate) fn end(&mut self, turns: &[MailboxTurn], began: Instant, now: Instant) {
         let was_slow = now.saturating_duration_since(began) >= SLOW;
         for turn in turns {
@@ -343,31 +337,29 @@ impl Mailboxes {
         }
     }
 
-    /// The primary named a rate limit for the mailbox.
     pub(crate) fn on_rate_limit(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
         rate.back_off(now, BACKOFF_MIN, BACKOFF_MAX);
         rate.is_careful = true;
     }
 
-    /// The connection broke in a session about the mailbox.
-    pub(crate) fn put_off(&mut self, turn: MailboxTurn, now: Instant) {
+    pub(crate) fn back_off(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.mailbox, now);
-        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
     }
 
     /// The primary deferred a message before its content, for a reason of its own. It has seen only the sender and the
     /// mailbox, so other senders go on.
-    pub(crate) fn put_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
+    pub(crate) fn back_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.sender, now);
-        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
         self.rate(turn.mailbox, now).defer(now, SERVER_BACKOFF);
     }
 
     /// The primary named a rate limit before the content. It may be the sender's own.
     pub(crate) fn throttle_sender(&mut self, turn: MailboxTurn, now: Instant) {
         let rate = self.rate(turn.origin, now);
-        rate.back_off(now, PUT_OFF_MIN, PUT_OFF_MAX);
+        rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
     }
 
     /// A message for the mailbox was deferred. The reason may be the message.
@@ -375,8 +367,7 @@ impl Mailboxes {
         self.rate(turn.mailbox, now).defer(now, DEFERRED_BACKOFF);
     }
 
-    /// A message for the mailbox was accepted.
-    pub(crate) fn took(&mut self, turn: MailboxTurn) {
+    pub(crate) fn accepted(&mut self, turn: MailboxTurn) {
         for key in [turn.mailbox, turn.sender, turn.origin] {
             if let Some(rate) = self.rates.get_mut(&key) {
                 rate.backoff = Duration::ZERO;
@@ -385,10 +376,9 @@ impl Mailboxes {
         }
     }
 
-    /// All mail is to be tried now, so no message has a place any more. A mailbox in a back-off gets one message at once.
-    /// Its rate stays, because the primary would refuse more.
+    /// Cancels all reservations, and lets a mailbox in a back-off get one message at once. The rates stay.
     pub(crate) fn flush(&mut self, now: Instant) {
-        self.places.clear();
+        self.reservations.clear();
         let limits = self.limits;
         for rate in self.rates.values_mut() {
             rate.used_up = rate.sent;
@@ -404,8 +394,8 @@ impl Mailboxes {
         }
     }
 
-    /// While a session about the mailbox is slow, a second one begins after twice the time, a third after four times and
-    /// so on, because only the session may hang. All slow mailboxes together get a part of the connections.
+    /// Until when a slow mailbox gets no further transaction. Only one session may be stuck, so a second starts after
+    /// twice [`SLOW`], a third after four times, and so on. All slow mailboxes share `slow_max` connections.
     fn slow_until(&self, mailbox: Key, now: Instant) -> Option<Instant> {
         if !self.is_slow(mailbox, now) {
             return None;
@@ -423,7 +413,7 @@ impl Mailboxes {
         (next > now).then(|| next.min(now + SLOW_WAIT_MAX))
     }
 
-    /// Whether a session about the mailbox is slow, or it has accepted nothing since a back-off began.
+    /// Whether the mailbox has a slow transaction, or has accepted nothing since a back-off began.
     fn is_slow(&self, mailbox: Key, now: Instant) -> bool {
         let is_slow = |since: &Instant| now.saturating_duration_since(*since) >= SLOW;
         let under_way = self.under_way.get(&mailbox);
@@ -433,12 +423,13 @@ impl Mailboxes {
             || under_way.is_some_and(|them| them.iter().any(is_slow))
     }
 
-    fn place(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
+    /// When the recipient may get the message, by its back-offs and rates.
+    fn reserve(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
         let known = [turn.mailbox, turn.sender, turn.origin].map(|key| self.rates.get(&key));
         let backing_off = known.iter().flatten().map(|rate| rate.not_before).max();
         let backing_off = backing_off.filter(|at| *at > now);
-        let place = (seq, turn.recipient);
-        if let Some(at) = self.places.get(&place).filter(|_| backing_off.is_none()) {
+        let id = (seq, turn.recipient);
+        if let Some(at) = self.reservations.get(&id).filter(|_| backing_off.is_none()) {
             return *at;
         }
         let paces = self.paces(turn);
@@ -453,9 +444,9 @@ impl Mailboxes {
             .iter()
             .map(|(key, pace)| self.rates.get(key).map_or(now, |rate| at(rate, pace)));
         let free = free.chain(backing_off).max().unwrap_or(now).max(now);
-        if free <= now || may_wait && self.places.len() < PLACES_MAX {
+        if free <= now || may_wait && self.reservations.len() < RESERVATIONS_MAX {
             for (key, pace) in paces {
-                self.places.insert(place, free);
+                self.reservations.insert(id, free);
                 let rate = self.rate(key, now);
                 rate.used_up = rate.used_up.max(now) + pace.interval;
             }

@@ -1,13 +1,12 @@
 //! Which message of a domain goes next.
 //!
-//! Pure: rows of the view and times go in, the next message comes out. The complete queue is in the ledger. Here are one
-//! page of it, the messages under way, the times of retries, and the places in the lines of `order.rs`.
+//! Pure: rows and times go in, the next message comes out. The whole queue is in the ledger. Memory has one page of it,
+//! the messages under way, the retry times, and the *lines* that keep one sender's mail in order (`order.rs`).
 //!
-//! A message is *busy* from when it is taken until the view shows its outcome. So a row that is read from the view is
-//! always one to act on. A message *waits* if the primary deferred it, or if the turn of its mailboxes has not come
-//! (`mailboxes.rs`). If too many messages wait, the times of the others are not remembered: they keep their places, and
-//! come again with the next *pass* over the whole queue. Of a message that is behind others in all its lines, only the
-//! places are remembered. Its row is read again when it is *called*.
+//! A message is *busy* from when it is taken until the local state shows its outcome, so it is never taken twice. It
+//! *waits* after a deferral, or for a mailbox's rate (`mailboxes.rs`). Beyond [`WAITS_MAX`], waiting messages are found
+//! again by the next *pass* over the whole queue. A message that is behind others in all its lines keeps only its
+//! positions in memory. It is *called*, and its row is read again, when it becomes the first of a line.
 //!
 //! Messages that were never tried go before retries, but after [`FRESH_IN_A_ROW`] of them a retry gets its turn.
 //! A primary that defers everything gets a back-off, but only of the retries: its answers may be about those messages.
@@ -30,22 +29,21 @@ use tokio::time::Instant;
 use mailboxes::{MailboxTurn, Mailboxes, SLOW};
 use order::{INTERRUPTED_WAIT_MAX, Lines, Progress};
 
-/// Rows of the first page. Each page has twice as many as the one before, up to the second number. So thousands of
-/// domains whose primary is down cost few reads and little memory.
+/// Pages double in size, so that thousands of domains whose primary is down cost few reads and little memory.
 const FIRST_PAGE_ROWS: usize = 16;
 const PAGE_ROWS: usize = 256;
 
 /// Waiting messages whose times are remembered: about 4 MiB for a domain.
 pub(super) const WAITS_MAX: usize = 16_384;
 
-/// If there are more, how long until the next pass.
+/// The time until the next pass, if more than [`WAITS_MAX`] messages wait.
 pub(super) const PASS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// First attempts before a retry that is due gets its turn.
 const FRESH_IN_A_ROW: u32 = 3;
 
-/// After a broken connection, a message is tried as soon as the primary is back, but only so often. A message that breaks
-/// each connection must not be the first one each time.
+/// After a broken connection, a message is tried as soon as the primary is back, but only so often. A message that
+/// breaks each connection must not be the first one each time.
 const BROUGHT_FORWARD_MAX: u32 = 3;
 
 /// The shortest time after which a message under way counts as slow, however many are slow already.
@@ -59,7 +57,7 @@ pub(super) struct Queue {
     next: Option<Job>,
     /// The last row of the pages read so far.
     cursor: Option<Seq>,
-    /// The rows that were asked for with the last page.
+    /// The requested size of the last page.
     last_page_rows: usize,
     /// There were no rows after the cursor when it was last checked.
     at_end: bool,
@@ -76,7 +74,7 @@ pub(super) struct Queue {
     no_retries_until: Option<Instant>,
     /// First attempts since the last retry.
     fresh_in_a_row: u32,
-    /// The last message had waited for its turn, so a new one is next.
+    /// The last message came from `firsts`, so the next one comes from `page`.
     is_pages_turn: bool,
     /// When to begin the next pass, if there are messages whose times are not remembered.
     next_pass: Option<Instant>,
@@ -93,35 +91,35 @@ pub(super) struct QueuedMessage {
     pub(super) not_before: Option<Instant>,
 }
 
-/// The rows after another one, at most as many as [`Look::Page`] asked for.
+/// The answer to [`Look::Page`].
 pub(super) struct Page {
     pub(super) seqs: Vec<Seq>,
-    /// Those for which [`Queue::is_new`] holds.
+    /// The rows for which [`Queue::is_new`] is true.
     pub(super) new: Vec<QueuedMessage>,
 }
 
 #[derive(Debug, Default)]
 struct Known {
-    /// When its row is read again. `None`: it is next, or busy.
+    /// When the message's row is read again. `None`: the message is next, or busy.
     at: Option<Instant>,
     /// When the recipients that have left their lines are tried again. The others do not wait for it.
     retry_at: Option<Instant>,
     /// While an attempt is under way: its beginning and its recipients.
     attempt: Option<(Instant, Vec<MailboxTurn>)>,
-    /// While it is next or busy: when recipients that are not in the attempt can get it.
+    /// While the message is next or busy: when the recipients outside this attempt are due.
     later: Option<Instant>,
     /// Attempts by this node under this lease.
     attempts: u32,
-    /// Those of them that were interrupted, and whether the last one was.
+    /// How many of these attempts were interrupted, and whether the last one was.
     interruptions: u32,
     is_interrupted: bool,
-    /// It waits only because the connection broke.
+    /// The message waits only because a connection broke.
     until_back: bool,
     /// A flush has come after the end of its last attempt.
     is_flushed: bool,
     /// Its row may have recipients that are in no line and in no attempt.
     is_outdated: bool,
-    /// As in the row. It changes when a person releases or redelivers the message.
+    /// A copy from the row. A change shows that a person has released or redelivered the message.
     kept_until: Option<Timestamp>,
 }
 
@@ -130,7 +128,7 @@ struct Known {
 pub(super) enum Look {
     /// Call `take`.
     Ready,
-    /// Read so many rows after this one, then call `add_page`.
+    /// Read this many rows behind `after`, then call `add_page`.
     Page { after: Option<Seq>, rows: usize },
     /// Read this row, then call `add_row`.
     Row(Seq),
@@ -138,11 +136,10 @@ pub(super) enum Look {
     Nothing { until: Option<Instant> },
 }
 
-/// A message to be delivered.
 #[derive(Debug)]
 pub(super) struct Job {
     pub(super) entry: QueueEntry,
-    /// The recipients that it goes to now.
+    /// The recipients of this attempt.
     pub(super) turns: Vec<MailboxTurn>,
     /// Earlier attempts, by any node.
     pub(super) attempts: u32,
@@ -151,13 +148,13 @@ pub(super) struct Job {
 /// What comes after an attempt, for its recipients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum After {
-    /// None of them is queued any more.
+    /// No recipient of the attempt is queued any more.
     Done,
     /// The primary deferred the message.
     Retry(Duration),
-    /// Only the connection failed, so it is tried earlier if the primary is back.
+    /// Only the connection failed, so the message is tried earlier if the primary is back.
     UntilBack(Duration),
-    /// The primary was not asked about some of them yet.
+    /// The primary was not asked about some recipients yet.
     GoOn,
 }
 
@@ -222,7 +219,7 @@ impl Queue {
         }
     }
 
-    /// The message has become the first of a line. If it is in the page, next or busy, that is noticed there.
+    /// Makes a message due that is now the first of a line. One that is in the page, next or busy needs no call.
     fn call(&mut self, seq: Seq, now: Instant) {
         let in_page = self.page.binary_search_by_key(&seq, |it| it.entry.seq);
         let is_waiting = self.known.get(&seq).is_none_or(|known| known.at.is_some());
@@ -237,7 +234,8 @@ impl Queue {
         let seq = entry.seq;
         let retry_at = self.known.get(&seq).and_then(|known| known.retry_at);
         self.line_up(seq, &turns, retry_at.is_some());
-        let (mut free, mut later) = (Vec::new(), None);
+        let mut free = Vec::new();
+        let mut later = None;
         for turn in turns {
             if retry_at > Some(now) && !self.order.has(seq, turn.line()) {
                 later = retry_at;
@@ -271,8 +269,8 @@ impl Queue {
         }
     }
 
-    /// Gives the message the places of these recipients, and no others. A retry takes no new place, so that many deferred
-    /// messages do not hold up one that was never tried.
+    /// Puts the message into the lines of these recipients, and no others. A retry joins no new line, so that many
+    /// deferred messages do not delay one that was never tried.
     fn line_up(&mut self, seq: Seq, turns: &[MailboxTurn], is_retry: bool) {
         let lines = turns.iter().map(|turn| turn.line());
         self.order.leave_all_but(seq, lines.clone());
@@ -281,7 +279,7 @@ impl Queue {
         }
     }
 
-    /// Whether a pass has to read the message's recipients. Other messages come by themselves.
+    /// Whether a pass has to read the message's recipients. Other messages have a timer, or will be called.
     pub(super) fn is_new(&self, entry: &QueueEntry) -> bool {
         let seq = entry.seq;
         match self.known.get(&seq) {
@@ -361,7 +359,7 @@ impl Queue {
         Some(job)
     }
 
-    /// The attempt at a busy message makes no progress. It holds up other mail no longer.
+    /// Lets other mail overtake a message whose attempt makes no progress.
     pub(super) fn on_hang(&mut self, seq: Seq) {
         if let Some(known) = self.known.get_mut(&seq) {
             known.is_outdated = true;
@@ -392,7 +390,7 @@ impl Queue {
                 }
                 _ => self.order.leave(seq, turn.line()),
             }
-            self.mailboxes.used_place(seq, turn);
+            self.mailboxes.use_reservation(seq, turn);
         }
     }
 
@@ -402,7 +400,8 @@ impl Queue {
             return;
         };
         known.until_back = matches!(after, After::UntilBack(_));
-        let (mut own, mut backoff) = (None, Duration::ZERO);
+        let mut own = None;
+        let mut backoff = Duration::ZERO;
         match after {
             After::Done => {}
             After::GoOn => own = Some(now),
@@ -451,7 +450,7 @@ impl Queue {
         at.is_some_and(|at| !self.firsts.remove(&(at, seq)) && self.retries.remove(&(at, seq)))
     }
 
-    /// Only the message's places in its lines stay.
+    /// Only the message's positions in its lines stay.
     fn forget(&mut self, seq: Seq) {
         self.end_wait(seq);
         self.known.remove(&seq);
@@ -463,16 +462,15 @@ impl Queue {
     }
 
     /// `None` ends a back-off.
-    pub(super) fn put_off_retries(&mut self, until: Option<Instant>) {
+    pub(super) fn back_off_retries(&mut self, until: Option<Instant>) {
         self.no_retries_until = until;
     }
 
-    /// There may be new rows.
     pub(super) fn on_new_mail(&mut self) {
         self.at_end = false;
     }
 
-    /// All mail is to be tried now, whatever it waits for, in its order and at the rates of its mailboxes.
+    /// Makes all mail due now. The order of the lines and the rates of the mailboxes still apply.
     pub(super) fn flush(&mut self, now: Instant) {
         for known in self.known.values_mut() {
             known.is_flushed = true;
@@ -483,7 +481,7 @@ impl Queue {
         self.is_flush = true;
     }
 
-    /// One message is tried now. If it is busy, that holds when it is settled.
+    /// Makes one message due now, or as soon as it is no longer busy.
     pub(super) fn retry_now(&mut self, seq: Seq, now: Instant) {
         let Some(known) = self.known.get_mut(&seq) else {
             return;
@@ -504,21 +502,20 @@ impl Queue {
         self.begin_pass();
     }
 
-    /// The primary is back. Messages that wait only because it was away are tried now.
+    /// Makes the messages due that wait only because of a broken connection.
     pub(super) fn on_primary_back(&mut self, now: Instant) {
         self.bring_forward(now, |known| {
             known.until_back && known.attempts <= BROUGHT_FORWARD_MAX
         });
     }
 
-    /// The number of messages that were read and that no other message holds up.
+    /// The number of messages that were read and that no other message blocks.
     pub(super) fn ready(&self) -> usize {
         usize::from(self.next.is_some()) + self.page.len()
     }
 
-    /// The number of slow messages: they have been under way for so long that others should not wait for them. And when
-    /// the next one becomes slow. With each slow message the next one has less time, so that others wait for a few seconds
-    /// at most.
+    /// Returns how many attempts are slow, and when the next one will be. Each slow attempt halves the threshold for
+    /// the next, so that other mail waits for a few seconds at most.
     pub(super) fn slow(&self, now: Instant) -> (usize, Option<Instant>) {
         let mut wait_max = SLOW;
         for (slow, (began, _)) in self.under_way.iter().enumerate() {

@@ -3,9 +3,9 @@
 //! Pure. Such mail forms a [`Line`], in the order of acceptance, and only the first message of a line may be sent. A
 //! message stands in one line for each recipient, and the lines move independently.
 //!
-//! A message leaves a line with the primary's answer, and does not wait until that is recorded: a node that takes over
-//! sends the unrecorded messages again, but they have arrived in order already. A message also leaves if the primary
-//! defers it, hangs on it for [`HANG_TIME`], or interrupts it too often ([`Progress`]). Then others may overtake it.
+//! A message leaves a line at the primary's reply, before that is recorded: a node that takes over sends the unrecorded
+//! messages again, but they have arrived in order already. A message also leaves if the primary defers it, hangs on it
+//! for [`HANG_TIME`], or interrupts it too often ([`Progress`]). Then others may overtake it.
 
 use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::Bound;
@@ -14,22 +14,22 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use holdfast_mail::mutant;
 
-/// A message whose session makes no progress for so long leaves its lines. A content filter takes less.
+/// A message whose session makes no progress for this long leaves its lines. A content filter takes less.
 pub(crate) const HANG_TIME: Duration = Duration::from_secs(20);
 
 /// Interrupted attempts after which a message leaves its lines, if the message may be the cause.
 pub(crate) const TRIES_IF_SUSPECT: u32 = 4;
 
-/// The same if the primary has seen only sender and mailbox, which are equal for the whole line.
+/// The same limit if the primary has seen only sender and mailbox, which all messages of the line share.
 pub(crate) const TRIES_MAX: u32 = 16;
 
-/// The longest wait of an interrupted message that holds up a line.
+/// The longest retry delay of an interrupted message that blocks a line.
 pub(crate) const INTERRUPTED_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// Places in all lines of a domain, about 60 bytes each. Later mail is read when there is room.
-const PLACES_MAX: usize = 1 << 20;
+/// Positions in all lines of a domain, about 60 bytes each. Later mail is read when there is room.
+const POSITIONS_MAX: usize = 1 << 20;
 
-/// A sender and a mailbox. Two pairs with the same number share a line, which only slows them down.
+/// The hash of a sender and a mailbox. A collision only slows the two pairs down.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Line(pub(crate) u64);
 
@@ -38,8 +38,8 @@ pub(crate) struct Line(pub(crate) u64);
 pub(crate) struct Progress {
     /// These recipients leave their lines: the primary has accepted, refused or deferred the message, or may have it.
     pub(crate) answered: Vec<u32>,
-    /// The attempt was interrupted, by a broken connection or a rate limit. The other recipients keep their places,
-    /// unless the message has had so many interrupted attempts.
+    /// The attempt was interrupted, by a broken connection or a rate limit. The other recipients keep their positions,
+    /// until the message has had this many interrupted attempts.
     pub(crate) tries_max: Option<u32>,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Lines {
 }
 
 impl Lines {
-    /// The message takes its place in the line, also before younger messages.
+    /// Inserts the message by its order of acceptance, which may be ahead of others.
     pub(crate) fn join(&mut self, seq: Seq, line: Line) {
         self.by_line.insert((line, seq));
         self.by_message.insert((seq, line));
@@ -66,7 +66,6 @@ impl Lines {
         }
     }
 
-    /// The message leaves all lines but these.
     pub(crate) fn leave_all_but(&mut self, seq: Seq, kept: impl IntoIterator<Item = Line>) {
         let kept: HashSet<Line> = kept.into_iter().collect();
         let left = self.lines(seq).filter(|line| !kept.contains(line));
@@ -99,10 +98,10 @@ impl Lines {
     }
 
     pub(crate) fn lines(&self, seq: Seq) -> impl Iterator<Item = Line> {
-        let places = self
+        let positions = self
             .by_message
             .range((seq, Line(0))..=(seq, Line(u64::MAX)));
-        places.map(|(_, line)| *line)
+        positions.map(|(_, line)| *line)
     }
 
     /// The messages after this one, each once for every line.
@@ -110,13 +109,13 @@ impl Lines {
         let from = after.map_or(Bound::Unbounded, |seq| {
             Bound::Excluded((seq, Line(u64::MAX)))
         });
-        let places = self.by_message.range((from, Bound::Unbounded));
-        places.map(|(seq, _)| *seq)
+        let positions = self.by_message.range((from, Bound::Unbounded));
+        positions.map(|(seq, _)| *seq)
     }
 
-    /// Whether the messages after this one may be read. Those that have their places need no more room.
+    /// Whether the rows behind `after` may be read. Messages that are in a line already need no more memory.
     pub(crate) fn has_room(&self, after: Option<Seq>) -> bool {
-        self.by_line.len() < PLACES_MAX || self.messages(after).next().is_some()
+        self.by_line.len() < POSITIONS_MAX || self.messages(after).next().is_some()
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -155,7 +154,7 @@ mod tests {
     #[test]
     fn full_lines_admit_no_later_mail_until_a_message_leaves() {
         let mut order = Lines::default();
-        let last = PLACES_MAX as u64;
+        let last = POSITIONS_MAX as u64;
         for seq in 1..=last {
             order.join(Seq(seq), ANN);
         }

@@ -65,7 +65,8 @@ const fn seconds(seconds: u64) -> Duration {
 #[test]
 fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
     let rows: Vec<_> = (1..=600).map(|seq| row(seq, &[0])).collect();
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     for seq in 1..=600 {
         let job = next(&mut queue, &rows, now).unwrap();
         assert_eq!(job.entry.seq, Seq(seq));
@@ -83,7 +84,8 @@ fn messages_come_once_in_the_order_of_acceptance_however_many_pages_it_takes() {
 #[test]
 fn a_deferred_message_comes_again_when_it_is_due() {
     let rows = [row(1, &[0, 1, 2]), row(2, &[0])];
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     next(&mut queue, &rows, start).unwrap();
     settle(&mut queue, Seq(1), wait(2), start);
     assert_eq!(next(&mut queue, &rows, start).unwrap().entry.seq, Seq(2));
@@ -101,7 +103,8 @@ fn a_deferred_message_comes_again_when_it_is_due() {
 #[test]
 fn a_flush_makes_everything_due_and_reads_the_queue_from_its_start() {
     let rows = [row(1, &[0]), row(2, &[0])];
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     for seq in 1..=2 {
         next(&mut queue, &rows, now).unwrap();
         settle(&mut queue, Seq(seq), wait(600), now);
@@ -120,7 +123,8 @@ fn a_flush_makes_everything_due_and_reads_the_queue_from_its_start() {
 #[test]
 fn a_flush_counts_for_a_deferral_that_is_being_recorded_and_not_for_a_later_one() {
     let rows = [row(1, &[0]), row(2, &[0])];
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     next(&mut queue, &rows, now).unwrap();
     next(&mut queue, &rows, now).unwrap();
     let progress = Progress {
@@ -138,8 +142,9 @@ fn a_flush_counts_for_a_deferral_that_is_being_recorded_and_not_for_a_later_one(
 }
 
 #[test]
-fn mail_that_is_back_at_its_old_place_is_found() {
-    let (mut queue, now) = (Queue::default(), Instant::now());
+fn mail_that_is_back_at_its_old_position_is_found() {
+    let mut queue = Queue::default();
+    let now = Instant::now();
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
     next(&mut queue, &[row(1, &[0]), row(2, &[0])], now).unwrap();
     settle(&mut queue, Seq(1), After::Done, now);
@@ -152,7 +157,8 @@ fn mail_that_is_back_at_its_old_place_is_found() {
 
 #[test]
 fn a_recipient_that_comes_back_during_an_attempt_has_its_turn_after_it() {
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     let job = next(&mut queue, &[row(1, &[0])], now).unwrap();
     // An operator retries the refused mail of another recipient.
     queue.on_requeue();
@@ -167,7 +173,8 @@ fn a_recipient_that_comes_back_during_an_attempt_has_its_turn_after_it() {
 #[test]
 fn the_primarys_return_brings_forward_what_only_the_connection_failed() {
     let rows = [row(1, &[0]), row(2, &[0])];
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     for seq in 1..=2 {
         next(&mut queue, &rows, now).unwrap();
         let after = match seq {
@@ -184,7 +191,8 @@ fn the_primarys_return_brings_forward_what_only_the_connection_failed() {
 #[test]
 fn a_message_that_breaks_every_connection_waits_longer_each_time() {
     let rows = [row(1, &[0])];
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     for _ in 0..=BROUGHT_FORWARD_MAX {
         next(&mut queue, &rows, now).unwrap();
         settle(&mut queue, Seq(1), After::UntilBack(seconds(600)), now);
@@ -197,7 +205,8 @@ fn a_message_that_breaks_every_connection_waits_longer_each_time() {
 fn too_many_waits_are_forgotten_and_come_again_with_the_next_pass() {
     let many = WAITS_MAX as u64 + 10;
     let rows: Vec<_> = (1..=many).map(|seq| row(seq, &[0])).collect();
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     for seq in 1..=many {
         assert_eq!(next(&mut queue, &rows, now).unwrap().entry.seq, Seq(seq));
         settle(&mut queue, Seq(seq), wait(600), now);
@@ -211,10 +220,11 @@ fn too_many_waits_are_forgotten_and_come_again_with_the_next_pass() {
 }
 
 #[test]
-fn a_full_mailbox_does_not_hold_up_a_message_that_was_never_tried() {
+fn a_full_mailbox_does_not_delay_a_message_that_was_never_tried() {
     let mut rows: Vec<_> = (1..=60).map(|seq| row(seq, &[1])).collect();
-    let (mut queue, mut now) = (Queue::default(), Instant::now());
-    // Each is put off, again and again, so that some are always due.
+    let mut queue = Queue::default();
+    let mut now = Instant::now();
+    // Each message is deferred, again and again, so that some are always due.
     for _ in 0..600 {
         if let Ok(job) = next(&mut queue, &rows, now) {
             over(&mut queue, &job, wait(2), now);
@@ -230,7 +240,8 @@ fn a_full_mailbox_does_not_hold_up_a_message_that_was_never_tried() {
 #[test]
 fn retries_have_their_turn_while_new_mail_comes_without_an_end() {
     let rows: Vec<_> = (1..=200).map(|seq| row(seq, &[seq as u32])).collect();
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     let job = next(&mut queue, &rows, now).unwrap();
     over(&mut queue, &job, wait(1), now);
     let later = now + seconds(1);
@@ -243,7 +254,8 @@ fn retries_have_their_turn_while_new_mail_comes_without_an_end() {
 #[test]
 fn a_session_that_hangs_costs_only_mail_for_the_same_mailbox() {
     let rows = [row(1, &[7]), row(2, &[7]), row(3, &[8]), row(4, &[7, 9])];
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     queue.mailboxes.share(8);
     let hangs = next(&mut queue, &rows, start).unwrap();
     assert_eq!(queue.slow(start), (0, Some(start + SLOW)));
@@ -261,7 +273,8 @@ fn a_session_that_hangs_costs_only_mail_for_the_same_mailbox() {
 #[test]
 fn once_its_sessions_no_longer_hang_a_mailbox_gets_its_mail() {
     let rows: Vec<_> = (1..=9).map(|seq| row(seq, &[7])).collect();
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     queue.mailboxes.share(10);
     let hang: Vec<_> = (1..=8)
         .map(|_| next(&mut queue, &rows, start).unwrap())
@@ -278,7 +291,8 @@ fn once_its_sessions_no_longer_hang_a_mailbox_gets_its_mail() {
 #[test]
 fn however_many_sessions_hang_others_wait_for_a_few_seconds() {
     let rows: Vec<_> = (1..=8).map(|seq| row(seq, &[seq as u32])).collect();
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     queue.mailboxes.share(8);
     let mut now = start;
     for hung in 0..8 {
@@ -295,7 +309,8 @@ fn however_many_sessions_hang_others_wait_for_a_few_seconds() {
 fn a_mailbox_gets_no_more_than_its_provider_takes_and_others_overtake() {
     let mut rows: Vec<_> = (1..=200).map(|seq| row(seq, &[1])).collect();
     rows.extend((201..=210).map(|seq| row(seq, &[seq as u32])));
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     queue.mailboxes.limit(Limits {
         mailbox: Some(Pace {
             interval: seconds(1),
@@ -320,7 +335,8 @@ fn a_mailbox_gets_no_more_than_its_provider_takes_and_others_overtake() {
 #[test]
 fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
     let rows: Vec<_> = (1..=100).map(|seq| row(seq, &[1])).collect();
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     let job = next(&mut queue, &rows, start).unwrap();
     queue.mailboxes.on_rate_limit(job.turns[0], start);
     over(&mut queue, &job, After::GoOn, start);
@@ -337,7 +353,8 @@ fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
 fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
     let mut rows: Vec<_> = (1..=300).map(|seq| row(seq, &[1])).collect();
     rows.push(row(301, &[2]));
-    let (mut queue, start) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let start = Instant::now();
     let refuse = |queue: &mut Queue, rows: &[QueueEntry], now| {
         let job = next(queue, rows, now).unwrap();
         queue.mailboxes.on_rate_limit(job.turns[0], now);
@@ -365,19 +382,22 @@ fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
 
 #[test]
 fn what_the_ledger_has_waiting_waits_unless_all_is_to_be_tried() {
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     let waiting = || QueuedMessage {
         not_before: Some(now + seconds(1800)),
         ..queued(&row(1, &[1]))
     };
     assert!(matches!(queue.look(now), Look::Page { after: None, .. }));
-    let (seqs, new) = (vec![Seq(1)], vec![waiting()]);
+    let seqs = vec![Seq(1)];
+    let new = vec![waiting()];
     queue.add_page(Page { seqs, new }, now);
     let until = Some(now + seconds(1800));
     assert_eq!(queue.look(now), Look::Nothing { until });
     queue.flush(now);
     assert!(matches!(queue.look(now), Look::Page { after: None, .. }));
-    let (seqs, new) = (vec![Seq(1)], Vec::new());
+    let seqs = vec![Seq(1)];
+    let new = Vec::new();
     queue.add_page(Page { seqs, new }, now);
     assert_eq!(queue.look(now), Look::Row(Seq(1)));
     queue.add_row(Seq(1), Some(waiting()), now);
@@ -385,9 +405,10 @@ fn what_the_ledger_has_waiting_waits_unless_all_is_to_be_tried() {
 }
 
 #[test]
-fn a_domain_whose_primary_may_be_down_holds_few_rows_and_a_busy_one_reads_whole_pages() {
+fn a_domain_whose_primary_may_be_down_keeps_few_rows_and_a_busy_one_reads_whole_pages() {
     let rows: Vec<_> = (1..=2000).map(|seq| row(seq, &[0])).collect();
-    let (mut queue, now) = (Queue::default(), Instant::now());
+    let mut queue = Queue::default();
+    let now = Instant::now();
     next(&mut queue, &rows, now).unwrap();
     assert!(queue.ready() < 16, "{}", queue.ready());
     assert_eq!(seqs(&mut queue, &rows, now).len(), 1999);

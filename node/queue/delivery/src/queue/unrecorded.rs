@@ -1,8 +1,8 @@
 //! The messages that may arrive twice if this node dies now, and the limit of their number.
 //!
-//! Pure. A message is *unrecorded* from the beginning of its attempt until the outcome is committed. The node that takes
-//! over sends it again. So no message is begun at the limit, and a domain gets at most about [`COMMIT_MESSAGES_MAX`]
-//! messages in the time of one commit.
+//! Pure. A message is *unrecorded* from the beginning of its attempt until the outcome is committed. The node that
+//! takes over sends it again. So no message is begun at the limit, and a domain gets at most about
+//! [`COMMIT_MESSAGES_MAX`] messages in the time of one commit.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -56,7 +56,8 @@ mod tests {
     #[test]
     fn with_the_default_settings_74_messages_may_arrive_twice_as_the_manual_says() {
         let connections = holdfast_config::Courier::default().connections_max as usize;
-        let (mut unrecorded, now) = (Unrecorded::default(), Instant::now());
+        let mut unrecorded = Unrecorded::default();
+        let now = Instant::now();
         for seq in 1..=74 {
             assert!(unrecorded.has_room(connections, now));
             unrecorded.begin(Seq(seq));
@@ -69,8 +70,10 @@ mod tests {
 
     #[test]
     fn while_an_outcome_waits_too_long_to_be_recorded_no_message_is_begun() {
-        let (mut unrecorded, start) = (Unrecorded::default(), Instant::now());
-        let (soon, late) = (start + RECORD_TIME / 2, start + RECORD_TIME);
+        let mut unrecorded = Unrecorded::default();
+        let start = Instant::now();
+        let soon = start + RECORD_TIME / 2;
+        let late = start + RECORD_TIME;
         for (seq, end) in [(1, start), (2, start), (3, soon)] {
             unrecorded.end(Seq(seq), end);
         }

@@ -1,11 +1,12 @@
-//! When a domain's lease moves to a node that a round waits for.
+//! When this node hands a domain's lease over to a node that has not tried yet.
 //!
-//! Pure. A move has a price: the connections begin anew, all deferred mail is tried at once, and a server that greylists
-//! sees another address. So a node that gets nothing through hands the domain over at once. A node that gets other mail
-//! through finishes that first, and one with newly deferred mail stays until the server had time to accept it.
+//! Pure. A move has a price: the connections begin anew, all deferred mail is tried at once, and a server that
+//! greylists sees another address. So a node that gets nothing through hands the domain over at once. A node that gets
+//! other mail through finishes that first, and one with newly deferred mail stays until the server had time to accept
+//! it.
 //!
 //! No message begins during a move, and the move waits for each one whose content has begun. So a node does not move
-//! while the server is slow with a content, unless the last such wait was in vain.
+//! while the server is slow with a content, unless the last slow content was not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,20 +19,20 @@ use tokio::time::Instant;
 use crate::queue::WAITS_MAX;
 use crate::queue::order::HANG_TIME;
 
-/// The time for the answers that are under way on other connections.
+/// The delay before a hand-over, for replies that are under way on other connections.
 const QUIET_TIME: Duration = Duration::from_secs(1);
 
-/// A content without an answer for so long may take minutes.
+/// If the content has no reply after this time, the reply may take minutes.
 const SLOW_CONTENT: Duration = Duration::from_millis(500);
 
-/// A round waits no longer for other mail. This leaves room for the try after the time for greylisting, and is less
-/// than the time after which a node is passed over.
+/// The longest time that other mail may delay a hand-over. It allows one retry after greylisting, and ends before the
+/// ledger stops waiting for the other nodes.
 const STAY_MAX: Duration = GREYLISTING_TIME.saturating_add(Duration::from_secs(60));
 
-/// After so many failures without a delivery, the rest of the queue is left to the next node.
+/// After this many failures without a delivery, the rest of the queue is left to the next node.
 const FAILURES_MAX: u32 = 3;
 
-/// A rate limit that lets nothing through for so long is a failure of the node.
+/// A rate limit that lets nothing through for this long is a failure of the node.
 const THROTTLED_MAX: Duration = Duration::from_secs(10);
 
 /// The first and the longest time until the other nodes are asked again, if none of them could take the delivery.
@@ -55,7 +56,7 @@ pub(super) enum Tried {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Deferral {
     pub(super) likeness: u32,
-    /// Another node has failed with the message, and this one has yet to have its whole turn.
+    /// Another node has failed with the message, and this node's turn in the round is not over.
     pub(super) is_own_turn: bool,
     pub(super) greylisted_until: Timestamp,
 }
@@ -64,14 +65,14 @@ pub(super) struct Deferral {
 #[derive(Debug)]
 pub(super) struct Awaited {
     pub(super) nodes: Vec<NodeId>,
-    /// For a refused message: when these nodes are passed over.
+    /// For a refused message: when the round stops waiting for these nodes.
     pub(super) until: Option<Timestamp>,
 }
 
 #[derive(Debug, Default)]
 pub(crate) struct HandOver {
     awaited: BTreeMap<Seq, Awaited>,
-    /// By the cluster's clock, as the times of a round are.
+    /// Since when `awaited` is not empty, by the cluster's clock.
     awaited_since: Timestamp,
     /// Awaited messages whose attempt is under way, and gets no answer.
     hanging: BTreeSet<Seq>,
@@ -80,9 +81,9 @@ pub(crate) struct HandOver {
     /// Since the last delivery, a slow content was not accepted.
     has_waited_in_vain: bool,
     deferred: BTreeMap<Seq, Deferral>,
-    /// The answer of the last failure. A deferral in the same words is no greylisting.
+    /// The `likeness` of the last failure's reply. A deferral with the same one is not greylisting.
     failed_with: u32,
-    /// When each message was refused whose round may be open.
+    /// The time of each refusal whose round may still be open.
     refused: BTreeMap<Seq, Instant>,
     /// Refused messages that need no round any more, because this node has delivered a later one.
     confirmed: BTreeSet<Seq>,
@@ -99,13 +100,13 @@ pub(crate) struct HandOver {
 #[derive(Debug)]
 struct Asked {
     nodes: Vec<NodeId>,
-    /// `None` while they have not answered.
+    /// `None` until the nodes have answered.
     again_at: Option<Instant>,
     backoff: Duration,
 }
 
 impl HandOver {
-    /// Returns the refused messages that are confirmed by this attempt.
+    /// Notes an attempt. A delivery proves that this node is not blocked, and returns the refusals that it confirms.
     pub(super) fn tried(&mut self, seq: Seq, tried: Tried, now: Instant) -> Vec<Seq> {
         self.forget(seq);
         self.deferred.remove(&seq);
@@ -210,7 +211,7 @@ impl HandOver {
         self.delivered_at.is_some()
     }
 
-    /// When the other nodes are asked, as things stand. `is_idle`: all mail that is due was tried.
+    /// When to ask the other nodes to take over. `is_idle`: all mail that is due was tried.
     pub(super) fn due(&self, is_idle: bool, now: Instant, clock: Timestamp) -> Option<Instant> {
         let quiet_since = self.quiet_since.filter(|_| !self.awaited.is_empty())?;
         let may_be_greylisting = |deferral: &Deferral| {
@@ -257,7 +258,7 @@ impl HandOver {
         nodes
     }
 
-    /// None of them can take the delivery now. Returns the refused messages that have waited for them long enough.
+    /// No node can take over now. Returns the refused messages that have waited long enough for other nodes.
     pub(super) fn found_none(&mut self, now: Instant, clock: Timestamp) -> Vec<Seq> {
         if let Some(asked) = &mut self.asked {
             asked.again_at = Some(now + asked.backoff);
@@ -279,7 +280,8 @@ mod tests {
     fn play(story: &str, start: Instant) -> HandOver {
         let mut hand_over = HandOver::default();
         for (second, word) in (0..).zip(story.split(' ')) {
-            let (seq, now) = (Seq(second), start + Duration::from_secs(second));
+            let seq = Seq(second);
+            let now = start + Duration::from_secs(second);
             let nodes = vec![NodeId(2)];
             let deferred = |greylisted_until| {
                 Tried::Deferred(Deferral {

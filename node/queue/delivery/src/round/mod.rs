@@ -1,6 +1,7 @@
-//! This node's part in the rounds of a domain.
+//! This node's part in a *round*: after one node has failed at a server, the others try before the mail may end.
 //!
-//! The ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node tells it how attempts have
+//! A node is *welcome* at a server that has recently accepted its mail. Similar replies have the same `likeness`. The
+//! ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node tells it how attempts have
 //! failed, decides when the lease moves (`hand_over.rs`), and which messages of a round it tries (`samples.rs`).
 
 mod hand_over;
@@ -22,27 +23,27 @@ use tokio::time::Instant;
 pub(super) use hand_over::HandOver;
 use hand_over::{Awaited, Deferral, Tried};
 pub(super) use samples::Samples;
-use samples::{Sample, VainSamples};
+use samples::{FailedSamples, Sample};
 
 use crate::attempt::Attempt;
 use crate::domain_delivery::state::DeliveryState;
 use crate::queue::order::HANG_TIME;
 use crate::queue::{After, Job};
 
-/// In place of a domain, in reports of a node that is shut out. No domain has this name.
+/// The name of the relay where reports of blocked nodes have a domain. No domain has this name.
 pub(super) const RELAY: &str = "the relay";
 
-/// What a worker does with a message that it has taken.
+/// What a connection does with a message that it has taken.
 pub(super) enum Step {
     Try(Option<Sampling>),
-    /// The server is not asked. These outcomes are recorded.
+    /// Record these outcomes without an attempt, because the result is known or not needed.
     Spare(Vec<Outcome>),
 }
 
 /// A sample that is under way.
 pub(super) struct Sampling {
     sample: Sample,
-    earlier: OwnedMutexGuard<VainSamples>,
+    earlier: OwnedMutexGuard<FailedSamples>,
 }
 
 impl Sampling {
@@ -66,16 +67,16 @@ impl DeliveryState {
             && !mutant("blocked-node-keeps-the-work")
     }
 
-    /// Below [`level::ROUNDS`], the ledger ends the mail at the first refusal by an external server. So the node holds
-    /// back one that is known to be about itself.
-    pub(super) fn holds_back_refusal(&self, row: &QueueEntry) -> bool {
+    /// Whether to treat an external server's refusal of this node as a deferral, so that another node tries. That is
+    /// needed below [`level::ROUNDS`], where the ledger ends the mail at the first such refusal.
+    pub(super) fn defers_refusal(&self, row: &QueueEntry) -> bool {
         let mut others = self.cluster().on_duty();
         others.retain(|node| *node != self.me());
         let may_end = row.round.is_open() && row.round.next(&others, self.cluster().time()).may_end;
         self.level() < level::ROUNDS && self.has_rounds(level::BLOCKS) && !may_end
     }
 
-    /// Before a message expires, each node tries it: real mail may have had the same answer as the samples.
+    /// Decides whether to try a message. In the last round before expiry each node tries, whatever the samples say.
     pub(super) async fn step(&self, job: &Job) -> Step {
         let round = &job.entry.round;
         let spare = |reply: &str| {
@@ -96,12 +97,12 @@ impl DeliveryState {
             if self.hand_over.lock().is_confirmed(job.entry.seq) {
                 return spare("");
             }
-            // Another try is not needed to pass over the nodes that are away.
+            // The round has waited long enough for the nodes that are down, and can end without another try.
             if round.failed.len() > 1 && round.next(&on_duty, now).may_end {
                 return spare(&job.entry.last_reply);
             }
         }
-        // A message whose time of retry has come is tried in any case. What customers send is no spam.
+        // Only extra tries of incoming mail are sampled. Due retries and customers' outgoing mail are always tried.
         let is_extra_try = round.waits_for(self.me()) && job.entry.retry_at > Some(now);
         let is_incoming = matches!(self.destination.is_external(), Ok(false));
         if !is_extra_try
@@ -186,8 +187,8 @@ impl DeliveryState {
         verdict
     }
 
-    /// A plain deferral may be greylisting, so the ledger gives it time. These failures are none, and count at once.
-    /// One broken connection is no failure yet.
+    /// `Deferred` may be greylisting, so the ledger gives this node time. `Blocked` and `Stalled` count as its failure
+    /// at once. One broken connection is no failure yet.
     fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
         let has_failed = attempt.has_deferred() || attempt.is_cut_off || attempt.is_throttled();
         if !has_failed || attempt.in_doubt || !self.has_rounds(level::BLOCKS) {
@@ -217,8 +218,8 @@ impl DeliveryState {
         Verdict::Stalled
     }
 
-    /// This node has delivered the message, so the fault was that of the nodes before it. A node has reported itself
-    /// if the answer was known to be about it. A connection of a welcome node may have broken by chance.
+    /// Reports the nodes as blocked that failed with a message which this node has delivered. It skips nodes that have
+    /// reported themselves, and temporary failures of welcome nodes, which may be chance.
     fn report_failed_nodes(&self, row: &QueueEntry) {
         let is_reported = || {
             Subject::of_recorded(&row.last_reply, false)
@@ -242,7 +243,7 @@ impl DeliveryState {
         blocked.note(node, self.server_for_operators(), reply, true);
     }
 
-    /// Whether the answer alone is a reason to report this node. What an external server thinks of one sender is none.
+    /// Whether the reply alone shows that this node is blocked. An external server's view of one sender does not.
     fn blames_node(&self, about: Subject) -> bool {
         match about {
             Subject::Us(Demand::OwnSender | Demand::Unclear) => false,
@@ -261,14 +262,14 @@ impl DeliveryState {
         }
     }
 
-    /// The server does not answer the commands of an attempt. A server that is slow for all nodes gets its time from
-    /// the last one.
+    /// Asks for a hand-over because the server does not answer commands. The last node to try waits for the server.
     pub(super) fn on_silence(&self, row: &QueueEntry, begun: Instant) {
         if !self.has_rounds(level::ROUNDS) {
             return;
         }
         let now = self.cluster().time();
-        let (server, on_duty) = (self.server_record(self.domain()), self.cluster().on_duty());
+        let server = self.server_record(self.domain());
+        let on_duty = self.cluster().on_duty();
         let mut failed = row.round.failed.clone();
         failed.extend(
             on_duty
@@ -279,8 +280,7 @@ impl DeliveryState {
         self.hand_over.lock().hangs(row.seq, untried, begun, now);
     }
 
-    /// The ledger has an attempt that has not delivered the message to `recipients`. Returns what comes after it: a
-    /// refused message may have stayed in the queue.
+    /// Corrects `after` once a failed attempt is recorded: a refused message may stay queued for its round.
     pub(super) fn after_record(&self, seq: Seq, recipients: &[u32], after: After) -> After {
         // A row that cannot be read is reported when the queue reads it again.
         let Ok(row) = self.row(seq) else {
@@ -312,7 +312,7 @@ impl DeliveryState {
         }
     }
 
-    /// This node has failed with the message.
+    /// Notes the nodes that have yet to try a message with which this node has failed.
     pub(super) fn wait_for_others(&self, row: &QueueEntry) {
         if !self.has_rounds(level::BLOCKS) {
             return;
@@ -329,16 +329,15 @@ impl DeliveryState {
             .wait_for(row.seq, awaited, Instant::now(), now);
     }
 
-    /// When the other nodes are asked to take the lease. The scheduler has this asked again every few seconds.
+    /// When to ask the other nodes to take the lease. Each scan of the scheduler causes another call.
     pub(super) fn hand_over_due(&self) -> Option<Instant> {
-        let is_idle = self.is_idle();
+        let is_idle = self.queue_state().queue.is_idle();
         self.hand_over
             .lock()
             .due(is_idle, Instant::now(), self.cluster().time())
     }
 
-    /// Looks for the node that the delivery moves to, first among those that are welcome. No other look is due until
-    /// this one has ended.
+    /// Searches for a node that reaches the server, welcome nodes first. Only one search runs at a time.
     pub(super) fn choose_node(self: &Arc<Self>) -> impl Future<Output = Option<NodeId>> + use<> {
         let state = Arc::clone(self);
         let nodes = self.hand_over.lock().ask();
@@ -368,7 +367,7 @@ impl DeliveryState {
         }
     }
 
-    /// Without the record, no node is welcome and no answer is common. That costs tries, and no mail.
+    /// If the record cannot be read, no node is welcome and no reply is common. That costs tries, but no mail.
     fn server_record(&self, domain: &Domain) -> ServerRecord {
         ServerRecord::read(&self.cluster().view(), domain).unwrap_or_else(|error| {
             tracing::error!(%domain, %error, "the results of earlier rounds cannot be read");

@@ -1,8 +1,8 @@
-//! A round tries a few messages, not the queue.
+//! Limits a round to a few messages of the queue.
 //!
 //! A backup MX carries mostly spam, and a server may ban an address for its refused mail. So a node repeats only a few
-//! *samples* of what a server has not taken from another node. If those get the same answer, the server is spared the
-//! rest, for all its domains.
+//! *samples* of what a server has not taken from another node. If those get the same answer, the node skips the rest,
+//! for all domains of that server.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use holdfast_mail::{Domain, Timestamp};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tokio::time::timeout;
 
-/// The samples of one round that may be in vain, of all nodes together. Each node has one at least.
-const VAIN_MAX: usize = 6;
+/// The failed samples of one round, for all nodes together. Each node gets at least one.
+const FAILED_MAX: usize = 6;
 
-/// A node's samples for one answer. The first may be spam that gets the same words as a node that is shut out.
+/// A node's samples for one reply. One is too few: spam may get the same reply as a blocked node.
 const ALIKE_MAX: usize = 2;
 
-/// How long a sample speaks for other domains while its own round has no result yet.
+/// How long a sample counts for other domains while its own round has no result yet.
 const FRESH: Duration = Duration::from_secs(60);
 
 /// Samples go one at a time, unless one takes longer than this.
@@ -32,20 +32,20 @@ const SAMPLES_MAX: usize = 16;
 /// The attempt at a message that another node has failed with.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
-    /// Of the answer that the other node got.
+    /// The fingerprint of the reply that the other node got.
     pub(super) likeness: u32,
     pub(super) domain: Domain,
-    /// Of the domain's lease.
+    /// The epoch of the domain's lease.
     pub(super) epoch: u64,
     pub(super) at: Timestamp,
 }
 
 /// The samples at one server that have got the same answer as the other node.
 #[derive(Debug, Default)]
-pub(super) struct VainSamples(Vec<Sample>);
+pub(super) struct FailedSamples(Vec<Sample>);
 
-impl VainSamples {
-    /// Whether this node is known to get the answer too. `is_common`: that domain's round has shown it for all nodes.
+impl FailedSamples {
+    /// Whether the samples show that `next` would fail too. `is_common`: all nodes got the reply for that domain.
     pub(super) fn show(
         &self,
         next: &Sample,
@@ -72,9 +72,9 @@ impl VainSamples {
         self.0.iter().filter(|known| known.is_of_turn(next)).count() >= per_node(nodes)
     }
 
-    /// A sample that has fared otherwise refutes the earlier ones.
-    pub(super) fn add(&mut self, sample: Sample, is_vain: bool) {
-        if is_vain {
+    /// Adds a sample that got the expected reply. Any other result cancels the earlier samples for that reply.
+    pub(super) fn add(&mut self, sample: Sample, has_failed: bool) {
+        if has_failed {
             self.0.push(sample);
             self.0.drain(..self.0.len().saturating_sub(SAMPLES_MAX));
         } else {
@@ -90,16 +90,16 @@ impl Sample {
 }
 
 fn per_node(nodes: usize) -> usize {
-    (VAIN_MAX / nodes.saturating_sub(1).max(1)).max(1)
+    (FAILED_MAX / nodes.saturating_sub(1).max(1)).max(1)
 }
 
 /// The samples of this node, by server.
 #[derive(Debug, Default)]
-pub(crate) struct Samples(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<VainSamples>>>>);
+pub(crate) struct Samples(parking_lot::Mutex<BTreeMap<String, Arc<Mutex<FailedSamples>>>>);
 
 impl Samples {
     /// Waits until the sample that is under way has its answer. `None`: that takes too long.
-    pub(super) async fn at(&self, server: String) -> Option<OwnedMutexGuard<VainSamples>> {
+    pub(super) async fn at(&self, server: String) -> Option<OwnedMutexGuard<FailedSamples>> {
         let samples = {
             let mut servers = self.0.lock();
             if servers.len() >= SERVERS_MAX && !servers.contains_key(&server) {

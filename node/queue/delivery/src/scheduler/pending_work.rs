@@ -7,10 +7,9 @@ use holdfast_mail::Domain;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
-/// Effects that are collected before anything is done. They are grouped by domain.
+/// The most effects in one batch.
 const EFFECTS_MAX: usize = 1024;
 
-/// What the collected effects ask for.
 #[derive(Default)]
 pub(crate) struct PendingWork {
     /// Some effects were missed, so everything may have changed.
@@ -20,7 +19,7 @@ pub(crate) struct PendingWork {
     pub(crate) flush: BTreeSet<Domain>,
     /// Domains in `flush` whose record has changed.
     pub(crate) changed: BTreeSet<Domain>,
-    /// Mail is back at its old place in the queue.
+    /// Domains with mail that was requeued at its old position.
     pub(crate) again: BTreeSet<Domain>,
 }
 

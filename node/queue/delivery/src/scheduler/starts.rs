@@ -1,8 +1,9 @@
 //! The deliveries to one server start a few at a time.
 //!
-//! Pure. A server that is back with thousands of domains would have thousands of deliveries at once, and each would cost
-//! this node memory and a lease while it waits for a connection. A start is over when its delivery has nothing more to send, or after a second. So no
-//! domain holds up the others for longer, and domains of other servers do not wait at all.
+//! Pure. A server that is back with thousands of domains would have thousands of deliveries at once, and each would
+//! cost this node memory and a lease while it waits for a connection. A start is over when its delivery has nothing
+//! more to send, or after a second. So no domain delays the others for longer, and domains of other servers do not wait
+//! at all.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
@@ -92,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn the_domains_of_a_server_take_turns_and_hold_up_no_other_server() {
+    fn the_domains_of_a_server_take_turns_and_delay_no_other_server() {
         let mut starts = Starts::default();
         let begun = (0..20).filter(|number| starts.begin(&"provider", &domain(*number)));
         assert_eq!(begun.count(), STARTS_MAX);

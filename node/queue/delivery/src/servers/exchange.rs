@@ -1,4 +1,4 @@
-//! Nodes tell each other how they use servers.
+//! Nodes tell each other how many connections they have, and want, to each server.
 //!
 //! This does not go through the log, because it decides nothing about queued mail. A node that does not answer counts
 //! as one without connections: it has no leases either.
@@ -68,7 +68,8 @@ pub(crate) async fn compare(servers: Arc<Servers>, cluster: Cluster) {
 impl Servers {
     /// This node's use of the servers for which one connection is not enough. Forgets those that it does not use.
     fn to_compare(&self) -> Vec<ServerUse> {
-        let (mut all, now) = (self.all(), Instant::now());
+        let mut all = self.all.lock();
+        let now = Instant::now();
         all.retain(|_, server| !server.share.is_unused(now));
         let busy = all.iter().filter(|(_, it)| it.share.needs_several());
         busy.map(|(name, it)| to_wire(name.clone(), it.share.own_use(now)))
@@ -77,7 +78,8 @@ impl Servers {
 
     /// Takes another node's use of some servers, and returns this node's use of them.
     fn hear(&self, from: NodeId, heard: Vec<ServerUse>) -> Vec<ServerUse> {
-        let (mut all, now) = (self.all(), Instant::now());
+        let mut all = self.all.lock();
+        let now = Instant::now();
         let answer = |heard: ServerUse| {
             let Some(server) = all.get_mut(&heard.server) else {
                 return to_wire(heard.server, Use::default());

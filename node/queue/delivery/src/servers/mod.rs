@@ -1,7 +1,7 @@
-//! The connections to one server, for all its domains and on all nodes.
+//! Limits the connections to one server, across all its domains and all nodes.
 //!
-//! A server is known by its address, whatever name a domain has for it. A domain has a [`Place`] there, and each of its
-//! workers needs a [`Seat`]. `share.rs` decides who gets one, and `exchange.rs` tells the other nodes.
+//! A server is identified by its address. Each connection needs a [`ConnectionSlot`], which its domain gets through a
+//! [`SlotRequester`]. `share.rs` assigns the slots, `exchange.rs` tells the other nodes, and `probes.rs` limits probes.
 
 mod exchange;
 pub(crate) mod probes;
@@ -15,22 +15,22 @@ use std::time::Duration;
 
 use holdfast_mail::Domain;
 use holdfast_transport::primary::target::Destination;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout};
 
 use crate::queue::mailboxes::Provider;
 pub(super) use exchange::compare;
 pub(super) use share::Wait;
-use share::{SeatId, Share};
+use share::{Share, SlotId};
 
 /// A large provider has many servers under one name, and gets this many times the connections of one.
 const PROVIDER_SERVERS: usize = 5;
 
-/// How long the DNS may take to name a domain's server. After that the domain counts for none.
+/// How long the DNS may take to name a domain's server. After that, the domain connects without slots.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// All nodes have the same name for a server.
+/// Identifies a server in the same way on all nodes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct ServerName {
     text: String,
@@ -44,12 +44,12 @@ impl fmt::Display for ServerName {
 }
 
 impl ServerName {
-    /// The name under which domains share what the server thinks of a node. Each tenant of a provider has its own rules.
+    /// The key under which domains share samples. `None` at a large provider, where each tenant has its own rules.
     pub(super) fn shared(&self) -> Option<String> {
         (!self.is_provider).then(|| self.text.clone())
     }
 
-    /// The lowest address of the best hosts, so that a host with several addresses is one server.
+    /// The lowest address of the preferred hosts, so that a host with several addresses is one server.
     pub(super) async fn of(destination: &Destination) -> Option<Self> {
         let way = timeout(LOOK_UP_TIME_MAX, destination.hosts())
             .await
@@ -75,14 +75,14 @@ impl ServerName {
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     all: Mutex<BTreeMap<String, Server>>,
-    /// A domain waits, and the other nodes were not asked lately.
+    /// Notified when a domain waits for a slot, and the other nodes' counts are stale.
     needs_comparison: Notify,
 }
 
 #[derive(Debug)]
 struct Server {
     share: Share<Arc<Notify>>,
-    /// Wakes the sessions without work: another domain or node may want their seats.
+    /// Wakes the sessions without work: another domain or node may want their slots.
     crowded: Arc<Notify>,
 }
 
@@ -95,17 +95,13 @@ impl Server {
 }
 
 impl Servers {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<String, Server>> {
-        self.all.lock()
-    }
-
-    /// Changes the share of a server, and wakes the domain whose turn that makes it.
+    /// Changes the share of a server, and wakes the domain that can take a slot now.
     fn change<T>(
         &self,
         name: &str,
         change: impl FnOnce(&mut Share<Arc<Notify>>, Instant) -> T,
     ) -> Option<T> {
-        let mut all = self.all();
+        let mut all = self.all.lock();
         let server = all.get_mut(name)?;
         let result = change(&mut server.share, Instant::now());
         server.wake_next();
@@ -113,8 +109,8 @@ impl Servers {
     }
 }
 
-/// A domain at its server. It waits for a seat no longer when this is dropped.
-pub(super) struct Place {
+/// Requests connection slots for one domain at its server. Dropping it withdraws an open request.
+pub(super) struct SlotRequester {
     servers: Arc<Servers>,
     pub(super) server: ServerName,
     ceiling: usize,
@@ -124,7 +120,7 @@ pub(super) struct Place {
     is_waiting: bool,
 }
 
-impl Place {
+impl SlotRequester {
     pub(super) fn new(
         servers: Arc<Servers>,
         server: ServerName,
@@ -151,10 +147,11 @@ impl Place {
         self.is_waiting
     }
 
-    /// Without a seat, the domain waits until it asks again or calls [`Self::withdraw`].
-    pub(super) fn ask(&mut self) -> Result<Seat, Wait> {
-        let (name, now) = (&self.server.text, Instant::now());
-        let mut all = self.servers.all();
+    /// Without a slot, the domain waits until it asks again or calls [`Self::withdraw`].
+    pub(super) fn ask(&mut self) -> Result<ConnectionSlot, Wait> {
+        let name = &self.server.text;
+        let now = Instant::now();
+        let mut all = self.servers.all.lock();
         let server = all.entry(name.clone()).or_insert_with(|| Server {
             share: Share::default(),
             crowded: Arc::default(),
@@ -169,7 +166,7 @@ impl Place {
         }
         self.is_waiting = taken.is_err();
         server.wake_next();
-        Ok(Seat {
+        Ok(ConnectionSlot {
             id: taken?,
             servers: Arc::clone(&self.servers),
             server: name.clone(),
@@ -190,31 +187,30 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for SlotRequester {
     fn drop(&mut self) {
         self.withdraw();
     }
 }
 
 /// The right to one connection. It is free again when this is dropped.
-pub(super) struct Seat {
-    id: SeatId,
+pub(super) struct ConnectionSlot {
+    id: SlotId,
     servers: Arc<Servers>,
     server: String,
     crowded: Arc<Notify>,
 }
 
-impl Seat {
+impl ConnectionSlot {
     /// The server has accepted the session.
     pub(super) fn opened(&self) {
         self.servers
             .change(&self.server, |share, now| share.opened(self.id, now));
     }
 
-    /// The session makes progress.
-    pub(super) fn moves(&self) {
+    pub(super) fn progressed(&self) {
         self.servers
-            .change(&self.server, |share, now| share.moves(self.id, now));
+            .change(&self.server, |share, now| share.progressed(self.id, now));
     }
 
     /// The server has refused the connection. Returns its limit, if others are open.
@@ -223,10 +219,10 @@ impl Seat {
     }
 
     /// Whether the session is to end now, between two messages.
-    pub(super) fn gives_way(&self, is_idle: bool) -> bool {
-        let gives_way = |share: &mut Share<_>, now| share.gives_way(self.id, is_idle, now);
+    pub(super) fn should_close(&self, is_idle: bool) -> bool {
+        let should_close = |share: &mut Share<_>, now| share.should_close(self.id, is_idle, now);
         self.servers
-            .change(&self.server, gives_way)
+            .change(&self.server, should_close)
             .unwrap_or(false)
     }
 
@@ -234,7 +230,7 @@ impl Seat {
     pub(super) async fn wanted(&self) {
         loop {
             let crowded = self.crowded.notified();
-            if self.gives_way(true) {
+            if self.should_close(true) {
                 return;
             }
             crowded.await;
@@ -242,7 +238,7 @@ impl Seat {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
         self.servers
             .change(&self.server, |share, _| share.release(self.id));

@@ -9,14 +9,14 @@ use std::sync::Arc;
 
 use holdfast_mail::{Domain, mutant};
 use holdfast_transport::primary::server::Server;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 /// Domains that probe one server.
 const SERVER_PROBES_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(crate) struct Probes {
-    /// Domains that probe, of all servers.
+    /// The limit for all servers together.
     max: usize,
     state: Mutex<State>,
 }
@@ -36,7 +36,7 @@ struct Probed {
 }
 
 /// A domain may probe its primary until it drops this.
-pub(crate) struct Permit {
+pub(crate) struct ProbeSlot {
     probes: Arc<Probes>,
     /// `None`: the domain has no record, and shares its server with no other.
     pub(crate) server: Option<Server>,
@@ -48,22 +48,17 @@ impl Probes {
         Arc::new(Self { max, state })
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock()
-    }
-
     fn has_room(&self, state: &State, server: Option<&Server>) -> bool {
         let probed = server.and_then(|server| state.servers.get(server));
         state.probes < self.max && probed.is_none_or(|it| it.probes < SERVER_PROBES_MAX)
     }
 
-    /// Whether no domain gets a permit, whatever its server is.
     pub(crate) fn is_full(&self) -> bool {
-        !self.has_room(&self.state(), None)
+        !self.has_room(&self.state.lock(), None)
     }
 
-    pub(crate) fn permit(self: &Arc<Self>, server: Option<Server>) -> Option<Permit> {
-        let mut state = self.state();
+    pub(crate) fn probe_slot(self: &Arc<Self>, server: Option<Server>) -> Option<ProbeSlot> {
+        let mut state = self.state.lock();
         if !self.has_room(&state, server.as_ref()) {
             return None;
         }
@@ -72,12 +67,12 @@ impl Probes {
             state.servers.entry(server.clone()).or_default().probes += 1;
         }
         let probes = Arc::clone(self);
-        Some(Permit { probes, server })
+        Some(ProbeSlot { probes, server })
     }
 
-    /// Makes the domain a follower if others probe its server and it would get no permit. Returns whether it is one.
+    /// Makes the domain a follower if others probe its server and it would get no slot. Returns whether it is one.
     pub(crate) fn follow(&self, server: &Server, domain: &Domain) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         if self.has_room(&state, Some(server)) {
             return false;
         }
@@ -90,13 +85,13 @@ impl Probes {
 
     /// The followers whose server is back, or needs another domain that probes it.
     pub(crate) fn take_woken(&self) -> BTreeSet<Domain> {
-        std::mem::take(&mut self.state().woken)
+        std::mem::take(&mut self.state.lock().woken)
     }
 }
 
-impl Drop for Permit {
+impl Drop for ProbeSlot {
     fn drop(&mut self) {
-        let state = &mut *self.probes.state();
+        let state = &mut *self.probes.state.lock();
         state.probes -= 1;
         if let Some(server) = &self.server
             && let Some(probed) = state.servers.get_mut(server)

@@ -1,10 +1,10 @@
-//! Which domain gets the next connection to a server, and which one gives one up.
+//! Which domain gets the next connection to a server, and which domain has to close one.
 //!
-//! Pure. Nodes that want more than there is share the server's ceiling by their numbers of domains, and each may always
-//! have one connection. On a node, the domain with the fewest connections goes first. If there are more domains than
-//! connections, they take turns.
+//! Pure. The *ceiling* is a server's connection limit. Nodes that compete for it share it by their numbers of domains,
+//! and each may always have one connection. On a node, the domain with the fewest connections goes first. If there are
+//! more domains than connections, they take turns.
 //!
-//! A session that hangs does not count for the ceiling, so that it holds up no other mail. Such sessions have a limit of
+//! A session that hangs does not count for the ceiling, so that it delays no other mail. Such sessions have a limit of
 //! their own, and a part of it is kept for domains without any connection.
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
@@ -18,10 +18,10 @@ use crate::queue::mailboxes::SLOW;
 /// How long a domain keeps a connection while another domain has none.
 const TURN: Duration = Duration::from_secs(2);
 
-/// How long the word of another node counts.
+/// How long another node's report is valid.
 const FRESH: Duration = Duration::from_secs(5);
 
-/// Sessions that may hang, in ceilings: when a domain wants a further connection, and when it wants its first.
+/// The limit of hanging sessions, in multiples of the ceiling. It is higher for a domain's first connection.
 const HANGING_MAX: usize = 2;
 const HANGING_MAX_FOR_FIRST: usize = 3;
 
@@ -33,31 +33,31 @@ const RETRY_MAX: Duration = Duration::from_secs(600);
 const WAITING_MAX: usize = 1024;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SeatId(u64);
+pub(super) struct SlotId(u64);
 
 /// What one node has and wants.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Use {
-    /// Without those that hang.
+    /// The node's connections that do not hang.
     pub(super) connections: usize,
-    /// Its domains, if one of them waits. Otherwise 0.
+    /// The number of the node's domains at the server, if one of them waits for a slot. Otherwise 0.
     pub(super) claims: usize,
 }
 
 /// Why a domain gets no connection now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Wait {
-    /// Until it is woken, or until this time.
+    /// The domain waits until it is woken, or until this time.
     Until(Option<Instant>),
-    /// Too many domains wait already. It is not among them.
-    HandOff,
+    /// Too many domains wait already, so this domain should release its lease.
+    TooManyWaiting,
 }
 
-/// `W` wakes a domain.
-#[derive(Debug)]
+/// This node's connection slots at one server. `W` is the handle that wakes a waiting domain.
+#[derive(Debug, Default)]
 pub(super) struct Share<W> {
     ceiling: usize,
-    seats: BTreeMap<SeatId, Taken>,
+    slots: BTreeMap<SlotId, Taken>,
     last_id: u64,
     waiting: VecDeque<(Domain, W)>,
     others: BTreeMap<NodeId, (Use, Instant)>,
@@ -84,35 +84,21 @@ struct Learned {
     backoff: Duration,
 }
 
-impl<W> Default for Share<W> {
-    fn default() -> Self {
-        Self {
-            ceiling: 1,
-            seats: BTreeMap::new(),
-            last_id: 0,
-            waiting: VecDeque::new(),
-            others: BTreeMap::new(),
-            compared_at: None,
-            learned: None,
-        }
-    }
-}
-
 impl<W: Clone> Share<W> {
     pub(super) fn set_ceiling(&mut self, ceiling: usize) {
         self.ceiling = ceiling.max(1);
     }
 
-    /// A seat for the domain, if it is its turn. Otherwise it waits.
-    pub(super) fn take(&mut self, domain: &Domain, wake: &W, now: Instant) -> Result<SeatId, Wait> {
+    /// A slot for the domain, if it is its turn. Otherwise it waits.
+    pub(super) fn take(&mut self, domain: &Domain, wake: &W, now: Instant) -> Result<SlotId, Wait> {
         if self.waiting.iter().all(|(other, _)| other != domain) {
-            if self.waiting.len() >= WAITING_MAX && self.held(domain) == 0 {
-                return Err(Wait::HandOff);
+            if self.waiting.len() >= WAITING_MAX && self.slots_of(domain) == 0 {
+                return Err(Wait::TooManyWaiting);
             }
             self.waiting.push_back((domain.clone(), wake.clone()));
         }
         if self.turn(now).is_none_or(|(next, _)| next != domain) {
-            let hangs_at = self.counted(now).map(|seat| seat.moved_at + SLOW);
+            let hangs_at = self.counted(now).map(|slot| slot.moved_at + SLOW);
             let retry_at = self.learned.map(|it| it.retry_at).filter(|at| *at > now);
             return Err(Wait::Until(hangs_at.chain(retry_at).min()));
         }
@@ -125,36 +111,38 @@ impl<W: Clone> Share<W> {
             is_open: false,
             is_leaving: false,
         };
-        self.seats.insert(SeatId(self.last_id), taken);
-        Ok(SeatId(self.last_id))
+        self.slots.insert(SlotId(self.last_id), taken);
+        Ok(SlotId(self.last_id))
     }
 
     pub(super) fn withdraw(&mut self, domain: &Domain) {
         self.waiting.retain(|(other, _)| other != domain);
     }
 
-    pub(super) fn release(&mut self, id: SeatId) {
-        self.seats.remove(&id);
+    pub(super) fn release(&mut self, id: SlotId) {
+        self.slots.remove(&id);
     }
 
-    /// Wakes the domain that can take a seat now.
+    /// The handle of the domain that can take a slot now.
     pub(super) fn next(&self, now: Instant) -> Option<&W> {
         self.turn(now).map(|(_, wake)| wake)
     }
 
-    pub(super) fn moves(&mut self, id: SeatId, now: Instant) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.moved_at = now;
+    pub(super) fn progressed(&mut self, id: SlotId, now: Instant) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.moved_at = now;
         }
     }
 
-    pub(super) fn opened(&mut self, id: SeatId, now: Instant) {
-        if let Some(seat) = self.seats.get_mut(&id) {
-            (seat.is_open, seat.moved_at) = (true, now);
+    pub(super) fn opened(&mut self, id: SlotId, now: Instant) {
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.is_open = true;
+            slot.moved_at = now;
         }
         let open = self.open();
         if let Some(learned) = self.learned.as_mut().filter(|it| open > it.connections) {
-            (learned.connections, learned.backoff) = (open, Duration::ZERO);
+            learned.connections = open;
+            learned.backoff = Duration::ZERO;
         }
     }
 
@@ -179,32 +167,33 @@ impl<W: Clone> Share<W> {
     }
 
     /// Whether a session is to end between two messages, because this node or its domain has more than its share.
-    pub(super) fn gives_way(&mut self, id: SeatId, is_idle: bool, now: Instant) -> bool {
-        self.moves(id, now);
-        let Some(seat) = self.seats.get(&id) else {
+    pub(super) fn should_close(&mut self, id: SlotId, is_idle: bool, now: Instant) -> bool {
+        self.progressed(id, now);
+        let Some(slot) = self.slots.get(&id) else {
             return false;
         };
         let counted = self.counted(now).count();
         let leaving = self.counted(now).filter(|it| it.is_leaving).count();
-        let (own, limit) = (self.held(&seat.domain), self.limit(now));
+        let own = self.slots_of(&slot.domain);
+        let limit = self.limit(now);
         let has_claim = |domain: &&Domain| {
-            let held = self.held(domain);
-            **domain != seat.domain
-                && (is_idle || held + 1 < own || held == 0 && now >= seat.since + TURN)
+            let theirs = self.slots_of(domain);
+            **domain != slot.domain
+                && (is_idle || theirs + 1 < own || theirs == 0 && now >= slot.since + TURN)
         };
         let mut claims = self
             .waiting
             .iter()
             .map(|(domain, _)| domain)
             .filter(has_claim);
-        let is_full = counted >= limit || self.seats.len() >= self.enforced(now);
-        let gives_way = seat.is_leaving
+        let is_full = counted >= limit || self.slots.len() >= self.enforced(now);
+        let should_close = slot.is_leaving
             || counted - leaving > limit
             || is_full && claims.nth(leaving).is_some();
-        if let Some(seat) = self.seats.get_mut(&id) {
-            seat.is_leaving = gives_way;
+        if let Some(slot) = self.slots.get_mut(&id) {
+            slot.is_leaving = should_close;
         }
-        gives_way
+        should_close
     }
 
     pub(super) fn hear(&mut self, node: NodeId, used: Use, now: Instant) {
@@ -231,20 +220,20 @@ impl<W: Clone> Share<W> {
     }
 
     pub(super) fn needs_several(&self) -> bool {
-        self.seats.len() > 1 || !self.waiting.is_empty()
+        self.slots.len() > 1 || !self.waiting.is_empty()
     }
 
     /// Nothing is lost if the server is forgotten.
     pub(super) fn is_unused(&self, now: Instant) -> bool {
         let is_known = self.learned.is_some_and(|it| now < it.retry_at + RETRY_MAX);
-        self.seats.is_empty() && self.waiting.is_empty() && !is_known && !self.is_compared(now)
+        self.slots.is_empty() && self.waiting.is_empty() && !is_known && !self.is_compared(now)
     }
 
     /// The waiting domain that goes first, if there is room for it.
     fn turn(&self, now: Instant) -> Option<&(Domain, W)> {
-        let held = |(domain, _): &&(Domain, W)| self.held(domain);
-        let without = self.waiting.iter().find(|it| held(it) == 0);
-        let next = without.or_else(|| self.waiting.iter().min_by_key(held))?;
+        let slots_of = |(domain, _): &&(Domain, W)| self.slots_of(domain);
+        let without = self.waiting.iter().find(|it| slots_of(it) == 0);
+        let next = without.or_else(|| self.waiting.iter().min_by_key(slots_of))?;
         let hanging_max = if without.is_some() {
             HANGING_MAX_FOR_FIRST
         } else {
@@ -252,7 +241,7 @@ impl<W: Clone> Share<W> {
         };
         let limit = self.limit(now);
         let all_max = (limit + self.ceiling * hanging_max).min(self.enforced(now));
-        (self.counted(now).count() < limit && self.seats.len() < all_max).then_some(next)
+        (self.counted(now).count() < limit && self.slots.len() < all_max).then_some(next)
     }
 
     /// This node's part of the ceiling.
@@ -273,34 +262,36 @@ impl<W: Clone> Share<W> {
 
     /// The connections that the server may accept.
     fn enforced(&self, now: Instant) -> usize {
-        let learned = self.learned;
-        learned.map_or(usize::MAX, |it| {
-            it.connections + usize::from(now >= it.retry_at)
+        self.learned.map_or(usize::MAX, |limit| {
+            limit.connections + usize::from(now >= limit.retry_at)
         })
     }
 
-    /// The seats whose sessions do not hang.
+    /// The slots whose sessions do not hang.
     fn counted(&self, now: Instant) -> impl Iterator<Item = &Taken> {
-        self.seats
+        self.slots
             .values()
             .filter(move |it| now < it.moved_at + SLOW)
     }
 
     fn open(&self) -> usize {
-        self.seats.values().filter(|it| it.is_open).count()
+        self.slots.values().filter(|it| it.is_open).count()
     }
 
-    fn held(&self, domain: &Domain) -> usize {
-        let seats = self.seats.values();
-        seats
+    fn slots_of(&self, domain: &Domain) -> usize {
+        let slots = self.slots.values();
+        slots
             .filter(|it| it.domain == *domain && !it.is_leaving)
             .count()
     }
 
     fn domains(&self) -> usize {
-        let seated: HashSet<&Domain> = self.seats.values().map(|it| &it.domain).collect();
-        let others = self.waiting.iter().filter(|(it, _)| !seated.contains(it));
-        seated.len() + others.count()
+        let connected: HashSet<&Domain> = self.slots.values().map(|it| &it.domain).collect();
+        let others = self
+            .waiting
+            .iter()
+            .filter(|(it, _)| !connected.contains(it));
+        connected.len() + others.count()
     }
 }
 
@@ -331,7 +322,7 @@ mod tests {
         }
 
         /// The domain opens connections until it has to wait.
-        fn fill(&mut self, name: &str) -> Vec<SeatId> {
+        fn fill(&mut self, name: &str) -> Vec<SlotId> {
             let domain = Domain::parse(name).unwrap();
             let open = || {
                 let id = self.share.take(&domain, &(), self.now).ok()?;
@@ -341,10 +332,10 @@ mod tests {
             std::iter::from_fn(open).collect()
         }
 
-        /// Each of these sessions has finished a message. Those that give way end. Returns their number.
-        fn finish(&mut self, seats: &mut Vec<SeatId>) -> usize {
-            let leaves = |id: &mut SeatId| self.share.gives_way(*id, false, self.now);
-            let left: Vec<SeatId> = seats.extract_if(.., leaves).collect();
+        /// Each of these sessions has finished a message. Those that should close do so. Returns their number.
+        fn finish(&mut self, slots: &mut Vec<SlotId>) -> usize {
+            let leaves = |id: &mut SlotId| self.share.should_close(*id, false, self.now);
+            let left: Vec<SlotId> = slots.extract_if(.., leaves).collect();
             left.iter().for_each(|id| self.share.release(*id));
             left.len()
         }
@@ -393,22 +384,22 @@ mod tests {
     #[test]
     fn nodes_share_the_ceiling_by_their_domains_and_each_has_one_connection() {
         let mut server = Server::new();
-        let mut seats = server.fill("a.example");
+        let mut slots = server.fill("a.example");
         let mut hear = |connections, claims| {
             let used = Use {
                 connections,
                 claims,
             };
             server.share.hear(NodeId(2), used, server.now);
-            server.finish(&mut seats);
-            seats.extend(server.fill("a.example"));
-            seats.len()
+            server.finish(&mut slots);
+            slots.extend(server.fill("a.example"));
+            slots.len()
         };
         assert_eq!(hear(1, 2), 2);
         assert_eq!(hear(6, 100), 1);
         assert_eq!(hear(1, 0), 5, "the other node has what it needs");
         server.pass(FRESH);
-        server.finish(&mut seats);
+        server.finish(&mut slots);
         assert_eq!(server.fill("a.example").len(), 1, "the other node is gone");
     }
 
@@ -416,12 +407,12 @@ mod tests {
     fn a_limit_of_the_server_is_learned_and_tried_again_later_and_later() {
         let mut server = Server::new();
         assert_eq!(server.share.refused(server.now), None, "it is down");
-        let mut seats = server.fill("a.example");
-        seats.drain(2..).for_each(|id| server.share.release(id));
+        let mut slots = server.fill("a.example");
+        slots.drain(2..).for_each(|id| server.share.release(id));
         for backoff in [RETRY_MIN, RETRY_MIN * 2] {
             assert_eq!(server.share.refused(server.now), Some(2));
             server.pass(backoff - Duration::from_secs(1));
-            assert_eq!(server.finish(&mut seats), 0);
+            assert_eq!(server.finish(&mut slots), 0);
             assert!(server.fill("a.example").is_empty());
             server.pass(Duration::from_secs(1));
         }

@@ -2,8 +2,7 @@
 
 use std::io;
 
-use holdfast_fixtures::node;
-use holdfast_fixtures::node::TIME_MAX;
+use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::Route;
 use holdfast_net::listen::Listener;
@@ -22,7 +21,8 @@ async fn primary(listener: Listener, messages: mpsc::UnboundedSender<bool>) {
     let server = tls::smtp_server(identity).unwrap();
     loop {
         let (mut stream, _) = listener.accept().await;
-        let (server, messages) = (server.clone(), messages.clone());
+        let server = server.clone();
+        let messages = messages.clone();
         tokio::spawn(async move {
             if serve(&mut stream, false, &messages).await? {
                 let mut stream = server.accept(stream).await?;

@@ -5,8 +5,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use holdfast_fixtures::node;
-use holdfast_fixtures::node::TIME_MAX;
+use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::{Heard, Session};
 use holdfast_ledger::{ClientInfo, Route};
 use holdfast_net::listen::Listener;
@@ -24,7 +23,8 @@ async fn primary(listener: Listener, messages: mpsc::UnboundedSender<Ipv4Addr>) 
     let connections = Arc::new(AtomicUsize::new(0));
     loop {
         let (mut stream, _) = listener.accept().await;
-        let (connections, messages) = (Arc::clone(&connections), messages.clone());
+        let connections = Arc::clone(&connections);
+        let messages = messages.clone();
         tokio::spawn(async move {
             let others = connections.fetch_add(1, Ordering::Relaxed);
             let served = serve(&mut stream, others, &messages).await;

@@ -1,5 +1,5 @@
 //! 5,000 messages wait for one mailbox, and its primary accepts 60 of them a minute. All arrive, and mail for other
-//! mailboxes overtakes them, whatever words the primary uses for its limit. Nor does spam hold up the mail behind it,
+//! mailboxes overtakes them, whatever words the primary uses for its limit. Nor does spam delay the mail behind it,
 //! whatever words the primary has for that.
 //!
 //! The test uses the real queue state, and simulates rows, sessions and the primary, so hours pass in a moment. No
@@ -54,7 +54,7 @@ struct Play {
     /// Sessions by the time of their next event: the session is open, or there is an answer about a message.
     sessions: BTreeMap<(Instant, u64), Option<Job>>,
     opened: u64,
-    /// The primary counts as away until then.
+    /// The primary counts as down until then.
     away_until: Option<Instant>,
     /// When the mailbox took its last messages.
     taken: VecDeque<Instant>,
@@ -82,7 +82,7 @@ impl Play {
     fn accept(&mut self, sender: u32, mailbox: u32) {
         let seq = self.ledger.accept(sender, &[mailbox]);
         self.accepted.insert(seq, self.now);
-        self.queue_state.on_new_mail();
+        self.queue_state.queue.on_new_mail();
     }
 
     /// Runs until no mail is queued. Returns how long that took.
@@ -119,8 +119,11 @@ impl Play {
 
     fn open_sessions(&mut self) -> Option<Instant> {
         loop {
-            let workers = self.sessions.len();
-            match self.queue_state.opening(&self.ledger, workers, self.now) {
+            let connections = self.sessions.len();
+            match self
+                .queue_state
+                .opening(&self.ledger, connections, self.now)
+            {
                 Opening::Now => {
                     self.opened += 1;
                     let open = (self.now + CONNECT, self.opened);
@@ -147,7 +150,9 @@ impl Play {
 
     /// The primary answers about a message. Says whether the session goes on.
     fn answer(&mut self, job: Job) -> bool {
-        let (now, seq, mailbox) = (self.now, job.entry.seq, job.turns[0].recipient);
+        let now = self.now;
+        let seq = job.entry.seq;
+        let mailbox = job.turns[0].recipient;
         while self.taken.front().is_some_and(|at| now - *at >= MINUTE) {
             self.taken.pop_front();
         }
@@ -205,7 +210,7 @@ impl Play {
 }
 
 #[test]
-fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
+fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_delays_no_other() {
     let says_why = "4.2.1 The user is receiving mail at a rate that prevents additional messages";
     let cases = [
         (MESSAGES, (451, says_why)),
@@ -235,7 +240,7 @@ fn a_mailbox_that_takes_60_messages_a_minute_gets_5000_and_holds_up_no_other() {
 }
 
 #[test]
-fn spam_that_is_taken_for_a_fault_of_the_server_holds_up_no_other_mail() {
+fn spam_that_is_taken_for_a_fault_of_the_server_delays_no_other_mail() {
     const SPAM: u32 = 100;
     for (stage, answer) in [
         (Stage::Content, (550, "Blacklisted")),
@@ -263,7 +268,7 @@ fn spam_that_is_taken_for_a_fault_of_the_server_holds_up_no_other_mail() {
 }
 
 #[test]
-fn a_rate_limit_for_one_sender_holds_up_no_other() {
+fn a_rate_limit_for_one_sender_delays_no_other() {
     const BULK: u32 = 100;
     let mut play = Play::new((450, "4.7.1 Rate limit exceeded"));
     for mailbox in 0..BULK {

@@ -1,4 +1,4 @@
-//! Mail from one sender to one mailbox goes in order, and holds up no other mail. The queue state is real.
+//! Mail from one sender to one mailbox goes in order, and delays no other mail. The queue state is real.
 
 use std::time::Duration;
 
@@ -95,7 +95,7 @@ impl Delivery {
         let mut entry = row(seq, to);
         entry.kept_until = Some(Timestamp(1));
         self.ledger.rows.insert(Seq(seq), (SHOP, entry));
-        self.state.on_requeue();
+        self.state.queue.on_requeue();
     }
 }
 
@@ -133,7 +133,7 @@ fn each_recipient_of_a_message_gets_it_in_its_own_order() {
     assert_eq!(delivery.drain(), [2, 3], "for bob");
     delivery.deliver(&slow);
     assert_eq!(delivery.drain(), [2, 4], "for ann");
-    assert!(delivery.state.is_drained());
+    assert!(delivery.state.queue.is_drained());
 }
 
 #[test]
@@ -159,7 +159,7 @@ fn a_deferred_message_is_overtaken_at_once_and_only_at_the_mailbox_that_deferred
 }
 
 #[test]
-fn a_message_keeps_its_place_after_broken_connections_unless_it_breaks_them_all() {
+fn a_message_keeps_its_position_after_broken_connections_unless_it_breaks_them_all() {
     let mut delivery = Delivery::of(&[(SHOP, &[ANN][..]); 2]);
     for _ in 1..TRIES_IF_SUSPECT {
         let job = delivery.begin(1, &[ANN]);
@@ -173,12 +173,12 @@ fn a_message_keeps_its_place_after_broken_connections_unless_it_breaks_them_all(
 }
 
 #[test]
-fn a_message_that_hangs_is_overtaken_and_has_its_place_again_when_the_connection_breaks() {
+fn a_message_that_hangs_is_overtaken_and_has_its_position_again_when_the_connection_breaks() {
     let mut delivery = Delivery::of(&[(SHOP, &[ANN][..]); 3]);
     let hangs = delivery.begin(1, &[ANN]);
     delivery.now += HANG_TIME;
     assert!(delivery.take().is_none());
-    delivery.state.on_hang(Seq(1));
+    delivery.state.queue.on_hang(Seq(1));
     let second = delivery.begin(2, &[ANN]);
     delivery.interrupt(&hangs);
     delivery.deliver(&second);
@@ -187,7 +187,7 @@ fn a_message_that_hangs_is_overtaken_and_has_its_place_again_when_the_connection
 }
 
 #[test]
-fn a_run_of_100_000_messages_holds_up_no_other_and_each_is_read_twice() {
+fn a_run_of_100_000_messages_delays_no_other_and_each_is_read_twice() {
     const RUN: usize = 100_000;
     let mut delivery = Delivery::of(&vec![(SHOP, &[ANN][..]); RUN]);
     let other = delivery.ledger.accept(BANK, &[ANN]);
@@ -196,7 +196,7 @@ fn a_run_of_100_000_messages_holds_up_no_other_and_each_is_read_twice() {
     delivery.deliver(&first);
     assert!(delivery.drain().into_iter().eq(2..=RUN as u64));
     assert!(delivery.ledger.reads.get() <= 2 * (RUN + 1));
-    assert!(delivery.state.is_drained());
+    assert!(delivery.state.queue.is_drained());
 }
 
 #[test]
@@ -240,7 +240,7 @@ fn a_message_for_two_mailboxes_keeps_the_rate_of_each() {
         delivery.now += Duration::from_secs(60);
         assert_eq!(delivery.drain(), minute);
     }
-    assert!(delivery.state.is_drained());
+    assert!(delivery.state.queue.is_drained());
 }
 
 #[test]
@@ -258,7 +258,7 @@ fn redelivered_mail_comes_once_more_and_in_order_also_while_it_is_busy() {
     }
     delivery.state.settle(Seq(3), After::Done, delivery.now);
     assert_eq!(delivery.drain(), [1, 2, 3, 4]);
-    assert!(delivery.state.is_drained());
+    assert!(delivery.state.queue.is_drained());
 }
 
 #[test]

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_fixtures::node;
-use holdfast_fixtures::node::TIME_MAX;
+use holdfast_fixtures::node::{self, TIME_MAX};
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Command, Reply, Route};
 use holdfast_mail::Domain;

@@ -1,13 +1,13 @@
-//! More domains wait for their primaries than a node probes.
+//! More domains wait for their primaries than a node probes. The waits end before a postponed domain is retried.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_context::Cluster;
-use holdfast_fixtures::node::{self, TIME_MAX};
+use holdfast_fixtures::node::{self, TIME_MAX, until};
 use holdfast_fixtures::primary::Session;
-use holdfast_ledger::{Command, Primary, Reply, Route, query};
+use holdfast_ledger::{Command, Route, query};
 use holdfast_mail::Domain;
 use holdfast_transport::primary::health;
 use tokio::net::TcpStream;
@@ -35,7 +35,7 @@ async fn a_domain_beyond_the_limit_leaves_room_and_is_tried_at_once_on_request()
     let delivery = one_node::deliver(&cluster, options, &stop);
     drop(timeout(TIME_MAX, listener.accept()).await.unwrap());
     let has_lease = || query::lease(&cluster.view(), &domain).unwrap().is_some();
-    until("it leaves room", || !has_lease()).await;
+    until(60, "it leaves room", || !has_lease()).await;
     assert!(
         health::is_recorded_down(&cluster, &domain),
         "the probation begins again"
@@ -64,8 +64,10 @@ impl Provider {
     fn down() -> Self {
         let listener = node::any_port();
         let port = listener.address().unwrap().port();
-        let (is_up, connections) = (Arc::<AtomicBool>::default(), Arc::<AtomicUsize>::default());
-        let (up, counted) = (is_up.clone(), connections.clone());
+        let is_up = Arc::<AtomicBool>::default();
+        let connections = Arc::<AtomicUsize>::default();
+        let up = is_up.clone();
+        let counted = connections.clone();
         let task = tokio::spawn(async move {
             loop {
                 let (stream, _) = listener.accept().await;
@@ -84,16 +86,7 @@ impl Provider {
     }
 
     async fn serve(&self, cluster: &Cluster, domain: &Domain) {
-        let command = Command::SetDomain {
-            domain: domain.clone(),
-            primary: Primary {
-                host: "127.0.0.1".into(),
-                port: self.port,
-            },
-            must_be_new: false,
-            must_exist: false,
-        };
-        assert_eq!(node::propose(cluster, command).await, Reply::Done);
+        node::set_primary(cluster, domain.as_str(), self.port).await;
     }
 }
 
@@ -103,16 +96,6 @@ async fn accept_all(stream: TcpStream) -> std::io::Result<()> {
         session.message().await?;
         session.say("250 ok").await?;
     }
-}
-
-/// Fails long before a postponed domain is tried by itself.
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let waited = timeout(TIME_MAX, async {
-        while !is_so() {
-            sleep(Duration::from_millis(10)).await;
-        }
-    });
-    waited.await.expect(what);
 }
 
 /// 40 domains have mail for a server that is down. Returns them, those that probe it first.
@@ -125,7 +108,7 @@ async fn outage(cluster: &Cluster, provider: &Provider) -> Vec<Domain> {
     }
     let has_lease = |domain: &Domain| query::lease(&cluster.view(), domain).unwrap().is_some();
     let is_known = |domain: &Domain| has_lease(domain) || health::is_recorded_down(cluster, domain);
-    until("only a few domains keep their leases", || {
+    until(60, "only a few domains keep their leases", || {
         domains.iter().all(is_known) && domains.iter().filter(|it| has_lease(it)).count() == 4
     })
     .await;
@@ -137,7 +120,8 @@ async fn outage(cluster: &Cluster, provider: &Provider) -> Vec<Domain> {
 async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it_is_back() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = one_node::start(dir.path(), &node::any_port(), Route::default()).await;
-    let (stop, provider) = (CancellationToken::new(), Provider::down());
+    let stop = CancellationToken::new();
+    let provider = Provider::down();
     let delivery = one_node::deliver(&cluster, Options::default(), &stop);
     let domains = outage(&cluster, &provider).await;
     let before = provider.connections.load(Ordering::Relaxed);
@@ -147,7 +131,7 @@ async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it
 
     provider.is_up.store(true, Ordering::Relaxed);
     let queued = || query::total(&cluster.view()).unwrap().messages;
-    until("all mail arrives", || queued() == 0).await;
+    until(60, "all mail arrives", || queued() == 0).await;
     stop.cancel();
     delivery.await.unwrap();
     cluster.stop().await;
@@ -157,18 +141,20 @@ async fn the_domains_of_a_server_share_its_probes_and_all_get_their_mail_when_it
 async fn other_domains_take_over_the_probes_of_those_that_move_to_another_server() {
     let dir = tempfile::tempdir().unwrap();
     let cluster = one_node::start(dir.path(), &node::any_port(), Route::default()).await;
-    let (stop, old, new) = (CancellationToken::new(), Provider::down(), Provider::down());
+    let stop = CancellationToken::new();
+    let old = Provider::down();
+    let new = Provider::down();
     let delivery = one_node::deliver(&cluster, Options::default(), &stop);
     let domains = outage(&cluster, &old).await;
     for domain in &domains[..4] {
         new.serve(&cluster, domain).await;
     }
     let connections = || new.connections.load(Ordering::Relaxed);
-    until("they probe the new server", || connections() >= 8).await;
+    until(60, "they probe the new server", || connections() >= 8).await;
 
     old.is_up.store(true, Ordering::Relaxed);
     let queued = || query::total(&cluster.view()).unwrap().messages;
-    until("the mail of the others arrives", || queued() == 4).await;
+    until(60, "the mail of the others arrives", || queued() == 4).await;
     stop.cancel();
     delivery.await.unwrap();
     cluster.stop().await;

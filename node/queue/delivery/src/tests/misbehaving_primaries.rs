@@ -20,7 +20,7 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::seeds;
-use super::simulation::start_delivery;
+use super::start_delivery;
 
 /// How long a run takes, and how long a fault lasts. For the last two minutes all mailboxes are treated well. That is
 /// enough for all their mail at 50 messages a minute, the rate for a mailbox that was limited once.

@@ -1,6 +1,5 @@
 //! Tests of the delivery as a whole. The tests of one rule are in the file of that rule.
 
-mod books;
 mod broken_tls;
 mod connections;
 mod crowded_mailbox;
@@ -14,13 +13,31 @@ mod one_mailbox;
 mod one_node;
 mod reasons;
 pub(super) mod rows;
-mod simulation;
 
 use std::future::pending;
 
+use holdfast_transport::primary::other_nodes;
 use tokio::time::timeout;
 
 use super::*;
+
+/// Starts what a member runs for its deliveries.
+fn start_delivery(
+    replica: holdfast_cluster::Replica,
+    relay_via: Option<Arc<Relay>>,
+    stop: CancellationToken,
+) -> Cluster {
+    let cluster = holdfast_fixtures::node::around(replica);
+    // All servers are addresses, so no DNS server is needed.
+    let resolver = Arc::new(cluster.resolver().clone());
+    other_nodes::answer_others(&cluster, &resolver, relay_via.clone());
+    let options = Options {
+        relay_via,
+        ..Options::default()
+    };
+    tokio::spawn(run(options, cluster.clone(), resolver, stop));
+    cluster
+}
 
 /// The variable is a number of seeds (`100`) or a range (`9..10`). Without it, the `usual` number of seeds runs.
 fn seeds(variable: &str, usual: u64) -> std::ops::Range<u64> {

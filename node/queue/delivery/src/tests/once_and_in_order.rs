@@ -84,7 +84,7 @@ impl Play {
             self.expected.entry((sender, to)).or_default().insert(seq);
             self.missing.insert((seq, to));
         }
-        self.state.on_new_mail();
+        self.state.queue.on_new_mail();
     }
 
     /// The message may be overtaken at this mailbox.
@@ -135,7 +135,8 @@ impl Play {
         let is_asked = self.below(100) >= trouble;
         attempt.connection_failed &= is_asked;
         for turn in job.turns.iter().filter(|_| is_asked) {
-            let (recipient, draw) = (turn.recipient, self.below(100));
+            let recipient = turn.recipient;
+            let draw = self.below(100);
             let (fate, about) = if attempt.connection_failed {
                 (Fate::Deferred, None)
             } else if draw < trouble {
@@ -190,7 +191,7 @@ impl Play {
                 .pending
                 .iter()
                 .for_each(|to| self.excuse((entry.seq, *to)));
-            self.state.on_hang(entry.seq);
+            self.state.queue.on_hang(entry.seq);
         }
     }
 
@@ -224,7 +225,7 @@ impl Play {
         match self.below(1000) {
             0 => self.take_over(),
             1..4 => self.state.flush(self.now),
-            4..7 => self.state.on_requeue(),
+            4..7 => self.state.queue.on_requeue(),
             7..10 => self.state.on_primary_back(self.now),
             10..13 => self.hang(),
             13..20 => self.delete(),
@@ -241,7 +242,7 @@ impl Play {
     fn finish(&mut self) {
         for _ in 0..100_000 {
             self.begin();
-            if self.state.is_drained() {
+            if self.state.queue.is_drained() {
                 return;
             }
             if self.sessions.is_empty() {

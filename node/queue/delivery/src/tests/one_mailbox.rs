@@ -1,4 +1,4 @@
-//! Letters of one sender to one mailbox, over real connections.
+//! Messages of one sender to one mailbox, over real connections.
 
 use std::io;
 use std::sync::Arc;
@@ -30,21 +30,22 @@ enum Treatment {
 /// The treatment of each transaction, by its number.
 type Script = fn(usize) -> Treatment;
 
-/// Reports the number of each letter that it accepts.
-async fn primary(listener: Listener, script: Script, letters: mpsc::UnboundedSender<usize>) {
+/// Reports the number of each message that it accepts.
+async fn primary(listener: Listener, script: Script, messages: mpsc::UnboundedSender<usize>) {
     let transactions = Arc::new(AtomicUsize::new(0));
     loop {
         let (stream, _) = listener.accept().await;
-        let (transactions, letters) = (Arc::clone(&transactions), letters.clone());
+        let transactions = Arc::clone(&transactions);
+        let messages = messages.clone();
         let next = move || script(transactions.fetch_add(1, Ordering::Relaxed));
-        tokio::spawn(serve(stream, next, letters));
+        tokio::spawn(serve(stream, next, messages));
     }
 }
 
 async fn serve(
     stream: TcpStream,
     next: impl Fn() -> Treatment,
-    letters: mpsc::UnboundedSender<usize>,
+    messages: mpsc::UnboundedSender<usize>,
 ) -> io::Result<()> {
     let mut session = Session::greet(stream).await?;
     let mut treatment = None;
@@ -59,8 +60,8 @@ async fn serve(
                 if how == Some(Treatment::IsSlow) {
                     sleep(Duration::from_millis(100)).await;
                 }
-                let letter = text.lines().rev().find_map(|line| line.parse().ok());
-                let _gone = letters.send(letter.expect("its number"));
+                let message = text.lines().rev().find_map(|line| line.parse().ok());
+                let _gone = messages.send(message.expect("its number"));
                 heard.usual()
             }
             _ => heard.usual(),
@@ -70,13 +71,13 @@ async fn serve(
     Ok(())
 }
 
-/// Queues so many letters. Returns the first `awaited` that arrive.
-async fn arrivals(letters: usize, awaited: usize, script: Script) -> Vec<usize> {
+/// Queues so many messages. Returns the first `awaited` that arrive.
+async fn arrivals(messages: usize, awaited: usize, script: Script) -> Vec<usize> {
     let dir = tempfile::tempdir().unwrap();
     let listener = node::any_port();
     let cluster = one_node::start(dir.path(), &listener, Route::default()).await;
-    for letter in 0..letters {
-        one_node::accept_text(&cluster, "", &letter.to_string()).await;
+    for message in 0..messages {
+        one_node::accept_text(&cluster, "", &message.to_string()).await;
     }
     let (accepted, mut heard) = mpsc::unbounded_channel();
     let primary = tokio::spawn(primary(listener, script, accepted));
@@ -98,7 +99,7 @@ async fn arrivals(letters: usize, awaited: usize, script: Script) -> Vec<usize> 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn letters_arrive_in_order_although_some_are_slow_and_connections_break() {
+async fn messages_arrive_in_order_although_some_are_slow_and_connections_break() {
     let script = |transaction| match transaction {
         12 | 13 | 30 => Treatment::BreaksAtData,
         _ if transaction % 5 == 0 => Treatment::IsSlow,
@@ -109,7 +110,7 @@ async fn letters_arrive_in_order_although_some_are_slow_and_connections_break() 
 
 /// It takes the 20 seconds after which a message hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn only_a_letter_that_is_deferred_or_hangs_is_overtaken() {
+async fn only_a_message_that_is_deferred_or_hangs_is_overtaken() {
     let script = |transaction| match transaction {
         1 => Treatment::Defers,
         3 => Treatment::Hangs,
@@ -117,6 +118,6 @@ async fn only_a_letter_that_is_deferred_or_hangs_is_overtaken() {
     };
     let mut came = arrivals(6, 5, script).await;
     assert_eq!(came[..2], [0, 2]);
-    came.retain(|letter| *letter != 1);
+    came.retain(|message| *message != 1);
     assert_eq!(came, [0, 2, 4, 5]);
 }

@@ -64,10 +64,6 @@ pub(super) fn deliver(
     options: Options,
     stop: &CancellationToken,
 ) -> JoinHandle<()> {
-    tokio::spawn(crate::run(
-        options,
-        cluster.clone(),
-        resolver(),
-        stop.clone(),
-    ))
+    let delivery = crate::run(options, cluster.clone(), resolver(), stop.clone());
+    tokio::spawn(delivery)
 }

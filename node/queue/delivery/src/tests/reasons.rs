@@ -1,13 +1,10 @@
 //! The cluster's record says why mail waits.
 
-use std::time::Duration;
-
 use holdfast_fixtures::node;
 use holdfast_fixtures::primary::Session;
 use holdfast_ledger::{Observation, Route};
 use holdfast_mail::Domain;
 use holdfast_transport::primary::health;
-use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -15,7 +12,7 @@ use super::one_node;
 use crate::Options;
 
 /// Less than the time until a known outage is recorded again.
-const SOON: Duration = Duration::from_secs(40);
+const SOON_SECONDS: u64 = 40;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_reason_that_needs_an_operator_returns_after_an_older_one_has_replaced_it() {
@@ -36,13 +33,9 @@ async fn a_reason_that_needs_an_operator_returns_after_an_older_one_has_replaced
     one_node::accept_message(&cluster, "").await;
     let stop = CancellationToken::new();
     let delivery = one_node::deliver(&cluster, Options::default(), &stop);
-    let names_the_loop = || async {
-        let is_the_loop = |reason: String| reason.contains("is a node of this cluster");
-        while !health::recorded_reason(&cluster, &domain).is_some_and(is_the_loop) {
-            sleep(Duration::from_millis(10)).await;
-        }
-    };
-    timeout(SOON, names_the_loop()).await.expect("the reason");
+    let is_the_loop = |reason: String| reason.contains("is a node of this cluster");
+    let names_the_loop = || health::recorded_reason(&cluster, &domain).is_some_and(is_the_loop);
+    node::until(SOON_SECONDS, "the reason", names_the_loop).await;
 
     // A check that began earlier ends now.
     let older = Observation {
@@ -54,7 +47,7 @@ async fn a_reason_that_needs_an_operator_returns_after_an_older_one_has_replaced
         health::recorded_reason(&cluster, &domain).as_deref(),
         Some("Connection refused")
     );
-    timeout(SOON, names_the_loop()).await.expect("its return");
+    node::until(SOON_SECONDS, "its return", names_the_loop).await;
     stop.cancel();
     delivery.await.unwrap();
     cluster.stop().await;

@@ -39,7 +39,7 @@ pub(crate) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
     }
 }
 
-/// The first attempt at a message with so many recipients.
+/// The first attempt at a message with this many recipients.
 pub(crate) fn job(recipients: u32) -> Job {
     let to: Vec<u32> = (0..recipients).collect();
     let QueuedMessage { entry, turns, .. } = queued(0, &row(1, &to));

@@ -1,7 +1,8 @@
+use holdfast_fixtures::ledger::{TestState, bootstrap, envelope};
 use holdfast_ledger::{
-    Batch, Command, Disposal, MemoryKv, NOTIFICATIONS_PER_HOUR, Primary, Reply, apply_batch,
+    Batch, Command, Disposal, MemoryKv, NOTIFICATIONS_PER_HOUR, Reply, apply_batch,
 };
-use holdfast_mail::{Authentication, BodyRef, Envelope, Recipient};
+use holdfast_mail::{Authentication, Envelope};
 
 use super::*;
 
@@ -21,16 +22,8 @@ impl Ledger {
             kv: MemoryKv::new(),
             index: 0,
         };
-        ledger.enter(holdfast_fixtures::ledger::bootstrap(feature_level));
-        ledger.enter(Command::SetDomain {
-            domain: Domain::parse("example.org").unwrap(),
-            primary: Primary {
-                host: "mx.example".to_owned(),
-                port: 25,
-            },
-            must_be_new: true,
-            must_exist: false,
-        });
+        ledger.enter(bootstrap(feature_level));
+        ledger.enter(TestState::new_domain("example.org"));
         ledger
     }
 
@@ -47,14 +40,8 @@ impl Ledger {
     /// Accepts a message with this result of SPF, and bounces it.
     fn bounce(&mut self, sender: &str, spf: &str) -> MessageId {
         let id = MessageId::new(START, u128::from(self.index));
-        let body = BodyRef {
-            id,
-            len: 1,
-            digest: [0; 32],
-        };
-        let address = |text| Address::parse(text, false).unwrap();
         let envelope = Envelope {
-            reverse_path: ReversePath::Mailbox(address(sender)),
+            reverse_path: ReversePath::Mailbox(Address::parse(sender, false).unwrap()),
             authentication: Some(Authentication {
                 proof: match spf {
                     "pass" => Proof::Proven,
@@ -64,7 +51,7 @@ impl Ledger {
                 results: format!("mx.holdfast.example; spf={spf}"),
                 spam_status: None,
             }),
-            ..Envelope::new(body, vec![Recipient::new(address("joe@example.org"))])
+            ..envelope(id, "joe@example.org")
         };
         self.enter(Command::Accept { envelope });
         self.enter(Command::Dispose {
@@ -128,8 +115,9 @@ fn senders_that_wait_for_the_dns_keep_no_other_from_its_notification() {
     assert_eq!((first.ready.len(), waiting), (0, vec![ROWS_MAX]));
     assert!(finder.has_work());
     let second = finder.search(&ledger.kv, START).unwrap();
-    let (kind, about) = (Kind::Failed, vec![last]);
-    assert_eq!(second.ready, [Notice { kind, about }]);
+    let kind = Kind::Failed;
+    let about = vec![last];
+    assert_eq!(second.ready, [Notification { kind, about }]);
 }
 
 #[test]

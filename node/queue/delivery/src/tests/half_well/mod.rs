@@ -1,5 +1,6 @@
-//! Delivery in simulated clusters whose nodes are half well: a disk is full or slow, a line is slow, the servers refuse an
-//! address, or port 25 is closed. People pause, hold and delete mail meanwhile, and change primaries.
+//! Delivery in simulated clusters whose nodes are *half well*, that is, impaired but running: a disk is full or slow, a
+//! line is slow, the servers refuse an address, or port 25 is closed. People pause, hold and delete mail meanwhile, and
+//! change primaries.
 //!
 //! The simulated network has no name servers, so none of them is bad here.
 //!
@@ -36,14 +37,14 @@ const LOOK_EVERY: u64 = 100;
 /// The servers have the ports after this one. At port 25 are the nodes themselves, which get no mail.
 const FIRST_PORT: u16 = 10_000;
 
-/// A letter of this size takes half a minute over a slow line.
+/// A message of this size takes half a minute over a slow line.
 const LARGE: usize = 300_000;
 
 /// All that outlives the crashes of hosts. Times are milliseconds of the simulation.
 #[derive(Default)]
 struct World {
     servers: Servers,
-    /// The recipient of each letter whose sender got `250`.
+    /// The recipient of each message whose sender got `250`.
     accepted: BTreeMap<MessageId, Mailbox>,
     orders: Vec<Instruction>,
 }
@@ -128,7 +129,8 @@ impl Scene {
             } else {
                 self.domains.len() as u16
             };
-            let (domain, port) = (domain.clone(), FIRST_PORT + server);
+            let domain = domain.clone();
+            let port = FIRST_PORT + server;
             self.stage
                 .spawn(0, move |it| people::add_domain(it, domain, port));
         }
@@ -144,20 +146,20 @@ impl Scene {
         added
     }
 
-    /// Brings a letter to a host, which may not accept it.
+    /// Brings a message to a host, which may not accept it.
     fn offer(&mut self, host: usize, to: Mailbox, bytes: usize) {
         self.stage
             .spawn(host, move |it| people::send(it, to, bytes));
     }
 
-    /// Has the leader accept a letter for this mailbox in each domain.
+    /// Has the leader accept a message for this mailbox in each domain.
     fn send(&mut self, local: &'static str, domains: &[Domain], bytes: usize) {
         let wanted = world(|it| it.accepted.len()) + domains.len();
         for domain in domains {
             self.offer(self.leader(), (local, domain.clone()), bytes);
         }
-        self.within(30_000, "the letters are accepted", |it| {
-            it.accepted.len() == wanted
+        self.within(30_000, "the messages are accepted", |world| {
+            world.accepted.len() == wanted
         });
     }
 

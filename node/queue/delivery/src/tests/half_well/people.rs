@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use holdfast_cluster::Replica;
 use holdfast_cluster::acceptor::{Outcome, Sender};
-use holdfast_ledger::{Command, Disposal, Primary, Reply};
+use holdfast_fixtures::ledger::local_primary;
+use holdfast_ledger::{Command, Disposal, Reply};
 use holdfast_mail::{Address, Domain, Envelope, MessageId, Recipient};
 use tokio::time::{Instant, sleep};
 
@@ -29,12 +30,12 @@ pub(super) const STOPS: [Stop; 4] = [Stop::Pause, Stop::Hold, Stop::Delete, Stop
 pub(super) struct Instruction {
     pub(super) stop: Stop,
     pub(super) domain: Domain,
-    /// The letters of the domain that were accepted by then. A hold and a deletion name them.
-    pub(super) letters: Vec<MessageId>,
+    /// The messages of the domain that were accepted by then. A hold and a deletion name them.
+    pub(super) messages: Vec<MessageId>,
     pub(super) confirmed_at: Option<u64>,
-    /// When the person began to take it back.
+    /// When the person began to undo the command.
     pub(super) revoked_at: Option<u64>,
-    /// That was confirmed too.
+    /// The undoing was confirmed too.
     pub(super) is_over: bool,
 }
 
@@ -48,7 +49,7 @@ impl Instruction {
             },
             Stop::Hold => self.dispose(Disposal::Hold),
             Stop::Delete => self.dispose(Disposal::Delete),
-            Stop::Move => set_primary(domain, NEW_PORT),
+            Stop::Move => local_primary(domain, NEW_PORT),
         }
     }
 
@@ -66,23 +67,11 @@ impl Instruction {
             domain: self.domain.clone(),
             how,
             // An empty list would mean all mail.
-            messages: [&self.letters[..], &[MessageId(1)]].concat(),
+            messages: [&self.messages[..], &[MessageId(1)]].concat(),
             queued: false,
             by: "ann".to_owned(),
             states: Vec::new(),
         }
-    }
-}
-
-fn set_primary(domain: Domain, port: u16) -> Command {
-    Command::SetDomain {
-        domain,
-        primary: Primary {
-            host: "127.0.0.1".into(),
-            port,
-        },
-        must_be_new: false,
-        must_exist: false,
     }
 }
 
@@ -96,16 +85,16 @@ async fn propose(cluster: &Replica, command: Command) -> bool {
 }
 
 pub(super) async fn add_domain(cluster: Replica, domain: Domain, port: u16) {
-    propose(&cluster, set_primary(domain, port)).await;
+    propose(&cluster, local_primary(domain, port)).await;
 }
 
 /// Gives a command, and takes it back after `lasts_ms` if that is possible.
 pub(super) async fn order(cluster: Replica, stop: Stop, domain: Domain, lasts_ms: Option<u64>) {
     let (number, order) = world(|world| {
-        let letters = world.accepted.iter().filter(|(_, to)| to.1 == domain);
+        let messages = world.accepted.iter().filter(|(_, to)| to.1 == domain);
         let order = Instruction {
             stop,
-            letters: letters.map(|(id, _)| *id).collect(),
+            messages: messages.map(|(id, _)| *id).collect(),
             domain,
             confirmed_at: None,
             revoked_at: None,
@@ -126,19 +115,19 @@ pub(super) async fn order(cluster: Replica, stop: Stop, domain: Domain, lasts_ms
     }
 }
 
-/// Hands a letter of about this size to the acceptor, as port 25 does.
+/// Hands a message of about this size to the acceptor, as port 25 does.
 pub(super) async fn send(cluster: Replica, to: Mailbox, bytes: usize) {
     if !cluster.has_room() {
         return;
     }
-    let mut draft = cluster.acceptor().begin([&to.1]);
+    let mut draft = cluster.acceptor().begin();
     let id = draft.id();
     let text = format!("{:x<98}\r\n", "").repeat(bytes / 100);
     let content = format!("Message-ID: <{id}@a.example>\r\n\r\nHello.\r\n{text}");
     draft.write(content.into()).unwrap();
     let address = Address::parse(&format!("{}@{}", to.0, to.1), false).unwrap();
     let envelope = |body| Envelope {
-        // It tells the server which letter it gets.
+        // It tells the server which message it gets.
         envid: Some(id.to_string()),
         ..Envelope::new(body, vec![Recipient::new(address)])
     };

@@ -114,10 +114,10 @@ fn twenty_refused_spams_cost_a_third_more_at_most_and_the_next_ones_nothing() {
     assert_eq!(later.len(), 1, "one node goes on");
 
     // New words begin a new round.
-    world(|it| {
+    world(|world| {
         later
             .iter()
-            .for_each(|host| it.servers.barriers[*host] = Some(SHUT_OUT))
+            .for_each(|host| world.servers.barriers[*host] = Some(SHUT_OUT))
     });
     scene.send(ANN, &twenty[..1], 0);
     scene.within(5_000, "the real letter arrives", nothing_waits);
@@ -139,8 +139,9 @@ fn the_domains_of_one_server_share_the_samples_of_a_round() {
 fn real_mail_behind_spam_finds_the_one_node_that_is_welcome() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     for welcome in 0..HOSTS {
-        world(|it| {
-            it.servers.barriers = std::array::from_fn(|host| (host != welcome).then_some(SHUT_OUT))
+        world(|world| {
+            world.servers.barriers =
+                std::array::from_fn(|host| (host != welcome).then_some(SHUT_OUT))
         });
         let domains = vec![scene.add_domains(&[0]).remove(0); 10];
         scene.after_outage(&[(SPAM, &domains), (ANN, &domains)]);
@@ -150,7 +151,7 @@ fn real_mail_behind_spam_finds_the_one_node_that_is_welcome() {
 }
 
 #[test]
-fn spam_needs_no_round_if_the_same_node_delivers_the_next_letter() {
+fn spam_needs_no_round_if_the_same_node_delivers_the_next_message() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let domains = scene.add_domains(&[0]);
     scene.after_outage(&[(SPAM, &domains), (ANN, &domains)]);
@@ -164,6 +165,6 @@ fn a_server_that_is_slow_for_all_nodes_gets_its_time_from_the_last() {
     let domains = vec![scene.add_domains(&[0]).remove(0); 2];
     world(|it| it.servers.barriers = [Some(Barrier::Slow); HOSTS]);
     scene.send(ANN, &domains, 0);
-    scene.within(110_000, "the letters arrive", nothing_waits);
+    scene.within(110_000, "the messages arrive", nothing_waits);
     assert_eq!(scene.end().servers.arrivals.len(), 2);
 }

@@ -9,7 +9,7 @@ use super::people::{Instruction, NEW_PORT, Stop};
 use super::servers::{ANN, Transaction};
 use super::{HOSTS, World, now};
 
-/// How long after the confirmation of a command the end of a letter may still reach a server, milliseconds. The lines
+/// How long after the confirmation of a command the end of a message may still reach a server, milliseconds. The lines
 /// to the servers have no delay.
 pub(super) const OBEYED_AFTER: u64 = 6_000;
 
@@ -23,7 +23,7 @@ impl Instruction {
     fn stops(&self, id: MessageId, domain: &Domain) -> bool {
         match self.stop {
             Stop::Pause => *domain == self.domain,
-            Stop::Hold | Stop::Delete => self.letters.contains(&id),
+            Stop::Hold | Stop::Delete => self.messages.contains(&id),
             Stop::Move => false,
         }
     }
@@ -58,7 +58,7 @@ pub(super) fn disobeyed(world: &World) -> Vec<String> {
     world.orders.iter().filter_map(breach).collect()
 }
 
-/// The domains with letters that have not arrived, although their mailbox takes them and no person has stopped them.
+/// The domains with messages that have not arrived, although their mailbox takes them and no person has stopped them.
 pub(super) fn waiting(world: &World) -> BTreeSet<&Domain> {
     let orders = || world.orders.iter().filter(|order| !order.is_over);
     let waits = world.accepted.iter().filter(|(id, (local, domain))| {
@@ -93,7 +93,8 @@ pub(super) struct Waits {
 
 impl Waits {
     pub(super) fn look(&mut self, world: &World, stage: &Stage) {
-        let (now, fit) = (now(), fit_hosts(world, stage));
+        let now = now();
+        let fit = fit_hosts(world, stage);
         for (host, since) in self.fit_since.iter_mut().enumerate() {
             *since = since.or(Some(now)).filter(|_| fit.contains(&host));
         }

@@ -13,10 +13,10 @@ use super::servers::{ANN, Barrier, Step};
 use super::{HOSTS, LARGE, Scene, now, rules, world};
 use crate::tests::seeds;
 
-/// For so many milliseconds letters come, and faults begin.
+/// For this many milliseconds messages come, and faults begin.
 const BUSY_MS: u64 = 40_000;
 
-/// The time from one letter to the next.
+/// The time from one message to the next.
 const LETTER_EVERY: usize = 600;
 
 /// Every fault has ended so long after it began.
@@ -51,7 +51,7 @@ fn trouble(seed: u64, number: u64) -> Trouble {
 
 #[derive(Debug)]
 enum Event {
-    Letter {
+    Message {
         host: usize,
         domain: usize,
         bytes: usize,
@@ -76,11 +76,11 @@ fn events(seed: u64) -> Vec<(u64, Event)> {
         dice % below
     };
     let mut events = Vec::new();
-    let mut letter = |at, domain, bytes| {
+    let mut message = |at, domain, bytes| {
         let host = roll(HOSTS as u64) as usize;
         events.push((
             at,
-            Event::Letter {
+            Event::Message {
                 host,
                 domain,
                 bytes,
@@ -88,9 +88,9 @@ fn events(seed: u64) -> Vec<(u64, Event)> {
         ));
     };
     for (number, at) in (0..BUSY_MS).step_by(LETTER_EVERY).enumerate() {
-        // A large letter stops the log of a host with a slow line.
+        // A large message stops the log of a host with a slow line.
         let bytes = if number % 11 == 10 { LARGE } else { 0 };
-        letter(at, number % (2 * HOSTS), bytes);
+        message(at, number % (2 * HOSTS), bytes);
     }
     let first = roll(HOSTS as u64) as usize;
     let second = (first + 1 + roll(2) as usize) % HOSTS;
@@ -131,11 +131,11 @@ impl Scene {
     }
 
     fn happen(&mut self, event: Event) {
-        if !matches!(event, Event::Letter { .. }) {
+        if !matches!(event, Event::Message { .. }) {
             println!("     {:>6} ms {event:?}", now());
         }
         match event {
-            Event::Letter {
+            Event::Message {
                 host,
                 domain,
                 bytes,
@@ -180,17 +180,17 @@ fn play(seed: u64) -> Vec<String> {
     }
     let has_arrived = |_: &Stage| world(|it| rules::waiting(it).is_empty());
     let is_drained = scene.until(DRAIN_MS_MAX, has_arrived).is_some();
-    let arrived = world(|it| {
-        let confirmed = it.orders.iter().filter_map(|order| order.confirmed_at);
+    let arrived = world(|world| {
+        let confirmed = world.orders.iter().filter_map(|order| order.confirmed_at);
         println!(
             "seed {seed}: {} s, {} letters, {} arrived, {} commands confirmed, the longest wait {} ms",
             now() / 1000,
-            it.accepted.len(),
-            it.servers.arrived.len(),
+            world.accepted.len(),
+            world.servers.arrived.len(),
             confirmed.count(),
             scene.waits.longest_ms()
         );
-        it.servers.arrived.len()
+        world.servers.arrived.len()
     });
     let mut broken = scene.broken_rules();
     broken.extend((!is_drained || arrived == 0).then(|| "mail has not arrived".to_owned()));

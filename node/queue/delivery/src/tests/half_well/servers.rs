@@ -17,17 +17,17 @@ use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
 use super::{HOSTS, now, world};
-use crate::tests::simulation::start_delivery;
+use crate::tests::start_delivery;
 
 /// The mailboxes of each domain. The first one takes all mail.
 pub(super) const ANN: &str = "ann";
-/// Takes a letter from a host only some time after that host's first try.
+/// Takes a message from a host only some time after that host's first try.
 pub(super) const GREYLISTS: &str = "greylists";
-/// Takes a letter, and closes the connection without an answer.
+/// Takes a message, and closes the connection without an answer.
 pub(super) const HANGS_UP: &str = "hangs-up";
 pub(super) const FULL: &str = "full";
 
-/// Refuses each letter, in words that do not name a mailbox.
+/// Refuses each message, in words that do not name a mailbox.
 pub(super) const SPAM: &str = "spam";
 
 const TARPIT: Duration = Duration::from_secs(30);
@@ -41,15 +41,15 @@ pub(super) enum Barrier {
     Refused,
     /// Its connections end before the greeting.
     PortClosed,
-    /// It is refused for good, with a code and words that the seed chooses.
+    /// The host is refused for good, with a code and words that the seed chooses.
     Words {
         at: Step,
         seed: u64,
     },
     Throttled,
-    /// It is refused after a long silence.
+    /// The host is refused after a long silence.
     Tarpit,
-    /// It is welcome after the same silence.
+    /// The host is served after the same silence.
     Slow,
     /// Its connections stay silent.
     NoGreeting,
@@ -101,16 +101,16 @@ fn random_refusal(seed: u64) -> String {
 pub(super) struct Servers {
     pub(super) are_down: bool,
     pub(super) barriers: [Option<Barrier>; HOSTS],
-    /// How long they take to answer the end of a letter.
+    /// How long the servers take to answer the end of a message.
     pub(super) answer_ms: u64,
     /// The host of each session.
     pub(super) sessions: Vec<usize>,
     /// Each RCPT.
     pub(super) tries: Vec<Transaction>,
-    /// Each end of a letter.
+    /// Each end of a message.
     pub(super) arrivals: Vec<Transaction>,
     pub(super) arrived: BTreeSet<MessageId>,
-    /// The letters whose node has waited for the answer.
+    /// The messages whose node has waited for the answer.
     pub(super) answered: BTreeSet<MessageId>,
     /// Ends the delivery on each host.
     pub(super) stops: [CancellationToken; HOSTS],
@@ -133,8 +133,9 @@ impl Servers {
     /// The answer to RCPT.
     fn answer(&mut self, asked: &Transaction) -> &'static str {
         self.tries.push(asked.clone());
-        let is_known = |it: &Transaction| {
-            (it.host, it.id) == (asked.host, asked.id) && it.at + GREYLISTING_MS <= asked.at
+        let is_known = |earlier: &Transaction| {
+            (earlier.host, earlier.id) == (asked.host, asked.id)
+                && earlier.at + GREYLISTING_MS <= asked.at
         };
         match asked.local.as_str() {
             _ if self.barriers[asked.host] == Some(Barrier::Refused) => {
@@ -190,7 +191,8 @@ async fn accept(
 /// A simulated connection has no address. `dialed` is the node's state when it connected, which names the server.
 async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::Result<()> {
     let mut stream = BufReader::new(stream);
-    let (mut id, mut accepted) = (None, None);
+    let mut id = None;
+    let mut accepted = None;
     if barrier() == Some(Barrier::NoGreeting) {
         return read_line(&mut stream).await.map(drop);
     }
@@ -207,7 +209,8 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
         };
         let reply = match &line[..4] {
             _ if objection.is_some() => {
-                (id, accepted) = (None, None);
+                id = None;
+                accepted = None;
                 objection.as_deref().unwrap_or_default()
             }
             "RCPT" if id.is_none() => "503 5.5.1 no sender",
@@ -216,7 +219,8 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
                 let envid = line
                     .split_whitespace()
                     .find_map(|it| it.strip_prefix("ENVID="));
-                (id, accepted) = (envid.and_then(|id| id.parse().ok()), None);
+                id = envid.and_then(|id| id.parse().ok());
+                accepted = None;
                 "250 2.1.0 ok"
             }
             "RCPT" => {
@@ -237,8 +241,8 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
                 reply
             }
             "DATA" => match accepted.take() {
-                Some(letter) => {
-                    receive(&mut stream, letter, &history).await?;
+                Some(message) => {
+                    receive(&mut stream, message, &history).await?;
                     continue;
                 }
                 None => "554 5.5.1 no valid recipients",
@@ -250,10 +254,10 @@ async fn serve(stream: DuplexStream, dialed: View, history: Shared) -> std::io::
     }
 }
 
-/// A letter is taken at its end, whether or not the node waits for the answer.
+/// A message is taken at its end, whether or not the node waits for the answer.
 async fn receive(
     stream: &mut BufReader<DuplexStream>,
-    letter: Transaction,
+    message: Transaction,
     history: &Shared,
 ) -> std::io::Result<()> {
     stream.write_all(b"354 go on\r\n").await?;
@@ -264,16 +268,17 @@ async fn receive(
     if let Some(reply) = objection(Step::Content).await {
         return stream.write_all(format!("{reply}\r\n").as_bytes()).await;
     }
-    let (id, hangs_up) = (letter.id, letter.local == HANGS_UP);
+    let id = message.id;
+    let hangs_up = message.local == HANGS_UP;
     content.truncate(content.len() - ".\r\n".len());
     history.lock().took(id, content.as_bytes());
-    let answer_ms = world(|it| {
-        it.servers.arrivals.push(Transaction {
+    let answer_ms = world(|world| {
+        world.servers.arrivals.push(Transaction {
             at: now(),
-            ..letter
+            ..message
         });
-        it.servers.arrived.insert(id);
-        it.servers.answer_ms
+        world.servers.arrived.insert(id);
+        world.servers.answer_ms
     });
     if hangs_up {
         return Err(std::io::ErrorKind::ConnectionAborted.into());

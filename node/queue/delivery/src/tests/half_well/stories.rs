@@ -1,4 +1,4 @@
-//! One case at a time. The rules hold in each.
+//! One case at a time. The rules are checked in each.
 
 use std::collections::BTreeSet;
 
@@ -30,7 +30,8 @@ fn holder(stage: &Stage, host: usize, domain: &Domain) -> Option<usize> {
 /// The servers are down, and a follower has the leases. It falls behind, people stop its mail, and the servers return.
 fn a_node_that_is_behind_obeys(ailment: Ailment) {
     let mut scene = Scene::begin(0, WanProfile::Lan);
-    let (leader, behind) = (scene.leader(), (scene.leader() + 1) % HOSTS);
+    let leader = scene.leader();
+    let behind = (scene.leader() + 1) % HOSTS;
     let domains = scene.add_domains(&[behind; STOPS.len() + 1]);
     world(|it| it.servers.are_down = true);
     scene.send(ANN, &domains, 0);
@@ -45,7 +46,7 @@ fn a_node_that_is_behind_obeys(ailment: Ailment) {
     let is_low = |stage: &Stage| stage.replica(behind).is_some_and(|it| it.disk_low());
     let has_begun = |stage: &Stage| ailment != Ailment::DiskFull || is_low(stage);
     scene.until(10_000, has_begun).expect("the ailment");
-    // This letter stays queued, and the node's log stops before it.
+    // This message stays queued, and the node's log stops before it.
     scene.send(ANN, &domains[..1], LARGE);
     for (stop, domain) in STOPS.into_iter().zip(&domains) {
         scene.order(leader, stop, domain, None);
@@ -134,7 +135,7 @@ fn mail_goes_by_the_one_node_that_the_server_takes_it_from() {
     scene.end();
 }
 
-/// A proxy in front of a server that is down does that, and so does a firewall in front of one node.
+/// A proxy in front of a server that is down closes connections at once, and so does a firewall in front of one node.
 #[test]
 fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
@@ -145,8 +146,8 @@ fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
     scene.pass(180_000);
 
     world(|it| it.servers.are_down = false);
-    scene.within(5_000, "the node that gets through delivers", |it| {
-        !rules::waiting(it).contains(&domains[0])
+    scene.within(5_000, "the node that gets through delivers", |world| {
+        !rules::waiting(world).contains(&domains[0])
     });
     scene.within(65_000, "the other one gives its domain away", nothing_waits);
     scene.end();
@@ -155,7 +156,8 @@ fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
 #[test]
 fn an_election_costs_the_survivors_nothing_and_the_domains_of_the_dead_node_seconds() {
     let mut scene = Scene::begin(0, WanProfile::Global);
-    let (dead, survivor) = (scene.leader(), (scene.leader() + 1) % HOSTS);
+    let dead = scene.leader();
+    let survivor = (scene.leader() + 1) % HOSTS;
     let domains = scene.add_domains(&[0, 1, 2, 0, 1, 2]);
     world(|it| it.servers.answer_ms = 12_000);
     scene.send(ANN, &domains, 0);
@@ -179,11 +181,11 @@ fn an_election_costs_the_survivors_nothing_and_the_domains_of_the_dead_node_seco
     };
     scene.until(20_000, is_empty).expect("an empty queue");
     let servers = scene.end().servers;
-    for letter in others {
-        let copies = servers.arrivals.iter().filter(|it| it.id == letter.id);
+    for message in others {
+        let copies = servers.arrivals.iter().filter(|it| it.id == message.id);
         assert_eq!(copies.count(), 1, "a survivor's letter was repeated");
         assert!(
-            servers.answered.contains(&letter.id),
+            servers.answered.contains(&message.id),
             "a survivor was cut off"
         );
     }
@@ -194,17 +196,17 @@ fn a_server_that_greylists_sees_the_same_node_again() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let domains = scene.add_domains(&[0, 0]);
     scene.send(GREYLISTS, &domains[..1], 0);
-    scene.within(20_000, "the letter arrives", |it| {
-        it.servers.arrived.len() == 1
+    scene.within(20_000, "the message arrives", |world| {
+        world.servers.arrived.len() == 1
     });
     let sessions = world(|it| it.servers.sessions.clone());
     assert!(sessions.iter().all(|host| *host == 0), "{sessions:?}");
 
-    // Also the node that has the letter from a refused one.
+    // Also the node that has the message from a refused one.
     world(|it| (it.servers.barriers[0], it.servers.tries) = (Some(Barrier::Refused), Vec::new()));
     scene.send(GREYLISTS, &domains[1..], 0);
-    scene.within(40_000, "the letter arrives", |it| {
-        it.servers.arrived.len() == 2
+    scene.within(40_000, "the message arrives", |world| {
+        world.servers.arrived.len() == 2
     });
     let mut tries = hosts(&scene.end().servers.tries);
     assert!(tries.len() > 2, "{tries:?}");
@@ -219,8 +221,8 @@ fn a_server_that_refuses_all_nodes_is_asked_once_by_each_and_then_no_faster_than
     let domains = scene.add_domains(&[0]);
     world(|it| it.servers.barriers = [Some(Barrier::Refused); HOSTS]);
     scene.send(ANN, &domains, 0);
-    scene.within(5_000, "each node tries", |it| {
-        it.servers.tries.len() == HOSTS
+    scene.within(5_000, "each node tries", |world| {
+        world.servers.tries.len() == HOSTS
     });
     let sessions = world(|it| it.servers.sessions.len());
     // Before each move, the nodes that are left open a session.
@@ -238,12 +240,12 @@ fn a_server_that_refuses_all_nodes_is_asked_once_by_each_and_then_no_faster_than
 }
 
 #[test]
-fn a_letter_in_doubt_waits_although_its_domain_moves_to_another_node() {
+fn a_message_in_doubt_waits_although_its_domain_moves_to_another_node() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let domains = scene.add_domains(&[0]);
     scene.send(HANGS_UP, &domains, 0);
-    scene.within(5_000, "the letter arrives", |it| {
-        it.servers.arrived.len() == 1
+    scene.within(5_000, "the message arrives", |world| {
+        world.servers.arrived.len() == 1
     });
     scene.pass(5_000);
     // The silence may be the node's fault, so another one has the next try.
@@ -260,13 +262,13 @@ fn a_letter_in_doubt_waits_although_its_domain_moves_to_another_node() {
 }
 
 #[test]
-fn a_healthy_domain_is_served_while_more_domains_defer_than_a_node_has_places() {
+fn a_healthy_domain_is_served_while_more_domains_defer_than_a_node_has_slots() {
     const DEFERRING: usize = DOMAINS_MAX + 4;
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let leader = scene.leader();
     let domains = scene.add_domains(&[leader; DEFERRING + 1]);
     let (healthy, deferring) = domains.split_at(1);
-    // The other nodes would take the domains that find no place.
+    // The other nodes would take the domains that find no delivery slot.
     for other in (0..HOSTS).filter(|host| *host != leader) {
         world(|it| it.servers.stops[other].cancel());
     }
