@@ -3,9 +3,9 @@
 use std::net::IpAddr;
 
 use holdfast_mail::Domain;
-use holdfast_operations::pickup::request::{NotStarted, Pending, Wanted};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Etrn;
+use holdfast_transport::pickup::{NotStarted, Pending, Wanted};
 
 use super::Shared;
 

@@ -4,32 +4,34 @@
 //! 1. `transaction/` answers the questions of an SMTP session (`holdfast_smtp::server`): who may send what.
 //! 2. The `Received` line and the content go to the acceptor (`holdfast_cluster::acceptor`) while the client is still
 //!    sending.
-//! 3. At the end of the content the sender is checked (`holdfast_transport::sender_check`), and filters judge the message (`filters/`).
+//! 3. At the end of the content the sender is checked (`holdfast_transport::sender_check`), and filters judge the
+//!    message (`filters/`).
 //! 4. The acceptor commits the message. If the outcome stays unknown, the node closes the connection without an answer.
 //! 5. The acceptor learns whether the client got its `250`. A client that did not sends the message again.
 //!
 //! A message may also be passed through to a primary that is up (`pass_through/mod.rs`). Then nothing is proposed.
 //!
-//! | question | file |
+//! | folder or file | has |
 //! |---|---|
-//! | Why is a recipient refused? | `transaction/recipient.rs` |
-//! | Why is a message refused? | `transaction/mod.rs` (at MAIL), `acceptance.rs` and `mail_loop.rs` there (at the end) |
-//! | When does a sender get the primary's own answer? | `pass_through/mod.rs`, `member/src/primary/health.rs` |
-//! | What becomes of spam? | `filters/session.rs` |
+//! | `transaction/` | why a sender, a recipient or a message is rejected |
+//! | `submission/` | the rules for mail that customers write, their logins, and DKIM signing |
+//! | `filters/` | blocklists and rspamd |
+//! | `pass_through/`, `deferred/` | what senders get while the primary is up |
+//! | `recipient_verification.rs`, `postmaster.rs` | callouts to the primary, and mail to `<postmaster>` |
+//! | `etrn.rs`, `primary_returned.rs` | two ways in which a client starts the delivery of queued mail |
 
-pub(crate) mod deferred;
+mod deferred;
 mod etrn;
 pub mod filters;
 pub mod metrics;
 mod pass_through;
-pub(crate) mod postmaster;
-pub(crate) mod primary_returned;
-pub(crate) mod recipient_verification;
-mod submission;
+mod postmaster;
+mod primary_returned;
+mod recipient_verification;
+pub mod submission;
 #[cfg(test)]
-pub(crate) mod tests;
-pub(crate) mod transaction;
-pub mod written;
+mod tests;
+mod transaction;
 
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
@@ -44,17 +46,15 @@ use holdfast_context::history::trace_event;
 use holdfast_context::observe::Metrics;
 use holdfast_ledger::query;
 use holdfast_mail::{Address, Domain, Timestamp};
-use holdfast_net::accept;
-use holdfast_net::accept::ConnectionHandler;
+use holdfast_net::accept::{self, ConnectionHandler};
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
 use holdfast_net::dns::Resolver;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls::SmtpServer;
-use holdfast_operations::accounts::Authenticator;
-use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
 use holdfast_system::ticker::Ticker;
+use holdfast_transport::pickup::PickupRequests;
 use holdfast_transport::smtp_io::server::{Stream, serve};
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
@@ -65,18 +65,19 @@ use tokio_util::sync::CancellationToken;
 use deferred::DeferredSenders;
 use filters::Filters;
 use metrics::Counters;
-use pass_through::acceptance_history::PassedHabits;
+use pass_through::acceptance_history::PassedHistory;
 use pass_through::limits::PassLimits;
 use pass_through::refusals;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
+use submission::Logins;
 use transaction::Transaction;
+pub use transaction::recipient::{is_invalid, names_another_host};
 
 /// How long open transactions may take to finish when the node stops.
 const FINISH_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// On a node with both services, submission gets one of so many connections, and port 25 gets the others. So clients
-/// that use up the connections of one service do not block the other.
+/// With both services, submission gets one fifth of the connections, so that neither can starve the other.
 const SUBMISSION_SHARE: usize = 5;
 
 /// The operator's settings. A session keeps the settings with which it began.
@@ -86,7 +87,6 @@ pub struct Options {
     pub name: String,
     /// The mailbox for mail to `<postmaster>` without a domain, if the operator has set one.
     pub postmaster: Option<Address>,
-    /// The largest message, bytes.
     pub message_bytes_max: u64,
     /// Open sessions, for both services together. Each costs a task, a read buffer and a piece of content.
     pub connections_max: usize,
@@ -133,7 +133,8 @@ impl OpenConnections {
         &self,
         kind: ListenerKind,
         client: IpAddr,
-        (all, each_max): (usize, usize),
+        all: usize,
+        each_max: usize,
     ) -> Result<ConnectionSlot, &'static str> {
         // Each service has at least one connection.
         let share = (all / SUBMISSION_SHARE).max(1);
@@ -147,25 +148,25 @@ impl OpenConnections {
     }
 }
 
-/// What this folder needs of the node.
+/// What this crate needs of the node.
 pub struct Dependencies {
     pub cluster: Cluster,
-    pub release: Arc<PickupRequests>,
+    pub pickup_requests: Arc<PickupRequests>,
     pub resolver: Resolver,
-    pub authenticator: Arc<Authenticator>,
+    /// `None`: no client can log in.
+    pub logins: Option<Arc<dyn Logins>>,
     pub metrics: Metrics,
 }
 
-/// What every session needs.
 struct Shared {
     cluster: Cluster,
-    authenticator: Arc<Authenticator>,
+    logins: Option<Arc<dyn Logins>>,
     counters: Counters,
     pickup_requests: Arc<PickupRequests>,
     verification: Arc<RecipientVerification>,
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
-    passed_habits: PassedHabits,
+    passed_history: PassedHistory,
     welcomes: refusals::Welcomes,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
@@ -174,23 +175,19 @@ struct Shared {
 
 impl Shared {
     fn new(dependencies: Dependencies) -> Self {
-        let Dependencies {
-            cluster,
-            release,
-            resolver,
-            authenticator,
-            metrics,
-        } = dependencies;
+        let cluster = dependencies.cluster;
+        let resolver = dependencies.resolver;
+        let metrics = dependencies.metrics;
         let counters = Counters::default();
         metrics.register(|registry| counters.register(registry));
         Self {
             verification: RecipientVerification::new(cluster.clone(), resolver.clone()),
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
-            passed_habits: PassedHabits::default(),
+            passed_history: PassedHistory::default(),
             welcomes: refusals::Welcomes::default(),
-            pickup_requests: release,
-            authenticator,
+            pickup_requests: dependencies.pickup_requests,
+            logins: dependencies.logins,
             cluster,
             counters,
             resolver,
@@ -211,7 +208,7 @@ pub async fn run(
     let primaries = Primaries::default();
     // These tasks end with this function.
     let mut background = JoinSet::new();
-    start_chores(&mut background, &shared, &primaries);
+    start_background(&mut background, &shared, &primaries);
     let closing = shared.cluster.closing(&stop);
     let accepting = listeners.into_iter().map(|(kind, listener)| {
         let port = Port {
@@ -237,7 +234,7 @@ pub async fn run(
     }
 }
 
-fn start_chores(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &Primaries) {
+fn start_background(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &Primaries) {
     let cluster = || shared.cluster.clone();
     background.spawn(deferred::share(shared.deferred_senders.clone(), cluster()));
     background.spawn(shared.cluster.acceptor().report_unanswered());
@@ -245,7 +242,6 @@ fn start_chores(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &
     background.spawn(primaries.clone().keep(cluster(), resolver));
 }
 
-/// One listener, and what its sessions need.
 struct Port {
     kind: ListenerKind,
     shared: Arc<Shared>,
@@ -265,20 +261,24 @@ impl ConnectionHandler for Port {
             return Err(Vec::new());
         }
         counters.connections.inc();
-        // If the state cannot be read, the session says so.
+        // If the state cannot be read, the session reports the error.
         if query::is_rehearsal(&cluster.view()).unwrap_or(false) {
             let text =
                 "this server is a rehearsal of a restore; the other mail exchangers take your mail";
-            return Err(refusal(3, 2, text));
+            return Err(rejection(3, 2, text));
         }
         if cluster.is_drained() {
             tracing::debug!(%client, "sent to another node: this node is drained");
             let text = "this server is being maintained; the other mail exchangers take your mail";
-            return Err(refusal(3, 2, text));
+            return Err(rejection(3, 2, text));
         }
         let options = self.options.load();
-        let limits = (options.connections_max, options.connections_per_client_max);
-        let entered = self.open_connections.enter(self.kind, client, limits);
+        let entered = self.open_connections.enter(
+            self.kind,
+            client,
+            options.connections_max,
+            options.connections_per_client_max,
+        );
         entered.map_err(|why| {
             counters.turned_away.inc();
             tracing::info!(%client, "a connection was refused: {why}");
@@ -288,12 +288,13 @@ impl ConnectionHandler for Port {
                 ..trace_event("turned_away")
             });
             let text = format!("{why}; try again later or at another of our mail exchangers");
-            refusal(7, 0, &text)
+            rejection(7, 0, &text)
         })
     }
 
     async fn serve(&self, stream: TcpStream, client: SocketAddr) {
-        let (shared, client) = (&self.shared, client.ip());
+        let shared = &self.shared;
+        let client = client.ip();
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
             let under_way = Ticker::of("a primary has connected");
@@ -309,7 +310,7 @@ impl ConnectionHandler for Port {
 }
 
 /// The reply to a client that is not served now.
-fn refusal(subject: u16, detail: u16, text: &str) -> Vec<u8> {
+fn rejection(subject: u16, detail: u16, text: &str) -> Vec<u8> {
     Reply::new(421, subject, detail, text).to_bytes()
 }
 
@@ -317,7 +318,7 @@ fn refusal(subject: u16, detail: u16, text: &str) -> Vec<u8> {
 /// 5321 section 4.5.3.2.1) before it tries the next mail exchanger.
 pub fn not_in_service() -> Vec<u8> {
     let text = "this server is not in service yet; the other mail exchangers take your mail";
-    refusal(3, 2, text)
+    rejection(3, 2, text)
 }
 
 /// Starts the delivery of queued mail, because the primary of these domains has connected to this node.

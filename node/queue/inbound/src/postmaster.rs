@@ -15,8 +15,7 @@ pub(super) fn is_here(address: &Address, name: &str) -> bool {
             .is_none_or(|domain| domain.as_str().eq_ignore_ascii_case(name))
 }
 
-/// The mailbox that the operator has set, or the postmaster of the domain that this host is in, if it is a domain of
-/// the cluster.
+/// The configured mailbox, or else the postmaster of the closest domain of the cluster above this host's name.
 pub(super) fn mailbox(view: &dyn KvRead, options: &Options) -> Result<Option<Address>, KvError> {
     if options.postmaster.is_some() {
         return Ok(options.postmaster.clone());

@@ -15,14 +15,12 @@ use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::dial::NoSession;
 use holdfast_transport::primary::hosts;
 
-/// How often the addresses of primaries are looked up. The resolver keeps answers for their TTL, so most look-ups cost
-/// nothing.
+/// How often the addresses of primaries are looked up. Most answers come from the resolver's cache.
 const LOOK_UP_EVERY: Duration = Duration::from_secs(15);
 
 /// How long one look-up may take. A name server that does not answer must not delay the others.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How many names are looked up at the same time.
 const LOOK_UPS_AT_ONCE: usize = 16;
 
 /// Domains with queued mail whose primaries are recognised by address. Other domains wait for the next probe.
@@ -33,7 +31,6 @@ const DOMAINS_MAX: usize = 2_000;
 pub(super) struct Primaries(Arc<ArcSwap<HashMap<IpAddr, Vec<Domain>>>>);
 
 impl Primaries {
-    /// The domains with queued mail whose primary has this address.
     pub(super) fn at(&self, client: IpAddr) -> Vec<Domain> {
         let known = self.0.load();
         known
@@ -42,13 +39,13 @@ impl Primaries {
             .unwrap_or_default()
     }
 
-    /// Updates the addresses, without end.
+    /// Refreshes the addresses until the task is aborted.
     pub(super) async fn keep(self, cluster: Cluster, resolver: Resolver) {
         let mut every = tokio::time::interval(LOOK_UP_EVERY);
         every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut rounds = Ticker::of("addresses of primaries");
+        let mut ticker = Ticker::of("addresses of primaries");
         loop {
-            rounds.after(every.tick()).await;
+            ticker.after(every.tick()).await;
             match look_up(&cluster, &resolver, &self.0.load_full()).await {
                 Ok(known) => self.0.store(Arc::new(known)),
                 Err(error) => tracing::error!("{error}"),

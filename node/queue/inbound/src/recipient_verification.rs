@@ -1,9 +1,9 @@
 //! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
 //!
-//! The question is a session without content. Its sender is the postmaster of this node: some mailboxes refuse the null
-//! sender, and an answer about the client's sender would not hold for others. It takes ten seconds at most. By default, a yes
-//! counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays valid for 366 days,
-//! and the sender of mail for an unknown recipient gets 451.
+//! A *question* is a callout: an SMTP session without content. Its sender is the postmaster of this node: some
+//! mailboxes refuse the null sender, and an answer about the client's sender would not apply to others. It takes ten
+//! seconds at most. By default, a yes counts for a day, and a no for half an hour. While the primary does not answer,
+//! an old yes stays valid for 366 days, and the sender of mail for an unknown recipient gets 451.
 //!
 //! Senders choose the names, and each question costs the primary a connection. So there is one question about a name at
 //! a time, and a few about a domain. A primary that does not answer gets no question for a moment. The cluster
@@ -23,7 +23,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
-use holdfast_mail::ip::network::circles;
+use holdfast_mail::ip::network::enclosing_networks;
 use holdfast_mail::{
     Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath, mutant,
 };
@@ -32,7 +32,7 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::Destination;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -55,7 +55,7 @@ const SILENCE_KEPT: Duration = Duration::from_secs(10);
 /// Open questions about one domain on this node. Each uses a connection that the primary could have for mail.
 const QUESTIONS_MAX: usize = 4;
 
-/// The part of them for one client. A client that invents names must not delay the mail of others.
+/// One client's share of the open questions. A client that invents names must not delay the mail of others.
 const QUESTIONS_PER_CLIENT_MAX: usize = 2;
 
 /// Questions for one client within [`CLIENT_PERIOD`], about all domains. An honest sender has fewer new recipients.
@@ -66,7 +66,6 @@ const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 /// question is asked about another domain.
 const DOMAINS_MAX: usize = 1_000;
 
-/// The result of a question.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Taken,
@@ -97,7 +96,7 @@ struct Questions {
 
 struct Question {
     answer: watch::Receiver<Option<Answer>>,
-    /// The client whose recipient it is about.
+    /// The client that caused the question.
     client: IpAddr,
 }
 
@@ -136,12 +135,12 @@ impl RecipientVerification {
         domain: &Domain,
         client: IpAddr,
     ) -> Result<watch::Receiver<Option<Answer>>, &'static str> {
-        // It might ask a former primary, and all nodes would believe the answer.
+        // A node that is behind might ask a former primary, and all nodes would believe the answer.
         if self.cluster.behind_for().is_some() {
             return Err("this server is still catching up");
         }
         let name = address.local().to_owned();
-        let mut domains = self.domains();
+        let mut domains = self.domains.lock();
         if domains.len() >= DOMAINS_MAX {
             domains.retain(|_, questions| !questions.is_over());
         }
@@ -165,7 +164,9 @@ impl RecipientVerification {
         };
         questions.open.insert(name.clone(), question);
         drop(domains);
-        let (verification, address, domain) = (self.clone(), address.clone(), domain.clone());
+        let verification = self.clone();
+        let address = address.clone();
+        let domain = domain.clone();
         tokio::spawn(async move {
             let answers = timeout(ASK_TIME_MAX, verification.question(&address, &domain)).await;
             let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
@@ -176,7 +177,7 @@ impl RecipientVerification {
             if let Answer::Silent(why) = &answer {
                 tracing::info!(%domain, "the primary did not say whether it has a recipient: {why}");
             }
-            let mut domains = verification.domains();
+            let mut domains = verification.domains.lock();
             if let Some(questions) = domains.get_mut(&domain) {
                 questions.open.remove(&name);
                 questions.silent = answers.is_err().then(Instant::now);
@@ -237,7 +238,7 @@ impl RecipientVerification {
             .is_none_or(|known| known.at.plus(policy.yes) <= now()))
     }
 
-    /// Tells the cluster, and returns the result for the recipient.
+    /// Records the answers in the ledger, and returns the result for the recipient.
     async fn note(&self, address: &Address, domain: &Domain, answers: &Answers) -> Answer {
         let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
         if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
@@ -262,12 +263,12 @@ impl RecipientVerification {
                 "the primary has just come back, and may not have all its recipients yet: {reply}"
             )),
             Fate::Refused => {
-                if is_as_kept(address.local()) {
+                if is_lower_case(address.local()) {
                     self.learn(domain, address.local(), false, reply).await;
                 }
                 Answer::Unknown
             }
-            // It may have room again in a moment, so this is not recorded.
+            // The mailbox may have room again in a moment, so this is not recorded.
             Fate::Deferred if is_full => Answer::Full {
                 for_now: reply.starts_with('4'),
             },
@@ -277,7 +278,8 @@ impl RecipientVerification {
 
     /// A primary that is not completely restored may refuse recipients that it will have in a moment.
     fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
-        let (view, now) = (self.cluster.view(), self.cluster.time());
+        let view = self.cluster.view();
+        let now = self.cluster.time();
         let doubtful = || -> Result<bool, KvError> {
             let listing = query::recipient_status(&view, domain, address.local(), now)?;
             let reach = query::reach(&view, domain)?;
@@ -318,14 +320,10 @@ impl RecipientVerification {
             }
         }
     }
-
-    fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Questions>> {
-        self.domains.lock()
-    }
 }
 
-/// Whether the cluster's state has the name in this spelling.
-fn is_as_kept(name: &str) -> bool {
+/// Whether the name is in lower case, as the ledger stores it.
+fn is_lower_case(name: &str) -> bool {
     name.to_lowercase() == name
 }
 
@@ -339,7 +337,7 @@ impl Questions {
             return Some("the primary is being asked about others");
         }
         // All addresses of a site count as one client.
-        let site = |client| circles(client).next();
+        let site = |client| enclosing_networks(client).next();
         let open = self.open.values();
         let mine = open.filter(|question| site(question.client) == site(client));
         (mine.count() >= QUESTIONS_PER_CLIENT_MAX)
@@ -381,11 +379,11 @@ mod tests {
     #[test]
     fn a_no_is_learnt_of_the_spelling_that_it_was_said_of() {
         for name in ["karl", "j\u{fc}rgen", "\"a b\"", "joe+x"] {
-            assert!(is_as_kept(name), "{name}");
+            assert!(is_lower_case(name), "{name}");
         }
         // The last are KELVIN SIGN and a letter that grows.
         for name in ["Karl", "J\u{dc}RGEN", "\u{212a}arl", "\u{130}"] {
-            assert!(!is_as_kept(name), "{name}");
+            assert!(!is_lower_case(name), "{name}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! Requests for the queued mail of a domain: which clients may ask, how often, and how.
+//! Requests to deliver a domain's queued mail now, by ETRN, finger or the portal: who may ask, and how often.
 //!
 //! Any node answers for the whole cluster, with the cluster's counts. Mail goes only to the configured primary, so
 //! other clients gain no mail by a request. But each request for a domain with mail costs a log entry and a
@@ -37,7 +37,7 @@ const DOMAIN_PERIOD: Duration = Duration::from_secs(5);
 const CLIENT_REQUESTS_MAX: u32 = 30;
 const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 
-/// Counts requests. All protocols of a node share it.
+/// The rate limits of these requests. All protocols of a node share them.
 #[derive(Default)]
 pub struct PickupRequests {
     clients: Mutex<RateLimit<Network>>,

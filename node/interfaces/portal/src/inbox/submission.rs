@@ -1,4 +1,4 @@
-//! A message that a person has written in the portal. It goes through the same door as a submitted one (`submission.rs`).
+//! Submits a message that a person has written in an inbox, under the same rules as SMTP submission.
 
 use std::net::IpAddr;
 
@@ -7,48 +7,44 @@ use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::{Cluster, history};
+use holdfast_inbound::submission::{self, Authorized, HEADER_BYTES_MAX, Rejected, signer};
+use holdfast_inbound::{Options, is_invalid, names_another_host};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{KvError, RecipientStatus, query};
 use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
 use holdfast_message::Summarizer;
-use holdfast_operations::signing;
-
-use super::Options;
-use super::transaction::recipient::{is_invalid, names_another_host};
-pub use crate::submission::Refused;
-use crate::submission::{self, HEADER_BYTES_MAX, Pass};
 
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_OCTETS: usize = 64 << 10;
 
-pub struct Written {
+pub(super) struct Written {
     /// The message counts for this account's limits.
-    pub account: Account,
-    /// It gets a copy.
-    pub from: Address,
-    pub to: Vec<Address>,
-    /// With only 7-bit lines, apart from international addresses and attached messages.
-    pub content: Bytes,
+    pub(super) account: Account,
+    /// The writer, who gets a copy.
+    pub(super) from: Address,
+    pub(super) to: Vec<Address>,
+    /// The message has only 7-bit lines, apart from international addresses and attached messages.
+    pub(super) content: Bytes,
     /// Equal only for a form that is sent again. That message is accepted once.
-    pub form_hash: [u8; 32],
-    pub client: IpAddr,
+    pub(super) form_hash: [u8; 32],
+    pub(super) client: IpAddr,
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum NotSent {
+pub(super) enum NotSent {
     #[error("{} cannot get mail: {why}", .to.to_unicode())]
     Recipient { to: Address, why: &'static str },
     #[error("{0}")]
-    Refused(#[from] Refused),
+    Rejected(#[from] Rejected),
     #[error("this node has no room for mail")]
     NoRoom,
     #[error("{0}")]
-    NotSigned(signing::NotSigned),
+    NotSigned(signer::NotSigned),
     #[error("{0}")]
     NotAccepted(NotAccepted),
-    /// It may be accepted or not.
+    /// The message may or may not be accepted.
     #[error("{0}")]
     Unknown(String),
     #[error("{0}")]
@@ -59,18 +55,18 @@ pub enum NotSent {
 ///
 /// # Errors
 /// The message is not sent, unless the error is [`NotSent::Unknown`].
-pub async fn submit(
+pub(super) async fn submit(
     cluster: &Cluster,
     options: &Options,
     written: Written,
 ) -> Result<MessageId, NotSent> {
     let size = written.content.len() as u64;
     if size > options.message_bytes_max {
-        return Err(Refused::TooLarge.into());
+        return Err(Rejected::TooLarge.into());
     }
     let sender = ReversePath::Mailbox(written.from.clone());
-    let pass = Pass::new(cluster, &written.account, &sender, Some(size))?;
-    let recipients = recipients(cluster, &pass, &written).await?;
+    let authorized = Authorized::new(cluster, &written.account, &sender, Some(size))?;
+    let recipients = recipients(cluster, &authorized, &written).await?;
     let Written {
         account,
         from,
@@ -88,25 +84,24 @@ pub async fn submit(
             "no quorum of the nodes answers".to_owned(),
         )));
     }
-    let mut draft = cluster
-        .acceptor()
-        .begin(recipients.iter().filter_map(|to| to.address.domain()));
+    let mut draft = cluster.acceptor().begin();
     let beginning = &content[..content.len().min(HEADER_BYTES_MAX)];
-    let end = memchr::memmem::find(beginning, b"\r\n\r\n").ok_or(Refused::HeaderTooLong)? + 4;
+    let end = memchr::memmem::find(beginning, b"\r\n\r\n").ok_or(Rejected::HeaderTooLong)? + 4;
     let node_names = submission::node_names(&draft, &options.name);
     // The author is always the inbox.
-    let (header, _) = pass.header(&cluster.view(), &node_names, &content[..end])?;
+    let (header, _) = authorized.header(&cluster.view(), &node_names, &content[..end])?;
     let content = if header == content[..end] {
         content
     } else {
         [&header, &content[end..]].concat().into()
     };
-    let signature = signing::sign(cluster, &account, content.clone()).await;
+    let signature = signer::sign(cluster, &account, content.clone()).await;
     let signature = signature.map_err(NotSent::NotSigned)?;
     let mut summarizer = Summarizer::default();
     summarizer.read(&content);
 
-    let (id, client) = (draft.id(), client.to_string());
+    let id = draft.id();
+    let client = client.to_string();
     let line = received(&Arrival {
         helo: &options.name,
         client: &client,
@@ -160,7 +155,7 @@ pub async fn submit(
     let cluster = cluster.clone();
     let committed = tokio::spawn(async move {
         match draft.commit(sender, envelope).await {
-            // The receipt is dropped: nothing says whether a browser has got its answer, so it may always send again.
+            // The receipt is never confirmed: a browser may not have got its answer, and may send the form again.
             Outcome::Accepted(receipt) => {
                 if !receipt.is_repeat() {
                     cluster.activity().accepted();
@@ -180,7 +175,7 @@ pub async fn submit(
 /// Each address once, and the writer's own for the copy.
 async fn recipients(
     cluster: &Cluster,
-    pass: &Pass,
+    authorized: &Authorized,
     written: &Written,
 ) -> Result<Vec<Recipient>, NotSent> {
     let copy = Recipient {
@@ -189,18 +184,22 @@ async fn recipients(
     };
     let mut all: Vec<Recipient> = Vec::new();
     for to in written.to.iter().cloned().map(Recipient::new).chain([copy]) {
-        if let Some(why) = refusal(cluster, pass, &to.address, written.content.len() as u64).await?
+        if let Some(why) = rejection(
+            cluster,
+            authorized,
+            &to.address,
+            written.content.len() as u64,
+        )
+        .await?
         {
             return Err(NotSent::Recipient {
                 to: to.address,
                 why,
             });
         }
-        if !all.iter().any(|it| {
-            it.address
-                .as_str()
-                .eq_ignore_ascii_case(to.address.as_str())
-        }) {
+        let address = to.address.as_str();
+        let is_same = |other: &Recipient| other.address.as_str().eq_ignore_ascii_case(address);
+        if !all.iter().any(is_same) {
             all.push(to);
         }
     }
@@ -208,9 +207,9 @@ async fn recipients(
 }
 
 /// What RCPT would say without asking a server. The writer gets a bounce if a server refuses the address later.
-async fn refusal(
+async fn rejection(
     cluster: &Cluster,
-    pass: &Pass,
+    authorized: &Authorized,
     to: &Address,
     size: u64,
 ) -> Result<Option<&'static str>, KvError> {
@@ -231,6 +230,6 @@ async fn refusal(
     if !is_known {
         return Ok(Some("there is no such mailbox"));
     }
-    let no_room = submission::no_room(cluster, Some(pass), (&record.name, &domain), size).await;
+    let no_room = submission::no_room(cluster, Some(authorized), &record.name, &domain, size).await;
     Ok(no_room.map(|_| "its domain has no room for it at present"))
 }

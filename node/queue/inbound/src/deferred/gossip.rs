@@ -43,7 +43,7 @@ impl PeerRequest for ShareDeferred {
     }
 }
 
-/// Calls `hear` with what other nodes tell, from now on.
+/// Registers `hear` for the reports of other nodes.
 pub(crate) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync + 'static) {
     let hear = Arc::new(hear);
     cluster.answer::<ShareDeferred, _>(move |_, _, shared| {

@@ -1,12 +1,11 @@
-//! Senders that are asked to deliver to a primary that is up (`--while-up defer`), and come back.
+//! Counts the retries of senders that get 451 because the primary is up (`--while-up defer`).
 //!
 //! A sender may be cut off from a primary that this cluster reaches. So the mail of a sender that keeps trying is
 //! accepted. Tries are counted in memory, without a log entry. Senders try node after node, so nodes tell each other
 //! the number of tries once a second, and the greatest number counts: a try that several nodes saw is one try, and a
 //! node that was restarted gets the number again with the next try.
 //!
-//! A sender is known again by its network. A large provider comes back from another network each time, and is known by
-//! the sender and the recipient of its message.
+//! A sender is recognised by its network, or by its envelope: a large provider retries from many networks.
 
 pub(crate) mod gossip;
 
@@ -24,7 +23,7 @@ use tokio::time::MissedTickBehavior;
 
 use gossip::{DeferredTry, SHARED_MAX};
 
-/// After so many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
+/// After this many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
 /// quarter of an hour. A program that sends spam seldom does.
 const TRIES: u32 = 3;
 const SPAN: Duration = Duration::from_secs(5 * 60);
@@ -35,19 +34,18 @@ const APART: Duration = Duration::from_secs(30);
 /// How long a sender is remembered after its last try. It may soon have more mail for the same domain.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 
-/// The number of senders in one table, about 150 bytes each. If there are more, the oldest senders with a single try are
-/// dropped, so that a client with addresses in many networks does not displace honest senders. If every sender has come
-/// back, a new one is not remembered, and is deferred as long as the primary is up.
+/// The number of senders in one table, about 150 bytes each. If there are more, the oldest senders with a single try
+/// are dropped, so that a client with addresses in many networks does not displace honest senders. If every sender has
+/// come back, a new one is not remembered, and is deferred as long as the primary is up.
 const SENDERS_MAX: usize = 20_000;
 
-/// How often other nodes are told.
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 
-/// How a sender is known again.
+/// The key by which a sender is recognised.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Sender {
     Network(IpAddr),
-    /// A hash of the addresses.
+    /// A hash of the envelope's sender and recipient.
     Envelope([u8; 8]),
 }
 
@@ -61,8 +59,7 @@ pub(super) struct DeferredSenders {
 #[derive(Debug, Default)]
 struct Table {
     senders: HashMap<(Sender, Domain), Tries>,
-    /// The senders that other nodes are told of next, at most [`SENDERS_MAX`]. Of any others, the nodes hear after the
-    /// next try.
+    /// The senders to report next, at most [`SHARED_MAX`]. Others are reported after their next try.
     news: Vec<(Sender, Domain)>,
 }
 
@@ -75,22 +72,23 @@ struct Tries {
 
 impl DeferredSenders {
     /// Counts a try. Returns whether the sender has tried long enough for its mail to be accepted.
-    pub(super) fn believes(
+    pub(super) fn count_try(
         &mut self,
         client: IpAddr,
-        (from, to): (&ReversePath, &Address),
+        from: &ReversePath,
+        to: &Address,
         domain: &Domain,
         now: Timestamp,
     ) -> bool {
-        let by_network = self.networks.believes(Sender::at(client), domain, now);
-        self.envelopes.believes(Sender::of(from, to), domain, now) || by_network
+        let by_network = self.networks.count_try(Sender::at(client), domain, now);
+        self.envelopes.count_try(Sender::of(from, to), domain, now) || by_network
     }
 }
 
 impl Table {
-    fn believes(&mut self, sender: Sender, domain: &Domain, now: Timestamp) -> bool {
+    fn count_try(&mut self, sender: Sender, domain: &Domain, now: Timestamp) -> bool {
         let key = (sender, domain.clone());
-        if !self.has_place(&key, now) {
+        if !self.has_room(&key, now) {
             return false;
         }
         let none = Tries {
@@ -100,26 +98,27 @@ impl Table {
         };
         let tries = self.senders.entry(key.clone()).or_insert(none);
         if now.since(tries.last) >= REMEMBERED {
-            (tries.first, tries.count) = (now, 0);
+            tries.first = now;
+            tries.count = 0;
         }
         let is_new = tries.count == 0 || now.since(tries.last) >= APART;
         if is_new {
             tries.last = now;
             tries.count = tries.count.saturating_add(1);
         }
-        let is_believed = tries.count >= TRIES && now.since(tries.first) >= SPAN;
+        let accepts = tries.count >= TRIES && now.since(tries.first) >= SPAN;
         if is_new && self.news.len() < SHARED_MAX {
             self.news.push(key);
         }
-        is_believed
+        accepts
     }
 
-    /// Takes what another node knows.
+    /// Merges another node's count.
     fn hear(&mut self, shared: DeferredTry, now: Timestamp) {
-        // The node told it within a second or two, so the try counts as one of now.
+        // Reports take a second or two, so the last try counts as happening now.
         let first = Timestamp(now.0.saturating_sub(millis(shared.span)));
         let key = (shared.sender, shared.domain);
-        if !self.has_place(&key, now) {
+        if !self.has_room(&key, now) {
             return;
         }
         let known = self.senders.entry(key).or_insert(Tries {
@@ -128,7 +127,8 @@ impl Table {
             count: 0,
         });
         if now.since(known.last) >= REMEMBERED {
-            (known.first, known.count) = (first, 0);
+            known.first = first;
+            known.count = 0;
         }
         known.first = known.first.min(first);
         known.last = now;
@@ -136,7 +136,7 @@ impl Table {
     }
 
     /// Whether the sender is known, or there is room for it.
-    fn has_place(&mut self, key: &(Sender, Domain), now: Timestamp) -> bool {
+    fn has_room(&mut self, key: &(Sender, Domain), now: Timestamp) -> bool {
         if !self.senders.contains_key(key) && self.senders.len() >= SENDERS_MAX {
             self.senders
                 .retain(|_, tries| now.since(tries.last) < REMEMBERED);
@@ -161,7 +161,6 @@ impl Table {
             .retain(|_, tries| tries.count > 1 || tries.last > middle);
     }
 
-    /// What other nodes are told next.
     fn take_news(&mut self, now: Timestamp) -> Vec<DeferredTry> {
         let news = std::mem::take(&mut self.news);
         let shared = |key: (Sender, Domain)| {
@@ -194,9 +193,9 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     });
     let mut ticks = tokio::time::interval(REPORT_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut rounds = Ticker::of("deferred senders");
+    let mut ticker = Ticker::of("deferred senders");
     loop {
-        rounds.after(ticks.tick()).await;
+        ticker.after(ticks.tick()).await;
         let news = {
             let mut senders = senders.lock();
             [
@@ -242,15 +241,15 @@ mod tests {
         let flood = |senders: &mut Table, seconds: u64| {
             for network in 0..2 * SENDERS_MAX as u32 {
                 let client = Ipv4Addr::from((10 << 24) + (network << 8)).into();
-                senders.believes(Sender::at(client), &domain, at(seconds));
+                senders.count_try(Sender::at(client), &domain, at(seconds));
             }
         };
         let honest = "192.0.2.1".parse().unwrap();
         flood(&mut senders, 0);
-        assert!(!senders.believes(Sender::at(honest), &domain, at(60)));
-        assert!(!senders.believes(Sender::at(honest), &domain, at(120)));
+        assert!(!senders.count_try(Sender::at(honest), &domain, at(60)));
+        assert!(!senders.count_try(Sender::at(honest), &domain, at(120)));
         flood(&mut senders, 200);
-        assert!(senders.believes(Sender::at(honest), &domain, at(400)));
+        assert!(senders.count_try(Sender::at(honest), &domain, at(400)));
         assert!(senders.senders.len() <= SENDERS_MAX);
     }
 
@@ -259,30 +258,24 @@ mod tests {
         let mut senders = Table::default();
         let domain = Domain::parse("a.example").unwrap();
         let other = Domain::parse("b.example").unwrap();
-        let mut is_believed = |client: &str, domain: &Domain, seconds: u64| {
+        let mut accepts = |client: &str, domain: &Domain, seconds: u64| {
             let now = Timestamp(1_800_000_000_000 + seconds * 1000);
-            senders.believes(Sender::at(client.parse().unwrap()), domain, now)
+            senders.count_try(Sender::at(client.parse().unwrap()), domain, now)
         };
         for burst in 0..10 {
-            assert!(!is_believed("192.0.2.1", &domain, burst));
+            assert!(!accepts("192.0.2.1", &domain, burst));
         }
-        assert!(!is_believed("192.0.2.1", &domain, 300), "twice");
-        assert!(is_believed("192.0.2.200", &domain, 900), "three times");
-        assert!(is_believed("192.0.2.1", &domain, 901), "and so it stays");
-        assert!(!is_believed("192.0.2.1", &other, 902), "for this domain");
-        assert!(
-            !is_believed("198.51.100.1", &domain, 903),
-            "and this network"
-        );
-        assert!(
-            !is_believed("192.0.2.1", &domain, 2 * 24 * 3600),
-            "for a day"
-        );
+        assert!(!accepts("192.0.2.1", &domain, 300), "twice");
+        assert!(accepts("192.0.2.200", &domain, 900), "three times");
+        assert!(accepts("192.0.2.1", &domain, 901), "and so it stays");
+        assert!(!accepts("192.0.2.1", &other, 902), "for this domain");
+        assert!(!accepts("198.51.100.1", &domain, 903), "and this network");
+        assert!(!accepts("192.0.2.1", &domain, 2 * 24 * 3600), "for a day");
         // Three tries in a row are no proof.
         for seconds in [0, 40, 80, 120] {
-            assert!(!is_believed("2001:db8::1", &domain, seconds));
+            assert!(!accepts("2001:db8::1", &domain, seconds));
         }
-        assert!(is_believed("2001:db8::ffff:1", &domain, 300));
+        assert!(accepts("2001:db8::ffff:1", &domain, 300));
     }
 
     #[test]
@@ -304,7 +297,7 @@ mod tests {
         for (attempt, seconds) in [0, 150].into_iter().enumerate() {
             for node in &mut nodes {
                 assert!(
-                    !node.believes(Sender::at(client), &domain, at(seconds)),
+                    !node.count_try(Sender::at(client), &domain, at(seconds)),
                     "{attempt}"
                 );
             }
@@ -317,16 +310,16 @@ mod tests {
         );
         // One that has forgotten everything hears it with the next try at another.
         nodes[0] = Table::default();
-        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
+        assert!(nodes[2].count_try(Sender::at(client), &domain, at(301)));
         share(&mut nodes, 302);
-        assert!(nodes[0].believes(Sender::at(client), &domain, at(303)));
+        assert!(nodes[0].count_try(Sender::at(client), &domain, at(303)));
         // One try at each node in turn is enough as well.
         let mut nodes = [Table::default(), Table::default(), Table::default()];
         for (turn, seconds) in [0, 150].into_iter().enumerate() {
-            assert!(!nodes[turn].believes(Sender::at(client), &domain, at(seconds)));
+            assert!(!nodes[turn].count_try(Sender::at(client), &domain, at(seconds)));
             share(&mut nodes, seconds + 1);
         }
-        assert!(nodes[2].believes(Sender::at(client), &domain, at(301)));
+        assert!(nodes[2].count_try(Sender::at(client), &domain, at(301)));
     }
 
     #[test]
@@ -335,14 +328,14 @@ mod tests {
         let domain = Domain::parse("a.example").unwrap();
         let address = |text| Address::parse(text, false).unwrap();
         let from = ReversePath::Mailbox(address("ann@large.example"));
-        let mut is_believed = |network: u8, to| {
+        let mut accepts = |network: u8, to| {
             let now = Timestamp(1_800_000_000_000 + u64::from(network) * 200_000);
             let client = Ipv4Addr::new(198, 18, network, 1).into();
-            senders.believes(client, (&from, &address(to)), &domain, now)
+            senders.count_try(client, &from, &address(to), &domain, now)
         };
-        assert!(!is_believed(1, "joe@a.example") && !is_believed(2, "joe@a.example"));
-        assert!(!is_believed(3, "eve@a.example"));
-        assert!(is_believed(4, "joe@a.example"));
+        assert!(!accepts(1, "joe@a.example") && !accepts(2, "joe@a.example"));
+        assert!(!accepts(3, "eve@a.example"));
+        assert!(accepts(4, "joe@a.example"));
     }
 
     #[test]
@@ -351,7 +344,7 @@ mod tests {
         let domain = Domain::parse("a.example").unwrap();
         for number in 0..2 * SENDERS_MAX as u32 {
             let client = IpAddr::from(Ipv4Addr::from(number << 8));
-            senders.believes(Sender::at(client), &domain, Timestamp(u64::from(number)));
+            senders.count_try(Sender::at(client), &domain, Timestamp(u64::from(number)));
         }
         assert!(senders.senders.len() <= SENDERS_MAX);
         assert_eq!(senders.news.len(), SHARED_MAX);

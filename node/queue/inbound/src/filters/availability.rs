@@ -1,14 +1,14 @@
-//! Whether a filter answers. One that keeps failing is left alone for a while, so that it holds up no mail.
+//! A circuit breaker: a filter that keeps failing is skipped for a while, so that it delays no mail.
 
 use std::time::Duration;
 
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// Failures in a row before a filter is left alone. A single one may be due to its message.
+/// Failures in a row before a filter is skipped. A single failure may be due to its message.
 const FAILURES_MAX: u32 = 3;
 
-/// How long a filter is left alone. The first failure after that begins another back-off.
+/// How long a filter is skipped. The first failure after that begins another back-off.
 const BACKOFF: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
@@ -22,18 +22,14 @@ struct State {
 }
 
 impl Availability {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.0.lock()
-    }
-
     pub(super) fn is_backing_off(&self) -> bool {
-        let backoff_until = self.state().backoff_until;
+        let backoff_until = self.0.lock().backoff_until;
         backoff_until.is_some_and(|end| Instant::now() < end)
     }
 
     /// Notes how a question to `filter` ended. Returns its answer, if there is one.
     pub(super) fn note<T>(&self, filter: &str, answer: Result<T, String>) -> Option<T> {
-        let mut state = self.state();
+        let mut state = self.0.lock();
         match answer {
             Ok(answer) => {
                 if state.failures >= FAILURES_MAX {

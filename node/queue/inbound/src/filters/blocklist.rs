@@ -37,7 +37,7 @@ impl AskedList {
         if !self.lists(resolver, client).await? {
             return Ok(false);
         }
-        // No list has 127.0.0.1 (RFC 5782 section 5), except one that lists every address, as some do after their end.
+        // No working list has 127.0.0.1 (RFC 5782 section 5). Some lists that were shut down list every address.
         if self.lists(resolver, Ipv4Addr::LOCALHOST.into()).await? {
             Err("it lists every address".to_owned())
         } else {

@@ -1,13 +1,12 @@
 //! A copy of the content of a message, for rspamd.
 //!
-//! The body store has the content too. But it returns a body only when that is complete and flushed, and rspamd is
-//! asked before.
+//! The body store cannot serve here: it returns only flushed bodies, and rspamd is asked before the flush.
 
 /// Of a longer message, rspamd gets only the beginning. Each message that arrives may have a copy in memory.
 const OCTETS_MAX: usize = 512 << 10;
 
 pub(crate) struct ContentCopy {
-    /// `None`: there is no copy.
+    /// `None`: rspamd is not configured.
     content: Option<Vec<u8>>,
     is_cut: bool,
 }
@@ -20,7 +19,6 @@ impl ContentCopy {
         }
     }
 
-    /// Reads the next piece of the content.
     pub(crate) fn read(&mut self, piece: &[u8]) {
         if let Some(copy) = &mut self.content {
             let room = OCTETS_MAX - copy.len();

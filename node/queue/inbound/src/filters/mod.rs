@@ -4,15 +4,14 @@
 //!
 //! | | the primary is up | the primary is down |
 //! |---|---|---|
-//! | spam | 451: the sender goes to the primary, which judges | marked, or refused, as the domain's policy says |
+//! | spam | 451: the sender goes to the primary, which judges | marked, or rejected, as the domain's policy says |
 //! | to be marked or greylisted, says rspamd | the same | marked |
 //!
 //! With `--while-up pass`, no filter is asked while the primary is up: it judges in the sender's own session.
 //!
 //! A sender that comes back again and again cannot reach the primary (`deferred/mod.rs`). Its mail is marked.
 //!
-//! A filter that does not answer has no say. It is asked within a few seconds, and is left alone for a while if it
-//! keeps failing (`availability.rs`), so it neither refuses nor holds up mail.
+//! A filter that does not answer within a few seconds is ignored (`availability.rs`), and the mail is accepted.
 
 mod availability;
 mod blocklist;
@@ -23,7 +22,7 @@ pub mod session;
 use blocklist::AskedList;
 use rspamd::Rspamd;
 
-/// The filters that this node's file names.
+/// The filters in this node's configuration.
 #[derive(Default)]
 pub struct Filters {
     blocklists: Vec<AskedList>,

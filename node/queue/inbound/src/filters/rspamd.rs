@@ -23,14 +23,13 @@ use tokio::time::timeout;
 use super::availability::Availability;
 use super::session::Message;
 
-/// Messages that rspamd judges at a time. Further ones wait for their turn, as long as a message waits for an answer.
+/// Requests at a time. The wait for a free slot counts towards a request's timeout.
 const QUESTIONS_MAX: usize = 64;
 
-/// How long the DNS may take to say what the client is called: two questions in a row, and time for a silent name server.
+/// The timeout for the client's confirmed host name: two queries in a row, and a retry at another name server.
 const HOST_NAME_TIME_MAX: Duration = Duration::from_millis(1500);
 
-/// rspamd's tests that find a client without a name. Its protocol cannot say that a look-up has failed, so they do not
-/// count then.
+/// rspamd's tests for a client without a host name. They are ignored if our look-up failed, which rspamd cannot know.
 const TESTS_OF_THE_NAME: [&str; 4] = [
     "HFILTER_HOSTNAME_UNKNOWN",
     "RDNS_NONE",
@@ -38,13 +37,12 @@ const TESTS_OF_THE_NAME: [&str; 4] = [
     "RDNS_DNSFAIL",
 ];
 
-/// Recipients that are told. rspamd reads only so many octets of header.
+/// Recipients in one request. rspamd limits the size of the HTTP header.
 const RECIPIENTS_MAX: usize = 100;
 
-/// Octets of an answer. It lists the links and addresses in the message too.
+/// The longest answer. An answer lists all links and addresses of the message.
 const ANSWER_OCTETS_MAX: usize = 4 << 20;
 
-/// The actions that rspamd advises.
 const ACTIONS: [(&str, Suspicion); 8] = [
     ("no action", Suspicion::None),
     ("greylist", Suspicion::Greylisted),
@@ -61,14 +59,13 @@ const ACTIONS: [(&str, Suspicion); 8] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Suspicion {
     None,
-    /// The sender should try again later. This is no reason to refuse the message for good.
+    /// The sender should try again later. This is no reason to reject the message for good.
     Greylisted,
-    /// It should be delivered with a mark.
+    /// The message should be delivered with a spam header.
     Marked,
     Spam,
 }
 
-/// What rspamd says about a message.
 #[derive(Debug, PartialEq)]
 pub(super) struct Answer {
     /// The advised action, or `other` for one that only this rspamd has.
@@ -101,7 +98,7 @@ impl Rspamd {
         }
     }
 
-    /// What rspamd says about a message with this content. `None`: it does not answer.
+    /// `None`: rspamd does not answer.
     pub(super) async fn judge(
         &self,
         resolver: &Resolver,
@@ -186,16 +183,16 @@ struct Fields {
 }
 
 impl Fields {
-    /// Takes out the tests of the client's name. If they have decided the action, it becomes milder.
-    fn forgive_name(&mut self) {
+    /// Subtracts [`TESTS_OF_THE_NAME`] from the score, and lowers the action to match.
+    fn ignore_name_tests(&mut self) {
         let tests = TESTS_OF_THE_NAME
             .iter()
             .filter_map(|it| self.symbols.remove(*it));
-        let forgiven: f64 = tests.map(|test| test.score.max(0.0)).sum();
-        if forgiven == 0.0 {
+        let ignored: f64 = tests.map(|test| test.score.max(0.0)).sum();
+        if ignored == 0.0 {
             return;
         }
-        self.score -= forgiven;
+        self.score -= ignored;
         let thresholds = self.thresholds.iter();
         let reached = thresholds
             .filter_map(|(action, from)| Some((action, from.filter(|it| *it <= self.score)?)));
@@ -224,7 +221,7 @@ struct Symbol {
 fn read(answer: &[u8], name: &HostName) -> Result<Answer, Failed> {
     let mut fields: Fields = serde_json::from_slice(answer)?;
     if *name == HostName::Unknown {
-        fields.forgive_name();
+        fields.ignore_name_tests();
     }
     let (action, suspicion) = meaning(&fields.action);
     let symbols = fields.symbols.into_iter();
@@ -279,9 +276,9 @@ mod tests {
     fn a_name_that_could_not_be_looked_up_counts_for_nothing() {
         let answer = ANSWER.replace("FORGED_SENDER", "HFILTER_HOSTNAME_UNKNOWN");
         assert_eq!(read(answer.as_bytes()).unwrap().action, "add header");
-        let forgiven = super::read(answer.as_bytes(), &HostName::Unknown).unwrap();
-        assert_eq!((forgiven.action, forgiven.score), ("no action", 2.0));
-        assert_eq!(forgiven.tests, ["DATE_IN_PAST"]);
+        let ignored = super::read(answer.as_bytes(), &HostName::Unknown).unwrap();
+        assert_eq!((ignored.action, ignored.score), ("no action", 2.0));
+        assert_eq!(ignored.tests, ["DATE_IN_PAST"]);
     }
 
     #[test]

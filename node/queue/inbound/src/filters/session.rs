@@ -39,11 +39,11 @@ pub struct Message<'a> {
 enum Treatment {
     /// No filter is asked.
     Unfiltered,
-    /// It is accepted, and the primary gets the result.
+    /// The message is accepted, and the primary gets the result in a header field.
     Marked,
     /// The sender is asked to deliver to the primary, which is up.
     Deferred,
-    Refused,
+    Rejected,
 }
 
 impl Treatment {
@@ -53,14 +53,14 @@ impl Treatment {
             while_up: WhileUp::Defer,
             ..*policy
         };
-        let is_up = reach.is_some_and(|reach| health::puts_off(&deferring, reach, now));
+        let is_up = reach.is_some_and(|reach| health::defers_senders(&deferring, reach, now));
         let is_down = reach.is_some_and(|reach| reach.down.is_some());
         match policy.filter {
             Filter::Off => Self::Unfiltered,
             // The primary judges the message in the sender's own session.
             _ if is_up && policy.while_up == WhileUp::Pass => Self::Unfiltered,
             _ if is_up => Self::Deferred,
-            Filter::Refuse if is_down || policy.signed_in_only => Self::Refused,
+            Filter::Refuse if is_down || policy.signed_in_only => Self::Rejected,
             // The primary has just come back, or was not checked for long. It gets the message soon, and judges.
             Filter::Refuse | Filter::Mark => Self::Marked,
         }
@@ -86,8 +86,8 @@ impl<'a> SessionFilters<'a> {
         }
     }
 
-    /// The refusal of a recipient, if a blocklist has the client and the domain does not take such mail now.
-    pub(crate) async fn refuse_recipient(
+    /// The rejection of a recipient, if a blocklist has the client and the domain does not take such mail now.
+    pub(crate) async fn reject_recipient(
         &mut self,
         from: &ReversePath,
         to: &Address,
@@ -99,7 +99,7 @@ impl<'a> SessionFilters<'a> {
         }
         let list = self.listed_on().await.first().copied()?;
         let why = format!("the blocklist {} has {}", list.provider(), self.client);
-        self.refusal(treatment, domain, (from, to), &why)
+        self.rejection(treatment, domain, from, to, &why)
     }
 
     /// Where the content of the next message is copied to, if a domain of its recipients wants filters.
@@ -113,10 +113,7 @@ impl<'a> SessionFilters<'a> {
         is_filtered.then(|| ContentCopy::new(self.filters.rspamd.is_some()))
     }
 
-    /// Adds the results of the filters to what is known of the message.
-    ///
-    /// # Errors
-    /// The refusal, if the recipients' domains do not take such a message now.
+    /// Adds the results of the filters to what is known of the message, or returns its rejection.
     pub(crate) async fn check(
         &mut self,
         message: &Message<'_>,
@@ -144,14 +141,14 @@ impl<'a> SessionFilters<'a> {
             text: format!("X-Spam-Status: {status}"),
             ..history::about("checked", message.id)
         });
-        // A message without its end has broken signatures and parts. So its score is no reason to refuse it for good.
+        // A message without its end has broken signatures and parts. So its score is no reason for a 5xx.
         let suspicion = match suspicion {
             Suspicion::Spam if is_cut => Suspicion::Marked,
             other => other,
         };
-        // Whether the domains take mail of a listed client was decided with each recipient.
-        if let Some(refusal) = self.refuse_message(message, suspicion) {
-            return Err(refusal);
+        // Blocklists were applied at RCPT, so only rspamd's result can reject here.
+        if let Some(rejection) = self.reject_message(message, suspicion) {
+            return Err(rejection);
         }
         if !is_spam && spam_status::breaks_signature(message.header) {
             return Ok(authentication);
@@ -167,7 +164,7 @@ impl<'a> SessionFilters<'a> {
         }))
     }
 
-    fn refuse_message(&self, message: &Message<'_>, suspicion: Suspicion) -> Option<Reply> {
+    fn reject_message(&self, message: &Message<'_>, suspicion: Suspicion) -> Option<Reply> {
         if suspicion == Suspicion::None {
             return None;
         }
@@ -176,19 +173,20 @@ impl<'a> SessionFilters<'a> {
             .iter()
             .map(|domain| (self.treatment(domain), domain));
         let (treatment, domain) = treatments.min()?;
-        if treatment == Treatment::Refused && suspicion < Suspicion::Spam {
+        if treatment == Treatment::Rejected && suspicion < Suspicion::Spam {
             return None;
         }
         let why = "the message looks like spam";
         let to = &message.recipients.first()?.address;
-        self.refusal(treatment, domain, (message.reverse_path, to), why)
+        self.rejection(treatment, domain, message.reverse_path, to, why)
     }
 
-    fn refusal(
+    fn rejection(
         &self,
         treatment: Treatment,
         domain: &Domain,
-        envelope: (&ReversePath, &Address),
+        from: &ReversePath,
+        to: &Address,
         why: &str,
     ) -> Option<Reply> {
         match treatment {
@@ -198,26 +196,26 @@ impl<'a> SessionFilters<'a> {
                     "{why}; the first mail exchanger of {domain} is up and decides, please deliver there"
                 );
                 let reply = Reply::new(451, 7, 1, text);
-                (!self.is_believed(envelope, domain)).then_some(reply)
+                (!self.has_tried_enough(from, to, domain)).then_some(reply)
             }
-            Treatment::Refused => {
+            Treatment::Rejected => {
                 let text = format!("{why}, and {domain} refuses such mail");
                 Some(Reply::new(554, 7, 1, text))
             }
         }
     }
 
-    /// Whether the sender cannot reach the primary: it comes back again and again. A notification is tried less
-    /// often, so it is not deferred at all.
-    fn is_believed(&self, (from, to): (&ReversePath, &Address), domain: &Domain) -> bool {
+    /// Whether the sender has retried so often that it seems cut off from the primary. Bounces are never deferred,
+    /// because they are retried less often.
+    fn has_tried_enough(&self, from: &ReversePath, to: &Address, domain: &Domain) -> bool {
         if *from == ReversePath::Null {
             return true;
         }
         let mut senders = self.shared.deferred_senders.lock();
-        senders.believes(self.client, (from, to), domain, now())
+        senders.count_try(self.client, from, to, domain, now())
     }
 
-    /// What becomes of doubtful mail for a domain now. A state that cannot be read refuses no mail.
+    /// What becomes of doubtful mail for a domain now. A state that cannot be read rejects no mail.
     fn treatment(&self, domain: &Domain) -> Treatment {
         if self.filters.is_empty() {
             return Treatment::Unfiltered;
@@ -256,7 +254,8 @@ impl<'a> SessionFilters<'a> {
         if !is_public(self.client) && !self.client.is_loopback() {
             return Vec::new();
         }
-        let (blocklists, resolver) = (&self.filters.blocklists, &self.shared.resolver);
+        let blocklists = &self.filters.blocklists;
+        let resolver = &self.shared.resolver;
         let asked = blocklists
             .iter()
             .map(|list| list.has(resolver, self.client));
@@ -277,7 +276,8 @@ impl<'a> SessionFilters<'a> {
     }
 
     async fn ask_rspamd(&self, message: &Message<'_>, copy: ContentCopy) -> Option<Answer> {
-        let (rspamd, content) = (self.filters.rspamd.as_ref()?, copy.content()?);
+        let rspamd = self.filters.rspamd.as_ref()?;
+        let content = copy.content()?;
         let answer = rspamd.judge(&self.shared.resolver, message, content).await;
         let result = answer.as_ref().map_or("failed", |it| it.action);
         self.count("rspamd", result);
@@ -326,7 +326,8 @@ mod tests {
             down: Some("refused".to_owned()),
             ..up.clone()
         };
-        let (relay, pass) = (WhileUp::Relay, WhileUp::Pass);
+        let relay = WhileUp::Relay;
+        let pass = WhileUp::Pass;
         for (filter, while_up, reach, expected) in [
             (Filter::Off, relay, Some(&up), Treatment::Unfiltered),
             (Filter::Off, relay, Some(&down), Treatment::Unfiltered),
@@ -340,8 +341,8 @@ mod tests {
             ),
             (Filter::Refuse, pass, Some(&up), Treatment::Unfiltered),
             (Filter::Mark, relay, Some(&down), Treatment::Marked),
-            (Filter::Refuse, relay, Some(&down), Treatment::Refused),
-            (Filter::Refuse, pass, Some(&down), Treatment::Refused),
+            (Filter::Refuse, relay, Some(&down), Treatment::Rejected),
+            (Filter::Refuse, pass, Some(&down), Treatment::Rejected),
             // It is not certain that the primary is down.
             (Filter::Refuse, relay, Some(&back), Treatment::Marked),
             (Filter::Refuse, relay, None, Treatment::Marked),
@@ -357,7 +358,7 @@ mod tests {
         let treatment = Treatment::of(&signed_in_only, Some(&up), minute(112));
         assert_eq!(
             treatment,
-            Treatment::Refused,
+            Treatment::Rejected,
             "there is no primary to go to"
         );
     }

@@ -1,39 +1,38 @@
-//! What primaries have answered in the sessions that this node has passed through. The ledger sees none of them.
+//! What primaries have accepted and refused in passed-through sessions, which the ledger does not see.
 //!
-//! If a primary begins to refuse everything, its refusals no longer reach the senders. The mail is queued, and the ledger
-//! judges.
+//! If a primary begins to refuse mail that it used to accept, its refusals are not passed on, and the mail is queued.
 
 use std::collections::HashMap;
 
-use holdfast_ledger::{Habits, Refused};
+use holdfast_ledger::{AcceptanceHistory, Refused};
 use holdfast_mail::{Domain, Envelope, Proof, ReversePath, Timestamp};
 use parking_lot::Mutex;
 
-/// Domains in memory, about a kilobyte each. Another one takes the place of any of them.
+/// Domains in memory, about a kilobyte each. A further domain evicts an arbitrary one.
 const DOMAINS_MAX: usize = 10_000;
 
 /// At RCPT no sender is proven yet, so all count by their addresses.
 const PROOF: Proof = Proof::Unknown;
 
 #[derive(Default)]
-pub(crate) struct PassedHabits(Mutex<HashMap<Domain, Seen>>);
+pub(crate) struct PassedHistory(Mutex<HashMap<Domain, Seen>>);
 
 #[derive(Default)]
 struct Seen {
-    own: Habits,
+    own: AcceptanceHistory,
     refused_at: Timestamp,
-    /// A copy of the ledger's habits while the ledger doubts the primary. Passed mail can end the doubt in this copy.
-    adopted: Habits,
+    /// A copy of the ledger's history while the ledger doubts the primary. Passed mail can end the doubt in this copy.
+    adopted: AcceptanceHistory,
     /// When that doubt of the ledger began.
     adopted_doubt: Option<Timestamp>,
 }
 
-impl PassedHabits {
+impl PassedHistory {
     pub(crate) fn accepted(&self, domain: &Domain, envelope: &Envelope, now: Timestamp) {
         self.change(domain, |seen| {
-            for habits in seen.all() {
+            for history in seen.all() {
                 for to in &envelope.recipients {
-                    habits.accepted(&envelope.reverse_path, PROOF, &to.address, now);
+                    history.accepted(&envelope.reverse_path, PROOF, &to.address, now);
                 }
             }
         });
@@ -48,28 +47,30 @@ impl PassedHabits {
     ) {
         self.change(domain, |seen| {
             seen.refused_at = now;
-            for habits in seen.all() {
-                habits.refused(from, PROOF, &[refusal]);
-                habits.await_mail_like(from, PROOF, &[refusal], now);
+            for history in seen.all() {
+                history.refused(from, PROOF, &[refusal]);
+                history.await_mail_like(from, PROOF, &[refusal], now);
             }
         });
     }
 
-    /// `queued`: the ledger's habits. `delivered_at`: when the primary last accepted queued mail.
+    /// Whether the primary seems to refuse all mail. `queued` is the ledger's history, and `delivered_at` the last
+    /// delivery from the queue.
     pub(crate) fn refuses_all(
         &self,
         domain: &Domain,
-        queued: &Habits,
+        queued: &AcceptanceHistory,
         delivered_at: Timestamp,
     ) -> bool {
         self.change(domain, |seen| {
             if seen.adopted_doubt != queued.doubted_since() {
-                (seen.adopted, seen.adopted_doubt) = (queued.clone(), queued.doubted_since());
+                seen.adopted = queued.clone();
+                seen.adopted_doubt = queued.doubted_since();
             }
             if delivered_at > seen.refused_at {
                 seen.own.accepted_last_of(queued, delivered_at);
             }
-            seen.all().any(|habits| habits.refuses_all())
+            seen.all().any(|history| history.refuses_all())
         })
     }
 
@@ -86,7 +87,7 @@ impl PassedHabits {
 }
 
 impl Seen {
-    fn all(&mut self) -> impl Iterator<Item = &mut Habits> {
+    fn all(&mut self) -> impl Iterator<Item = &mut AcceptanceHistory> {
         let adopted = self.adopted_doubt.and(Some(&mut self.adopted));
         adopted.into_iter().chain([&mut self.own])
     }
@@ -94,7 +95,8 @@ impl Seen {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_mail::{Address, BodyRef, MessageId, Recipient};
+    use holdfast_fixtures::ledger::envelope;
+    use holdfast_mail::{Address, MessageId};
 
     use super::*;
 
@@ -109,19 +111,14 @@ mod tests {
         Address::parse(&format!("{user}@example.org"), false).unwrap()
     }
 
-    fn pass(node: &PassedHabits, user: &str) {
-        let body = BodyRef {
-            id: MessageId(1),
-            len: 1,
-            digest: [0; 32],
-        };
-        let envelope = Envelope::new(body, vec![Recipient::new(address(user))]);
+    fn pass(node: &PassedHistory, user: &str) {
+        let envelope = envelope(MessageId(1), address(user).as_str());
         node.accepted(&domain(), &envelope, EARLY);
     }
 
     /// A node whose primary has lost Ann and Bob.
-    fn doubting() -> PassedHabits {
-        let node = PassedHabits::default();
+    fn doubting() -> PassedHistory {
+        let node = PassedHistory::default();
         pass(&node, "ann");
         pass(&node, "bob");
         for user in ["ann", "bob"].repeat(3) {
@@ -138,7 +135,8 @@ mod tests {
     #[test]
     fn mail_to_postmaster_ends_no_doubt_whether_it_is_passed_or_queued() {
         for (user, is_doubted) in [("postmaster", true), ("bob", false)] {
-            let (node, mut queued) = (doubting(), Habits::default());
+            let node = doubting();
+            let mut queued = AcceptanceHistory::default();
             pass(&node, user);
             assert_eq!(node.refuses_all(&domain(), &queued, EARLY), is_doubted);
             queued.accepted(&ReversePath::Null, PROOF, &address(user), LATE);
@@ -149,7 +147,7 @@ mod tests {
     #[test]
     fn a_node_shares_the_doubt_of_the_ledger_until_it_sees_that_the_primary_is_mended() {
         let queued = doubting().change(&domain(), |seen| seen.own.clone());
-        let node = PassedHabits::default();
+        let node = PassedHistory::default();
         assert!(node.refuses_all(&domain(), &queued, EARLY));
         for (user, is_doubted) in [("postmaster", true), ("bob", false)] {
             pass(&node, user);

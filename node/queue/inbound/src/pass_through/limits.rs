@@ -1,12 +1,11 @@
-//! Limits for sessions that are passed through to primaries. While a primary is slow, its senders wait. They must not
-//! use up the sessions of this node.
+//! Limits the sessions that are passed through, so that senders who wait for a slow primary cannot fill this node.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_mail::Domain;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// Open sessions with one primary. The primary needs its other connections for senders that come directly, and for
@@ -53,7 +52,7 @@ impl Primary {
     }
 }
 
-/// A session with a primary. Dropping it frees its place.
+/// The right to one session with a primary, until this is dropped.
 pub(crate) struct PassSlot {
     limits: PassLimits,
     domain: Domain,
@@ -63,7 +62,7 @@ impl PassLimits {
     /// Counts a new session. `None`: the mail is queued, because a limit is reached, or the primary has just failed.
     /// `all_max` is the limit for the sessions with all primaries.
     pub(crate) fn enter(&self, domain: &Domain, all_max: usize) -> Option<PassSlot> {
-        let mut primaries = self.primaries();
+        let mut primaries = self.primaries.lock();
         primaries.retain(|_, primary| primary.open > 0 || primary.is_backing_off());
         let all: usize = primaries.values().map(|primary| primary.open).sum();
         if all >= all_max {
@@ -82,12 +81,8 @@ impl PassLimits {
 
     /// The primary did not answer, or broke the connection.
     pub(crate) fn failed(&self, domain: &Domain) {
-        let mut primaries = self.primaries();
+        let mut primaries = self.primaries.lock();
         primaries.entry(domain.clone()).or_default().failed_at = Some(Instant::now());
-    }
-
-    fn primaries(&self) -> MutexGuard<'_, HashMap<Domain, Primary>> {
-        self.primaries.lock()
     }
 }
 
@@ -108,7 +103,7 @@ impl PassSlot {
 
 impl Drop for PassSlot {
     fn drop(&mut self) {
-        if let Some(primary) = self.limits.primaries().get_mut(&self.domain) {
+        if let Some(primary) = self.limits.primaries.lock().get_mut(&self.domain) {
             primary.open -= 1;
         }
     }
@@ -136,6 +131,10 @@ mod tests {
         assert!(limits.enter(&a, 12).is_some());
         drop(slot);
         assert!(limits.enter(&b, 12).is_some());
-        assert_eq!(limits.primaries().len(), 1, "no primary stays in memory");
+        assert_eq!(
+            limits.primaries.lock().len(),
+            1,
+            "no primary stays in memory"
+        );
     }
 }

@@ -4,8 +4,8 @@
 //!    answer.
 //! 2. The node stores the content as for any other message, and then sends it to the primary. The sender gets the
 //!    primary's answer. After a `250` nothing is proposed to the ledger, and the body is deleted.
-//! 3. If the primary gives no answer that is meant for the sender, the message is queued, and the sender gets `250` from
-//!    this node. A message that the primary may have already is not sent again for half an hour.
+//! 3. If the primary gives no answer that is meant for the sender, the message is queued, and the sender gets `250`
+//!    from this node. A message that the primary may have already is not sent again for half an hour.
 //!
 //! The answer to the content is for all recipients. So a message with recipients in several domains is queued.
 
@@ -54,13 +54,13 @@ const TEXT_CHARS_MAX: usize = 480;
 pub(super) struct PrimarySession {
     slot: PassSlot,
     destination: Destination,
-    /// How mail went when the session was opened.
+    /// The domain's route when the session was opened.
     way: Option<CurrentWay>,
     /// Only one task uses the connection. The mutex makes this struct `Sync`.
     connection: Mutex<Connection>,
     questions: usize,
     refusals: usize,
-    /// The refusals for good (5xx) that reach the sender. With another one the message is queued, and the ledger decides.
+    /// The 5xx replies that reach the sender. After any other 5xx the message is queued, and the ledger decides.
     passed_refusals: PassedRefusals,
 }
 
@@ -69,7 +69,6 @@ pub(super) struct PrimarySession {
 pub(super) enum Passed {
     /// The primary has decided. The sender gets this answer.
     Answered(Reply),
-    /// The message is queued.
     Queued(Undelivered),
 }
 
@@ -127,13 +126,12 @@ impl PrimarySession {
         self.slot.domain()
     }
 
-    /// The address of the primary.
     pub(super) fn address(&mut self) -> String {
         self.connection.get_mut().address().to_string()
     }
 
-    /// Whether mail still goes to this server. A sender can take minutes for its content, and a node that is behind does
-    /// not know of a pause or of a new primary.
+    /// Whether mail still goes to this server. A sender can take minutes for its content, and a node that is behind
+    /// does not know of a pause or of a new primary.
     pub(super) async fn is_still_wanted(&self) -> bool {
         self.destination.cluster.catch_up().await
             && self.destination.is_way(&self.way)
@@ -237,7 +235,7 @@ impl PrimarySession {
         }
     }
 
-    /// Ends the session in good order, without waiting for that.
+    /// Sends QUIT in the background.
     pub(super) fn close(self) {
         let Self {
             slot, connection, ..
@@ -251,7 +249,7 @@ impl PrimarySession {
 
 /// A message in the body store.
 struct StoredMessage {
-    /// What was found out about the message, and its signature. These header fields come before its content.
+    /// The header fields that precede the content: results of checks, and the signature.
     fields: Bytes,
     body: BodyReader,
     /// Bytes that the connection did not get yet.
@@ -286,8 +284,8 @@ impl Content for StoredMessage {
     }
 }
 
-/// Whether the primary broke the session without an answer, so that the next sender would have to wait too. It is well if
-/// it ends a session that was idle while the sender was slow, or if it says that this sender makes too many errors.
+/// Whether the primary broke the session without a reply, so that the next sender would wait too. Closing an idle
+/// session is no failure, nor is closing after too many errors.
 fn is_failure(outcome: &Outcome) -> bool {
     let is_unanswered = |result: &RecipientResult| result.about.is_none();
     outcome.connection_failed && !outcome.is_untried && outcome.results.iter().any(is_unanswered)
@@ -309,7 +307,7 @@ fn decide(outcome: &Outcome, passed_refusals: &PassedRefusals) -> Passed {
         // After a temporary answer the sender tries again, and then gets the other answers at RCPT.
         refusals.and_then(|refusals| refusals.into_iter().min_by_key(|refusal| refusal.code))
     } else {
-        // One answer cannot tell the sender both.
+        // Only some recipients were delivered, and one reply cannot say that.
         None
     };
     if let Some(answer) = answer {
@@ -417,7 +415,8 @@ mod tests {
 
     #[test]
     fn only_answers_about_the_message_or_the_recipient_reach_the_sender() {
-        let (message, server) = (Some(Subject::Message), Some(Subject::Server));
+        let message = Some(Subject::Message);
+        let server = Some(Subject::Server);
         let spam = (message, "554 5.7.1 spam");
         let later = (message, "451 4.7.1 greylisted");
         let taken = (None, "250 2.0.0 Ok");

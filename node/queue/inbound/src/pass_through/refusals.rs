@@ -1,8 +1,8 @@
 //! Which of a primary's refusals reach the sender of a message that is passed through.
 //!
-//! A server that has shut this node out may do so in any words. So the rule is that of queued mail
-//! (`ledger/src/mail/round/`): the node is welcome there, or all nodes got such an answer in the last round, or the answer
-//! certainly names an unknown mailbox. Otherwise the message is queued, and begins a round.
+//! A server may block this node with any reply. So, as for queued mail (`ledger/src/mail/round/`), a refusal counts
+//! only if the server has recently accepted mail from this node (the node is *welcome*), if all nodes got such a reply,
+//! or if it names an unknown mailbox. Otherwise the message is queued, and the other nodes try.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,15 +24,15 @@ const DOMAINS_MAX: usize = 10_000;
 
 #[derive(Debug)]
 pub(crate) enum PassedRefusals {
-    /// The primary is on probation.
+    /// The primary is on probation: its refusals are not trusted yet.
     None,
     All,
-    /// Those that every node would get, as far as is known at this time.
+    /// The refusals that every node would get, as far as is known at this time.
     Common(ServerRecord, Timestamp),
 }
 
 impl PassedRefusals {
-    /// `reply` is as it would be recorded.
+    /// Whether the sender gets this reply of the primary.
     pub(crate) fn include(&self, reply: &str) -> bool {
         match self {
             Self::None => false,
@@ -44,12 +44,12 @@ impl PassedRefusals {
     }
 }
 
-/// When this node has last told the ledger of a passed message, for each domain. It does not wait for the commit.
+/// When this node last proposed `NotePassed` for each domain. The node counts as welcome while that commits.
 #[derive(Default)]
 pub(crate) struct Welcomes(Mutex<BTreeMap<Domain, Timestamp>>);
 
 impl Welcomes {
-    /// For a primary that is past its probation.
+    /// Which refusals reach the sender, for a primary that is past its probation.
     pub(crate) fn refusals(
         &self,
         cluster: &Cluster,

@@ -1,8 +1,14 @@
-//! The one door for mail that customers write, by submission (`transaction/`) or in an inbox (`written.rs`).
+//! The rules for all mail that customers write, by SMTP submission (`transaction/`) or in the portal.
 //!
-//! [`Pass::new`] checks the sender, [`no_room`] each recipient, and [`Pass::header`] the header. The ledger checks sender,
-//! quotas and the hourly limit once more, in the order of the log (`ledger/src/customers/submission/apply.rs`).
+//! [`Authorized::new`] checks the sender, [`no_room`] each recipient, and [`Authorized::header`] the header. The ledger
+//! checks sender, quotas and the hourly limit once more, in the order of the log
+//! (`ledger/src/customers/submission/apply.rs`).
 
+pub mod signer;
+
+use std::net::IpAddr;
+
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::mail::domain::names;
@@ -11,15 +17,30 @@ use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::content::header_fields;
 use holdfast_mail::{Domain, ReversePath};
 use holdfast_message::{Header, without_blind_copies};
+use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
 /// The longest header section, bytes. It is kept in memory, and searched for loops, signatures and forged fields. A
-/// message with a longer one is refused, because such fields could hide behind the limit.
-pub(crate) const HEADER_BYTES_MAX: usize = 256 << 10;
+/// message with a longer one is rejected, because such fields could hide behind the limit.
+pub const HEADER_BYTES_MAX: usize = 256 << 10;
 
-/// Why a message does not get through, in words for its writer.
+/// Checks the passwords and tokens of SMTP AUTH. The node passes an implementation in.
+pub trait Logins: Send + Sync {
+    /// Returns an account that may send mail, or the reply that rejects the login.
+    fn log_in<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        login: &'a Login,
+        client: IpAddr,
+    ) -> BoxFuture<'a, Result<(Account, LoginCheck), Reply>>;
+}
+
+/// Reads the account of a login again. `None`: its password or token is no longer valid.
+pub type LoginCheck = Box<dyn Fn(&dyn KvRead) -> Result<Option<Account>, KvError> + Send + Sync>;
+
+/// Why a customer's message is rejected. The writer reads these texts.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum Rejected {
     #[error("you may only send from addresses of your own domains")]
     NotOwnDomain,
     #[error("the From field names {0}, under which only this service writes")]
@@ -46,14 +67,14 @@ pub enum Refused {
     Unreadable,
 }
 
-impl From<KvError> for Refused {
+impl From<KvError> for Rejected {
     fn from(error: KvError) -> Self {
         tracing::error!("{error}");
         Self::Unreadable
     }
 }
 
-impl Refused {
+impl Rejected {
     /// The reason for the metrics, and the answer in SMTP.
     pub(crate) fn to_reply(&self) -> (&'static str, Reply) {
         let (reason, code, subject, detail) = match self {
@@ -71,61 +92,62 @@ impl Refused {
     }
 }
 
-/// An account may send a message with this sender.
-pub(crate) struct Pass {
+/// Proof that an account may send a message with its envelope sender.
+pub struct Authorized {
     account: Account,
     is_null: bool,
-    /// The domain that answers for the message. `None`: the cluster's level has no such owners.
+    /// The domain whose limits the message counts for. `None` at a feature level without such limits.
     pub(crate) domain: Option<Domain>,
 }
 
 /// Whose addresses the From field has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Author {
+pub enum Author {
     Own,
-    /// The message may be forwarded, or forged. A customer of ours gets it with a stranger's verdict.
+    /// The message may be forwarded or forged, so mail to our customers gets the usual sender check.
     Other,
 }
 
-impl Pass {
+impl Authorized {
     /// Notifications and vacation notices have the null sender (RFC 5321 section 4.5.5), which every account with a
     /// domain may use.
-    pub(crate) fn new(
+    pub fn new(
         cluster: &Cluster,
         account: &Account,
         from: &ReversePath,
         size: Option<u64>,
-    ) -> Result<Self, Refused> {
-        let (view, level) = (cluster.view(), cluster.level());
-        let is_it = |own: &&Domain| match from {
+    ) -> Result<Self, Rejected> {
+        let view = cluster.view();
+        let level = cluster.level();
+        let is_sender = |own: &&Domain| match from {
             ReversePath::Null => true,
             ReversePath::Mailbox(address) => Some(&own.own_name()) == address.domain(),
         };
-        let own = Vec::from_iter(account.domains.iter().filter(is_it));
+        let own = Vec::from_iter(account.domains.iter().filter(is_sender));
         let is_null = *from == ReversePath::Null;
         if is_null && level < level::NULL_SENDERS {
-            return Err(Refused::Upgrading);
+            return Err(Rejected::Upgrading);
         }
         if own.is_empty() && !(is_null && level < level::PROVIDERS) {
-            return Err(Refused::NotOwnDomain);
+            return Err(Rejected::NotOwnDomain);
         }
         let mut is_suspended = !own.is_empty();
         for domain in own {
             is_suspended = is_suspended && query::policy(&view, domain)?.suspended.is_some();
         }
         if is_suspended {
-            return Err(Refused::Suspended);
+            return Err(Rejected::Suspended);
         }
         if size.is_some_and(|size| size > account.send_limits.bytes) {
-            return Err(Refused::LargerThanLimit);
+            return Err(Rejected::LargerThanLimit);
         }
         let domain = query::sending_domain(&view, account, from)?;
         if let Some(domain) = &domain {
             if query::sending_refusal(&view, domain)?.is_some() {
-                return Err(Refused::TooMuchWaits);
+                return Err(Rejected::TooMuchWaits);
             }
             if cluster.is_large_user(domain) {
-                return Err(Refused::LargeUser);
+                return Err(Rejected::LargeUser);
             }
         }
         Ok(Self {
@@ -135,14 +157,14 @@ impl Pass {
         })
     }
 
-    /// `content` begins with the whole header section. Returns it as it is stored and signed: without blind copies
-    /// (RFC 5322 section 3.6.3), and without a line that another server would break.
-    pub(crate) fn header(
+    /// `content` begins with the whole header section. Returns the content as it is stored and signed: without blind
+    /// copies (RFC 5322 section 3.6.3), and without a line that another server would break.
+    pub fn header(
         &self,
         view: &dyn KvRead,
         node_names: &[Domain],
         content: &[u8],
-    ) -> Result<(Vec<u8>, Author), Refused> {
+    ) -> Result<(Vec<u8>, Author), Rejected> {
         let mut author = Author::Own;
         for mailbox in Header::read(content).from {
             let Some((_, name)) = mailbox.address.rsplit_once('@') else {
@@ -162,25 +184,25 @@ impl Pass {
         ))
     }
 
-    /// Fails for a name under which the account must not write at all.
+    /// Whether the From domain `name` is the account's. Fails if the account must not use the name at all.
     fn is_own(
         &self,
         view: &dyn KvRead,
         node_names: &[Domain],
         name: &Domain,
-    ) -> Result<bool, Refused> {
+    ) -> Result<bool, Rejected> {
         let stored = names::stored(view, name)?;
         let record = query::accepting_domain(view, &stored)?.map(|it| it.name);
         let own = record.filter(|it| self.account.domains.contains(it));
-        // With the null sender, SPF checks the node's name, and DMARC takes that for all of its registered domain.
+        // With the null sender, SPF checks the node's name, which aligns in DMARC with its whole registered domain.
         let is_aligned = |node: &Domain| registered(node.as_str()) == registered(name.as_str());
         let is_of_node =
             |node: &Domain| node == name || self.is_null && own.is_none() && is_aligned(node);
         if !self.account.domains.contains(&stored) && node_names.iter().any(is_of_node) {
-            return Err(Refused::NameOfNode(name.clone()));
+            return Err(Rejected::NameOfNode(name.clone()));
         }
         match own {
-            Some(own) if query::policy(view, &own)?.suspended.is_some() => Err(Refused::Suspended),
+            Some(own) if query::policy(view, &own)?.suspended.is_some() => Err(Rejected::Suspended),
             own => Ok(own.is_some()),
         }
     }
@@ -189,11 +211,11 @@ impl Pass {
 /// A name without the comments, blanks and final dot that old forms allow in it (RFC 5322 section 4.4).
 fn plain_name(written: &str) -> String {
     let mut depth = 0usize;
-    let is_kept = |letter: &char| {
-        match letter {
+    let is_kept = |character: &char| {
+        match character {
             '(' => depth += 1,
             ')' => depth = depth.saturating_sub(1),
-            _ => return depth == 0 && !letter.is_whitespace(),
+            _ => return depth == 0 && !character.is_whitespace(),
         }
         false
     };
@@ -204,7 +226,7 @@ fn plain_name(written: &str) -> String {
 
 /// Why a domain of the cluster takes no message now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum NoRoom {
+pub enum NoRoom {
     Quota {
         for_good: bool,
     },
@@ -212,16 +234,17 @@ pub(crate) enum NoRoom {
     LargeUser,
 }
 
-/// For each recipient in a domain of the cluster, also of a stranger's message. `owner` has the record for `domain`.
-/// The ledger accepts a message if one of its domains has room, and relies on this.
-pub(crate) async fn no_room(
+/// Checks quota and disk share for a recipient of any message. `owner` is `domain`, or its configured parent. The
+/// ledger accepts a message if any one of its domains has room, so each recipient must be checked here.
+pub async fn no_room(
     cluster: &Cluster,
-    pass: Option<&Pass>,
-    (owner, domain): (&Domain, &Domain),
+    authorized: Option<&Authorized>,
+    owner: &Domain,
+    domain: &Domain,
     size: u64,
 ) -> Option<NoRoom> {
-    // That counts as sent mail.
-    if pass.is_some_and(|it| it.domain.as_ref() == Some(domain)) {
+    // Mail within the sending domain counts for its sending quota.
+    if authorized.is_some_and(|it| it.domain.as_ref() == Some(domain)) {
         return None;
     }
     if cluster.is_large_user(owner) {
@@ -239,7 +262,7 @@ pub(crate) async fn no_room(
 }
 
 /// The names under which the nodes greet and write. `own`: this node's.
-pub(crate) fn node_names(draft: &holdfast_cluster::acceptor::Draft, own: &str) -> Vec<Domain> {
+pub fn node_names(draft: &holdfast_cluster::acceptor::Draft, own: &str) -> Vec<Domain> {
     let names = draft
         .members()
         .iter()

@@ -1,4 +1,4 @@
-//! Signs a message of an account, if its one author is in a domain of that account (RFC 6376, relaxed/relaxed).
+//! DKIM: signs an account's message if its only From address is in a domain of the account (RFC 6376, relaxed/relaxed).
 
 use aws_lc_rs::error::Unspecified;
 use aws_lc_rs::rand::SystemRandom;
@@ -201,12 +201,13 @@ fn author(content: &[u8]) -> Option<Domain> {
 
 #[cfg(test)]
 mod tests {
-    use aws_lc_rs::signature::{RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
+    use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der};
+    use aws_lc_rs::rsa::KeySize;
+    use aws_lc_rs::signature::{KeyPair as _, RSA_PKCS1_2048_8192_SHA256, UnparsedPublicKey};
     use base64::Engine as _;
     use base64::engine::general_purpose::STANDARD as BASE64;
 
     use super::*;
-    use crate::signing::keys::generate;
 
     #[test]
     fn only_a_message_with_one_author_has_a_domain_to_sign_for() {
@@ -244,10 +245,10 @@ mod tests {
     }
 
     #[test]
-    fn the_signature_holds_wherever_the_message_is_cut() {
-        let (public_key, pkcs8) = generate().unwrap();
-        let public_key = BASE64.decode(public_key).unwrap();
-        let public_key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, public_key);
+    fn the_signature_is_valid_wherever_the_message_is_cut() {
+        let pair = KeyPair::generate(KeySize::Rsa2048).unwrap();
+        let pkcs8: Pkcs8V1Der<'_> = pair.as_der().unwrap();
+        let public_key = UnparsedPublicKey::new(&RSA_PKCS1_2048_8192_SHA256, pair.public_key());
         let message = "Subject:  a\r\n\tb \r\nCc: 1\r\nCc: 2\r\nCc: 3\r\nCc: 4\r\nFrom: joe@example.org\r\n\r\n \
                        x \t y \r\n \r\nz\r\n\r\n \r\n"
             .as_bytes();
@@ -255,7 +256,7 @@ mod tests {
         for cut in 0..message.len() {
             let key = PrivateKey {
                 selector: "s".to_owned(),
-                pkcs8: pkcs8.clone(),
+                pkcs8: pkcs8.as_ref().to_vec(),
             };
             let mut signer = Signer::new(Domain::parse("example.org").unwrap(), key, message);
             signer.read(&message[..cut]);

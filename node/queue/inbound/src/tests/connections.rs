@@ -16,7 +16,7 @@ fn clients_of_one_service_leave_connections_for_the_other() {
             has_both_services,
         };
         let slots = kinds.map(|kind| {
-            let entered = (0..20).map(|_| open_connections.enter(kind, client, (10, 10)));
+            let entered = (0..20).map(|_| open_connections.enter(kind, client, 10, 10));
             entered.filter_map(Result::ok).collect::<Vec<_>>()
         });
         // The connections of the first service stay open while the second one is filled.

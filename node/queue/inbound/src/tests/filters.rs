@@ -1,6 +1,6 @@
 //! Filters, with an rspamd and a name server of the tests' own.
 
-use holdfast_ledger::{Filter, Observation, SenderCheck};
+use holdfast_ledger::{Filter, SenderCheck};
 use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
 use mail_auth::hickory_resolver::proto::rr::rdata::A;
 use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
@@ -108,19 +108,6 @@ async fn set(node: &TestNode, filter: Filter) {
     node.set_policy("foo.example", change).await;
 }
 
-async fn primary_is_down(node: &TestNode) {
-    let seen = vec![Observation {
-        domain: domain("foo.example"),
-        down: Some("refused".to_owned()),
-    }];
-    let node_id = node.cluster.me().id;
-    node.propose(Command::Observe {
-        node: node_id,
-        seen,
-    })
-    .await;
-}
-
 /// The answer to a message, or the first refusal on the way.
 async fn send(sessions: &Sessions, client: &str, content: &str) -> String {
     let mut client = sessions.client(client).await;
@@ -151,8 +138,10 @@ async fn doubtful_mail_is_marked_or_refused_while_the_primary_is_down() {
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
-    primary_is_down(&node).await;
-    let (off, mark, refuse) = (Filter::Off, Filter::Mark, Filter::Refuse);
+    node.observe(Some("refused")).await;
+    let off = Filter::Off;
+    let mark = Filter::Mark;
+    let refuse = Filter::Refuse;
     let listed =
         "554 5.7.1 the blocklist zen.example has 198.51.100.9, and foo.example refuses such mail";
     let spam = "554 5.7.1 the message looks like spam, and foo.example refuses such mail";
@@ -219,7 +208,7 @@ async fn padding_does_not_get_spam_past_rspamd_unmarked() {
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
-    primary_is_down(&node).await;
+    node.observe(Some("refused")).await;
     set(&node, Filter::Refuse).await;
     let content = format!("Subject: reject\r\n\r\n{}", "padding\r\n".repeat(100_000));
     let reply = send(&sessions, OTHER, &content).await;
@@ -229,7 +218,7 @@ async fn padding_does_not_get_spam_past_rspamd_unmarked() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn filters_that_do_not_answer_neither_refuse_nor_hold_up_mail() {
+async fn filters_that_do_not_answer_neither_refuse_nor_delay_mail() {
     send_past_silent_filters().await;
 }
 
@@ -251,7 +240,7 @@ async fn send_past_silent_filters() -> Duration {
         }));
     });
     let sessions = Sessions::of(&node, &[blocklists().await]);
-    primary_is_down(&node).await;
+    node.observe(Some("refused")).await;
     set(&node, Filter::Refuse).await;
     let begin = Instant::now();
     let reply = send(&sessions, LISTED, "Subject: hi\r\n\r\nhi\r\n").await;

@@ -1,4 +1,4 @@
-//! The content of messages, and when it is refused.
+//! The content of messages, and when it is rejected.
 
 use holdfast_mail::BodyType;
 
@@ -17,10 +17,8 @@ async fn an_accepted_message_is_queued_byte_for_byte_after_the_received_line() {
         .enumerate()
     {
         let reply = client.send(recipients, &content).await;
-        let (head, tail) = (
-            reply.split(' ').take(3).collect::<Vec<_>>().join(" "),
-            reply.ends_with("queued on 1 of 1 nodes"),
-        );
+        let head = reply.split(' ').take(3).collect::<Vec<_>>().join(" ");
+        let tail = reply.ends_with("queued on 1 of 1 nodes");
         assert!(head == "250 2.0.0 Ok:" && tail, "{reply}");
         let id = reply.split(' ').nth(3).unwrap().parse().unwrap();
         let queued = node.queued("foo.example");
@@ -68,26 +66,19 @@ async fn content_never_becomes_a_part_of_the_received_line() {
 
 /// Otherwise messages without end would use the space that is kept for the log, on every node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_is_refused_if_the_disk_becomes_nearly_full_while_it_arrives() {
+async fn a_message_is_rejected_if_the_disk_becomes_nearly_full_while_it_arrives() {
     let node = TestNode::open().await;
     let mut client = node.client().await;
-    client.ask("MAIL FROM:<a@b.example>").await;
-    client.ask("RCPT TO:<a@foo.example>").await;
-    assert!(client.ask("DATA").await.starts_with("354"));
+    client.begin_data("a@b.example", &["a@foo.example"]).await;
     node.cluster.set_disk_free_min(u64::MAX);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !node.cluster.disk_low() {
-        assert!(Instant::now() < deadline, "the disk is never looked at");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
-    let reply = client.ask("x\r\n.").await;
-    assert!(reply.starts_with("452 4.3.1 "), "{reply}");
+    until(30, "the disk is low", || node.cluster.disk_low()).await;
+    client.expect("x\r\n.", "452 4.3.1 ").await;
     assert_eq!(node.queued("foo.example").len(), 0);
     node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_that_the_cluster_refuses_does_not_stay_on_the_disk() {
+async fn a_message_that_the_cluster_rejects_does_not_stay_on_the_disk() {
     let node = TestNode::open().await;
     let change = PolicyChange {
         quota_bytes: Some(1_000),
@@ -105,11 +96,7 @@ async fn a_message_that_the_cluster_refuses_does_not_stay_on_the_disk() {
     assert!(has_bodies());
     // On a disk that is nearly full, bodies are deleted within seconds.
     node.cluster.set_disk_free_min(u64::MAX);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while has_bodies() {
-        assert!(Instant::now() < deadline, "the body is kept");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until(30, "the body is deleted", || !has_bodies()).await;
     node.close().await;
 }
 
@@ -129,14 +116,13 @@ async fn a_quota_that_is_too_small_for_a_message_does_not_cost_another_customers
     assert_eq!(node.queued("bar.example").len(), 1);
     // Now RCPT sees that the domain is full.
     client.ask("MAIL FROM:<a@b.example>").await;
-    let reply = client.ask("RCPT TO:<a@foo.example>").await;
-    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
+    client.expect_rcpt("a", "452 4.2.2 ").await;
     drop(client);
     node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mail_is_refused_at_mail_while_the_disk_is_nearly_full() {
+async fn mail_is_rejected_at_mail_while_the_disk_is_nearly_full() {
     let node = TestNode::open().await;
     let mut client = node.client().await;
     node.cluster.set_disk_free_min(u64::MAX);
@@ -145,7 +131,7 @@ async fn mail_is_refused_at_mail_while_the_disk_is_nearly_full() {
         "452 4.3.1 not enough disk space; please try again later or another of our mail exchangers";
     while client.ask("MAIL FROM:<a@b.example>").await != full {
         assert!(Instant::now() < deadline, "the disk is never looked at");
-        assert!(client.ask("RSET").await.starts_with("250"));
+        client.expect("RSET", "250").await;
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
     node.cluster.set_disk_free_min(0);
@@ -153,14 +139,14 @@ async fn mail_is_refused_at_mail_while_the_disk_is_nearly_full() {
         assert!(Instant::now() < deadline, "room is never noticed");
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    assert!(client.ask("RSET").await.starts_with("250"));
+    client.expect("RSET", "250").await;
     let reply = client.send(&["a@foo.example"], "x\r\n").await;
     assert!(reply.starts_with("250 "), "{reply}");
     node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_message_in_a_loop_is_refused() {
+async fn a_message_in_a_loop_is_rejected() {
     let node = TestNode::open().await;
     let mut client = node.client().await;
     let hop = "Received: from a by b.example; now\r\n";
@@ -186,11 +172,9 @@ async fn extensions_that_a_message_does_not_need_are_not_recorded() {
     let node = TestNode::open().await;
     let mut client = node.client().await;
     let both = "BODY=8BITMIME SMTPUTF8";
-    let (plain, in_header, in_content) = (
-        "Subject: x\r\n\r\nx",
-        "Subject: \u{fc}\r\n\r\nx",
-        "Subject: x\r\n\r\n\u{fc}",
-    );
+    let plain = "Subject: x\r\n\r\nx";
+    let in_header = "Subject: \u{fc}\r\n\r\nx";
+    let in_content = "Subject: x\r\n\r\n\u{fc}";
     for (parameters, to, content, expected) in [
         (both, "a", plain, (BodyType::SevenBit, false)),
         (both, "a", in_header, (BodyType::EightBitMime, true)),

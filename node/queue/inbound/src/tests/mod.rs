@@ -12,7 +12,7 @@ mod sender_check;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use holdfast_fixtures::ledger::domain;
-use holdfast_fixtures::node::{self, any_port};
+use holdfast_fixtures::node::{self, any_port, until};
 use holdfast_ledger::{Command, PolicyChange, Primary, Reply as LedgerReply, level, query};
 use holdfast_mail::{Envelope, NodeId};
 use holdfast_net::dns::Memory;
@@ -96,6 +96,16 @@ impl TestNode {
         self.propose(Command::SetPolicy { domain, change }).await;
     }
 
+    /// Records that the primary of foo.example is up, or why it is down.
+    async fn observe(&self, down: Option<&str>) {
+        let seen = vec![holdfast_ledger::Observation {
+            domain: domain("foo.example"),
+            down: down.map(str::to_owned),
+        }];
+        let node = self.cluster.me().id;
+        self.propose(Command::Observe { node, seen }).await;
+    }
+
     async fn propose(&self, command: Command) {
         assert_eq!(
             node::propose(&self.cluster, command).await,
@@ -130,7 +140,7 @@ impl TestNode {
             client.hear().await,
             "220 mx.holdfast.example ESMTP Holdfast"
         );
-        assert!(client.ask("EHLO c.example").await.starts_with("250"));
+        client.expect("EHLO c.example", "250").await;
         client
     }
 
@@ -145,9 +155,9 @@ impl TestNode {
 fn dependencies(cluster: &Cluster, name_servers: &[SocketAddr]) -> Dependencies {
     Dependencies {
         cluster: cluster.clone(),
-        release: Arc::default(),
+        pickup_requests: Arc::default(),
         resolver: Resolver::new(name_servers, Memory::Kept).unwrap(),
-        authenticator: Arc::default(),
+        logins: None,
         metrics: Metrics::default(),
     }
 }
@@ -184,22 +194,35 @@ impl Client {
         self.hear().await
     }
 
+    /// Names a recipient in foo.example.
+    async fn expect_rcpt(&mut self, user: &str, start: &str) {
+        let line = format!("RCPT TO:<{user}@foo.example>");
+        self.expect(&line, start).await;
+    }
+
+    async fn expect(&mut self, line: &str, start: &str) {
+        let reply = self.ask(line).await;
+        assert!(reply.starts_with(start), "{line}: {reply}");
+    }
+
     /// Sends a message to recipients that are all accepted. Returns the answer to its content.
     async fn send(&mut self, recipients: &[&str], content: &str) -> String {
         self.send_without_waiting(recipients, content).await;
         self.hear().await
     }
 
-    async fn send_without_waiting(&mut self, recipients: &[&str], content: &str) {
-        assert_eq!(
-            self.ask("MAIL FROM:<joe@sender.example>").await,
-            "250 2.1.0 Ok"
-        );
+    async fn begin_data(&mut self, from: &str, recipients: &[&str]) {
+        let reply = self.ask(&format!("MAIL FROM:<{from}>")).await;
+        assert_eq!(reply, "250 2.1.0 Ok");
         for recipient in recipients {
             let reply = self.ask(&format!("RCPT TO:<{recipient}>")).await;
             assert_eq!(reply, "250 2.1.5 Ok", "{recipient}");
         }
-        assert!(self.ask("DATA").await.starts_with("354"));
+        self.expect("DATA", "354").await;
+    }
+
+    async fn send_without_waiting(&mut self, recipients: &[&str], content: &str) {
+        self.begin_data("joe@sender.example", recipients).await;
         let content = format!("{content}.\r\n");
         self.0.write_all(content.as_bytes()).await.unwrap();
     }
@@ -236,14 +259,16 @@ impl Sessions {
         let listener = any_port();
         let connecting = Client::connect(listener.address().unwrap());
         let (mut client, (served, _)) = tokio::join!(connecting, listener.accept());
-        let (shared, options) = (self.shared.clone(), self.options.load_full());
-        let (from, stopped) = (from.parse().unwrap(), self.stop.subscribe());
+        let shared = self.shared.clone();
+        let options = self.options.load_full();
+        let from = from.parse().unwrap();
+        let stopped = self.stop.subscribe();
         tokio::spawn(async move {
             let kind = ListenerKind::Exchange;
             session(&shared, &options, kind, served, from, stopped).await;
         });
         assert!(client.hear().await.starts_with("220"));
-        assert!(client.ask("EHLO mail.a.example").await.starts_with("250"));
+        client.expect("EHLO mail.a.example", "250").await;
         client
     }
 }

@@ -2,9 +2,13 @@
 
 use holdfast_fixtures::dns::name_server;
 use holdfast_fixtures::primary::{FakePrimary, SLOW_ANSWER};
-use holdfast_ledger::{ClientInfo, Observation, Route};
+use holdfast_ledger::{ClientInfo, Route};
 
 use super::*;
+
+const ANN: &[&str] = &["ann@foo.example"];
+const BOB: &[&str] = &["bob@foo.example"];
+const EVE: &[&str] = &["eve@foo.example"];
 
 /// A node that passes the mail of foo.example through to a primary that is up.
 pub(super) async fn passing() -> (TestNode, FakePrimary) {
@@ -21,21 +25,8 @@ async fn passing_at(feature_level: u32) -> (TestNode, FakePrimary) {
         ..PolicyChange::default()
     };
     node.set_policy("foo.example", change).await;
-    report_up(&node).await;
+    node.observe(None).await;
     (node, primary)
-}
-
-/// Tells the cluster that the primary of foo.example is up.
-pub(super) async fn report_up(node: &TestNode) {
-    let seen = Observation {
-        domain: domain("foo.example"),
-        down: None,
-    };
-    let command = Command::Observe {
-        node: node.cluster.me().id,
-        seen: vec![seen],
-    };
-    node.propose(command).await;
 }
 
 fn content(word: &str) -> String {
@@ -75,7 +66,7 @@ async fn one_recipient_that_the_primary_refuses_does_not_spoil_the_others() {
     assert_eq!(refused, "550 5.1.1 <unknown>: User unknown");
     let accepted = client.ask("RCPT TO:<ann@foo.example>").await;
     assert_eq!(accepted, "250 2.1.5 Ok");
-    assert!(client.ask("DATA").await.starts_with("354"));
+    client.expect("DATA", "354").await;
     let reply = client.ask("hello\r\n.").await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     assert_eq!(primary.accepted().len(), 1);
@@ -98,11 +89,7 @@ async fn the_session_with_the_primary_ends_with_the_transaction() {
     };
     assert!(is_open());
     assert_eq!(client.ask("RSET").await, "250 2.0.0 Ok");
-    let deadline = Instant::now() + Duration::from_secs(10);
-    while is_open() {
-        assert!(Instant::now() < deadline, "the session stays open");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+    until(10, "the session ends", || !is_open()).await;
     node.close().await;
 }
 
@@ -115,7 +102,7 @@ async fn a_primary_that_is_told_the_client_refuses_it_itself() {
     };
     let domain = domain("foo.example");
     node.propose(Command::SetRoute { domain, route }).await;
-    report_up(&node).await;
+    node.observe(None).await;
     let sessions = Sessions::of(&node, &[name_server(Vec::new()).await]);
     let blocked = "554 5.7.1 Client host [198.51.100.7] blocked using zen.example";
     for (client, expected) in [("192.0.2.7", "250 2.1.5 Ok"), ("198.51.100.7", blocked)] {
@@ -177,21 +164,19 @@ async fn a_slow_sender_or_one_that_guesses_names_changes_nothing_for_the_others(
         assert_eq!(reply, "550 5.1.1 <unknown>: User unknown", "{number}");
     }
     client.ask("RSET").await;
-    let reply = client.send(&["ann@foo.example"], &content("next")).await;
+    let reply = client.send(ANN, &content("next")).await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     assert_eq!(node.queued("foo.example").len(), 1);
     node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_pause_or_a_new_primary_holds_for_a_message_that_is_arriving() {
+async fn a_pause_or_a_new_primary_applies_to_a_message_that_is_arriving() {
     for is_paused in [true, false] {
         let (node, primary) = passing().await;
         let sessions = Sessions::of(&node, &[]);
         let mut client = sessions.client("127.0.0.1").await;
-        client.ask("MAIL FROM:<joe@sender.example>").await;
-        client.ask("RCPT TO:<ann@foo.example>").await;
-        assert!(client.ask("DATA").await.starts_with("354"));
+        client.begin_data("joe@sender.example", ANN).await;
         if is_paused {
             let until = node.cluster.time().plus(Duration::from_secs(3600));
             let domain = domain("foo.example");
@@ -199,8 +184,7 @@ async fn a_pause_or_a_new_primary_holds_for_a_message_that_is_arriving() {
         } else {
             node.set_primary("foo.example", 9).await;
         }
-        let reply = client.ask("hello\r\n.").await;
-        assert!(reply.starts_with("250 2.0.0 Ok: "), "{reply}");
+        client.expect("hello\r\n.", "250 2.0.0 Ok: ").await;
         assert_eq!(node.queued("foo.example").len(), 1);
         assert_eq!(primary.accepted(), [""; 0]);
         node.close().await;
@@ -213,12 +197,9 @@ async fn a_node_that_stops_queues_the_message() {
     let (node, primary) = passing().await;
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
-    client.ask("MAIL FROM:<joe@sender.example>").await;
-    client.ask("RCPT TO:<ann@foo.example>").await;
-    assert!(client.ask("DATA").await.starts_with("354"));
+    client.begin_data("joe@sender.example", ANN).await;
     sessions.stop.send_replace(true);
-    let reply = client.ask("hello\r\n.").await;
-    assert!(reply.starts_with("250 2.0.0 Ok: "), "{reply}");
+    client.expect("hello\r\n.", "250 2.0.0 Ok: ").await;
     assert_eq!(node.queued("foo.example").len(), 1);
     assert_eq!(primary.accepted(), [""; 0]);
     node.close().await;
@@ -231,10 +212,9 @@ async fn a_full_queue_does_not_keep_mail_from_a_primary_that_is_up() {
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     client.ask("MAIL FROM:<>").await;
-    let reply = client.ask("RCPT TO:<ann@foo.example>").await;
-    assert!(reply.starts_with("452 4.2.2 "), "{reply}");
+    client.expect_rcpt("ann", "452 4.2.2 ").await;
     client.ask("RSET").await;
-    let reply = client.send(&["ann@foo.example"], &content("next")).await;
+    let reply = client.send(ANN, &content("next")).await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     assert_eq!(primary.accepted().len(), 1);
     node.close().await;
@@ -271,13 +251,11 @@ async fn a_message_that_has_reached_a_mailbox_is_queued_beyond_the_quota() {
     assert_eq!(rest, ["alone@foo.example"]);
 
     // The primary has nothing of this one. Its next attempt may be passed through, so the refusal is temporary.
-    let reply = client
-        .send(&["bob@foo.example"], &content("blocklist"))
-        .await;
+    let reply = client.send(BOB, &content("blocklist")).await;
     assert!(reply.starts_with("452 4.2.2 "), "{reply}");
 
     // The primary may have this one.
-    let reply = client.send(&["bob@foo.example"], &content("leave")).await;
+    let reply = client.send(BOB, &content("leave")).await;
     assert!(reply.starts_with("250 "), "{reply}");
     assert_eq!(node.queued("foo.example").len(), 3);
     node.close().await;
@@ -293,7 +271,7 @@ async fn before_the_upgrade_is_finalized_nothing_is_passed_whose_rest_could_not_
     let reply = client.send(&recipients, &content("hello")).await;
     assert!(reply.starts_with("452 4.2.2 "), "{reply}");
     assert_eq!(primary.accepted(), [""; 0]);
-    let reply = client.send(&["ann@foo.example"], &content("hello")).await;
+    let reply = client.send(ANN, &content("hello")).await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     node.close().await;
 }
@@ -307,11 +285,8 @@ async fn fill_the_quota(node: &TestNode) {
     };
     node.set_policy("foo.example", change).await;
     let mut client = node.client().await;
-    client.ask("MAIL FROM:<>").await;
-    client.ask("RCPT TO:<ann@foo.example>").await;
-    client.ask("DATA").await;
-    let reply = client.ask("hello\r\n.").await;
-    assert!(reply.starts_with("250 "), "{reply}");
+    client.begin_data("", ANN).await;
+    client.expect("hello\r\n.", "250 ").await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -320,34 +295,22 @@ async fn a_message_does_not_overtake_queued_mail_of_its_sender_for_the_same_mail
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
     let passed = "250 2.0.0 Ok: queued as 4F";
-    client
-        .send(&["ann@foo.example"], &content("blocklist"))
-        .await;
+    client.send(ANN, &content("blocklist")).await;
     let second = client
         .send(&["bob@foo.example", "Ann@foo.example"], &content("second"))
         .await;
     assert_eq!(node.envelope(&second).recipients.len(), 2);
     assert_eq!(primary.accepted(), [""; 0]);
 
-    assert_eq!(
-        client
-            .send(&["eve@foo.example"], &content("other mailbox"))
-            .await,
-        passed
-    );
-    client.ask("MAIL FROM:<max@sender.example>").await;
-    client.ask("RCPT TO:<ann@foo.example>").await;
-    client.ask("DATA").await;
+    assert_eq!(client.send(EVE, &content("other mailbox")).await, passed);
+    client.begin_data("max@sender.example", ANN).await;
     assert_eq!(client.ask("other sender\r\n.").await, passed);
 
-    // A message that the primary did not answer waits for half an hour, and holds up no other.
-    client.send(&["eve@foo.example"], &content("leave")).await;
+    // A message that the primary did not answer waits for half an hour, and delays no other.
+    client.send(EVE, &content("leave")).await;
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
-    assert_eq!(
-        client.send(&["eve@foo.example"], &content("next")).await,
-        passed
-    );
+    assert_eq!(client.send(EVE, &content("next")).await, passed);
     assert_eq!(node.queued("foo.example").len(), 3);
     node.close().await;
 }
@@ -365,11 +328,8 @@ async fn messages_for_several_domains_and_notifications_are_queued() {
         let reply = client.send(&recipients, &content(recipients[0])).await;
         assert!(reply.starts_with("250 2.0.0 Ok: "), "{reply}");
     }
-    client.ask("MAIL FROM:<>").await;
-    client.ask("RCPT TO:<ann@foo.example>").await;
-    client.ask("DATA").await;
-    let reply = client.ask("spam\r\n.").await;
-    assert!(reply.starts_with("250 2.0.0 Ok: "), "{reply}");
+    client.begin_data("", ANN).await;
+    client.expect("spam\r\n.", "250 2.0.0 Ok: ").await;
     assert_eq!(node.queued("foo.example").len(), 3);
     assert_eq!(node.queued("bar.example").len(), 2);
     assert_eq!(primary.accepted(), [""; 0]);

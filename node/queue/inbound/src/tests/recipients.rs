@@ -1,5 +1,6 @@
 //! Who gets mail here.
 
+use holdfast_fixtures::ledger::local_primary;
 use holdfast_fixtures::primary::{self, Heard, Session};
 use holdfast_mail::MessageId;
 
@@ -32,10 +33,7 @@ async fn no_address_makes_this_server_relay_mail() {
         "a%[192.0.2.1]",
         "\"a@elsewhere.example\"",
     ] {
-        let reply = client
-            .ask(&format!("RCPT TO:<{recipient}@foo.example>"))
-            .await;
-        assert!(reply.starts_with("451 4.7.1 "), "{recipient}: {reply}");
+        client.expect_rcpt(recipient, "451 4.7.1 ").await;
     }
     assert_eq!(client.ask("DATA").await, "554 5.5.1 no valid recipients");
     assert_eq!(node.queued("foo.example").len(), 0);
@@ -60,20 +58,21 @@ async fn no_address_makes_this_server_relay_mail() {
 
 /// Such a cluster may be created by mistake, because the disk of a member is not mounted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_cluster_without_domains_refuses_no_mail_for_good() {
+async fn a_cluster_without_domains_rejects_no_mail_for_good() {
     let node = TestNode::open().await;
     let domain = domain("foo.example");
     node.propose(Command::RemoveDomain { domain }).await;
     let mut client = node.client().await;
     client.ask("MAIL FROM:<joe@sender.example>").await;
-    let reply = client.ask("RCPT TO:<a@customer.example>").await;
-    assert!(reply.starts_with("451 4."), "{reply}");
+    client
+        .expect("RCPT TO:<a@customer.example>", "451 4.")
+        .await;
     drop(client);
     node.close().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_recipient_is_not_refused_while_the_list_is_imported() {
+async fn a_new_recipient_is_not_rejected_while_the_list_is_imported() {
     let node = TestNode::open().await;
     let domain = || domain("foo.example");
     let names = |name: &str| vec![name.to_owned()];
@@ -139,8 +138,7 @@ async fn postmaster_without_a_domain_is_the_operators_mailbox_once_it_is_set() {
     }
     // A session keeps the settings with which it began. Without a mailbox, such mail is deferred.
     early.ask("MAIL FROM:<>").await;
-    let reply = early.ask("RCPT TO:<postmaster>").await;
-    assert!(reply.starts_with("450 4.2.1"), "{reply}");
+    early.expect("RCPT TO:<postmaster>", "450 4.2.1").await;
     node.configure("holdfast.example").await;
     let reply = early.ask("RCPT TO:<postmaster>").await;
     assert_eq!(reply, "250 2.1.5 Ok", "the domain that this host is in");
@@ -173,23 +171,14 @@ async fn common_addresses_that_break_the_standard_are_accepted() {
 async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() {
     let node = TestNode::open_at(level::MERGES - 1).await;
     let stored = Domain::from_stored("grün.test").unwrap();
-    node.propose(Command::SetDomain {
-        domain: stored.clone(),
-        primary: Primary {
-            host: "127.0.0.1".into(),
-            port: 1,
-        },
-        must_be_new: true,
-        must_exist: false,
-    })
-    .await;
+    node.propose(local_primary(stored.clone(), 1)).await;
     let mut client = node.client().await;
     let mut send = async |to: &str| {
         let mail = client.ask("MAIL FROM:<joe@sender.example> SMTPUTF8").await;
         assert_eq!(mail, "250 2.1.0 Ok");
         let rcpt = client.ask(&format!("RCPT TO:<{to}>")).await;
         assert_eq!(rcpt, "250 2.1.5 Ok", "{to}");
-        assert!(client.ask("DATA").await.starts_with("354"));
+        client.expect("DATA", "354").await;
         let reply = client.ask("x\r\n.").await;
         assert!(reply.starts_with("250 "), "{reply}");
         node.envelope(&reply)
@@ -209,11 +198,7 @@ async fn a_domain_gets_the_mail_for_all_its_names_during_an_upgrade_and_after() 
     })
     .await;
     let own = Domain::parse("grün.test").unwrap();
-    let deadline = Instant::now() + Duration::from_secs(20);
-    while queue(&own).len() < 3 {
-        assert!(Instant::now() < deadline, "the domain kept its old name");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until(20, "the domain is renamed", || queue(&own).len() >= 3).await;
     assert_eq!(queue(&own), before);
     assert!(queue(&stored).is_empty());
     for to in ["a@grün.test", "b@xn--grn-ioa.test"] {
@@ -266,12 +251,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
     };
     node.set_policy("foo.example", verify(24 * 3_600_000)).await;
     let mut client = node.client().await;
-    assert!(
-        client
-            .ask("MAIL FROM:<a@b.example>")
-            .await
-            .starts_with("250")
-    );
+    client.expect("MAIL FROM:<a@b.example>", "250").await;
     for (name, answer) in [
         ("joe", "250"),
         ("JOE", "250"),
@@ -280,8 +260,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
         ("grey", "451 4.4.1"),
         ("postmaster", "250"),
     ] {
-        let reply = client.ask(&format!("RCPT TO:<{name}@foo.example>")).await;
-        assert!(reply.starts_with(answer), "{name}: {reply}");
+        client.expect_rcpt(name, answer).await;
     }
     // Joe, an invented name, Ann, and the name that got a temporary answer.
     assert_eq!(asked.load(Ordering::Relaxed), 4);
@@ -294,8 +273,7 @@ async fn a_primary_is_asked_once_about_a_recipient_and_known_ones_are_taken_when
     node.set_primary("foo.example", 1).await;
     node.set_policy("foo.example", verify(1)).await;
     for (name, answer) in [("joe", "250"), ("ann", "451 4.4.1")] {
-        let reply = client.ask(&format!("RCPT TO:<{name}@foo.example>")).await;
-        assert!(reply.starts_with(answer), "{name}: {reply}");
+        client.expect_rcpt(name, answer).await;
     }
     drop(client);
     node.close().await;
@@ -314,16 +292,16 @@ async fn what_a_primary_says_of_one_spelling_is_no_word_about_another() {
     };
     node.set_policy("foo.example", change).await;
     let mut client = node.client().await;
-    let reply = client.ask("MAIL FROM:<a@b.example> SMTPUTF8").await;
-    assert!(reply.starts_with("250"), "{reply}");
+    client
+        .expect("MAIL FROM:<a@b.example> SMTPUTF8", "250")
+        .await;
     // With KELVIN SIGN, which is a `k` in lower case.
     for (name, answer) in [
         ("\u{212a}arl", "550 5.1.1"),
         ("KARL", "550 5.1.1"),
         ("karl", "250"),
     ] {
-        let reply = client.ask(&format!("RCPT TO:<{name}@foo.example>")).await;
-        assert!(reply.starts_with(answer), "{name}: {reply}");
+        client.expect_rcpt(name, answer).await;
     }
     let known =
         query::cached_answers(&node.cluster.view(), &domain("foo.example"), None, 10).unwrap();
@@ -334,7 +312,7 @@ async fn what_a_primary_says_of_one_spelling_is_no_word_about_another() {
 }
 
 #[tokio::test]
-async fn a_message_that_no_domain_could_ever_take_is_refused_at_mail() {
+async fn a_message_that_no_domain_could_ever_take_is_rejected_at_mail() {
     let node = TestNode::open().await;
     let quota = |bytes: u64| PolicyChange {
         quota_bytes: Some(bytes),
@@ -366,9 +344,8 @@ async fn a_message_that_no_domain_could_ever_take_is_refused_at_mail() {
     }
     assert!(mail(2_001).await.starts_with("250"), "nothing is said yet");
     let command = "MAIL FROM:<a@b.example> SIZE=2001";
-    assert!(client.ask(command).await.starts_with("250"));
-    let reply = client.ask("RCPT TO:<joe@foo.example>").await;
-    assert!(reply.starts_with("552 5.2.2"), "{reply}");
+    client.expect(command, "250").await;
+    client.expect_rcpt("joe", "552 5.2.2").await;
     drop(client);
     node.close().await;
 }
@@ -384,18 +361,13 @@ async fn a_primary_that_accepts_every_address_is_asked_once() {
     };
     node.set_policy("foo.example", change).await;
     let mut client = node.client().await;
-    assert!(
-        client
-            .ask("MAIL FROM:<a@b.example>")
-            .await
-            .starts_with("250")
-    );
+    client.expect("MAIL FROM:<a@b.example>", "250").await;
     for name in ["joe", "ann", "none"] {
-        let reply = client.ask(&format!("RCPT TO:<{name}@foo.example>")).await;
-        assert!(reply.starts_with("250"), "{name}: {reply}");
+        client.expect_rcpt(name, "250").await;
     }
     assert_eq!(asked.load(Ordering::Relaxed), 2);
-    let (view, domain) = (node.cluster.view(), domain("foo.example"));
+    let view = node.cluster.view();
+    let domain = domain("foo.example");
     assert!(
         query::cached_answer(&view, &domain, "")
             .unwrap()

@@ -1,20 +1,12 @@
 //! Senders that bring an equal message again.
 
-use super::pass_through::{passing, report_up};
+use super::pass_through::passing;
 use super::*;
 
 const TO: &[&str] = &["joe@foo.example"];
 
-fn letter(word: &str) -> String {
+fn message(word: &str) -> String {
     format!("Message-ID: <1@sender.example>\r\n\r\n{word}\r\n")
-}
-
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what} does not come");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
 }
 
 /// Sends a message, and hangs up after its final dot. Returns when the session has ended.
@@ -22,7 +14,7 @@ async fn hang_up(node: &TestNode, content: &str) {
     let mut client = node.client().await;
     client.send_without_waiting(TO, content).await;
     drop(client);
-    until("the end of the session", || {
+    until(30, "the end of the session", || {
         node.cluster.status().served == 0
     })
     .await;
@@ -33,15 +25,15 @@ async fn a_message_is_queued_once_however_often_its_sender_misses_the_answer() {
     for feature_level in [level::FINGERPRINTS, level::NEWEST] {
         let node = TestNode::open_at(feature_level).await;
         for _ in 0..3 {
-            hang_up(&node, &letter("once")).await;
+            hang_up(&node, &message("once")).await;
         }
         let mut client = node.client().await;
-        let reply = client.send(TO, &letter("once")).await;
+        let reply = client.send(TO, &message("once")).await;
         let queued = node.queued("foo.example");
         assert_eq!(queued.len(), 1);
         assert_eq!(node.envelope(&reply).id, queued[0].message);
         // Its sender got the last answer, so this is another message.
-        client.send(TO, &letter("once")).await;
+        client.send(TO, &message("once")).await;
         assert_eq!(node.queued("foo.example").len(), 2);
         node.close().await;
     }
@@ -68,7 +60,7 @@ async fn equal_messages_of_senders_that_all_wait_for_their_answers_are_all_queue
     let senders = (0..20).map(|_| async {
         let mut client = sessions.client("127.0.0.1").await;
         for _ in 0..3 {
-            client.send(TO, &letter("many")).await;
+            client.send(TO, &message("many")).await;
         }
     });
     join_all(senders).await;
@@ -81,13 +73,13 @@ async fn a_queued_message_that_its_sender_repeats_does_not_go_to_the_primary_too
     let (node, primary) = passing().await;
     // Nothing is known of the new primary, so the message is queued.
     node.set_primary("foo.example", 1).await;
-    hang_up(&node, &letter("hello")).await;
+    hang_up(&node, &message("hello")).await;
 
     node.set_primary("foo.example", primary.port).await;
-    report_up(&node).await;
+    node.observe(None).await;
     let sessions = Sessions::of(&node, &[]);
     let mut client = sessions.client("127.0.0.1").await;
-    let again = client.send(TO, &letter("hello")).await;
+    let again = client.send(TO, &message("hello")).await;
     let queued = node.queued("foo.example");
     assert_eq!(queued.len(), 1);
     assert_eq!(node.envelope(&again).id, queued[0].message);
@@ -100,19 +92,19 @@ async fn a_sender_that_leaves_while_the_primary_thinks_and_tries_again_is_delive
     let (node, primary) = passing().await;
     let sessions = Sessions::of(&node, &[]);
     let mut impatient = sessions.client("127.0.0.1").await;
-    impatient.send_without_waiting(TO, &letter("think")).await;
-    until("the message", || primary.accepted().len() == 1).await;
+    impatient.send_without_waiting(TO, &message("think")).await;
+    until(30, "the message", || primary.accepted().len() == 1).await;
     drop(impatient);
 
     let mut client = sessions.client("127.0.0.1").await;
-    let reply = client.send(TO, &letter("think")).await;
+    let reply = client.send(TO, &message("think")).await;
     assert!(
         reply.starts_with("250 ") && reply.ends_with("was delivered already"),
         "{reply}"
     );
     assert_eq!(primary.accepted().len(), 1);
     // The sender got that answer, so this is another message.
-    let reply = client.send(TO, &letter("think")).await;
+    let reply = client.send(TO, &message("think")).await;
     assert_eq!(reply, "250 2.0.0 Ok: queued as 4F");
     assert_eq!(primary.accepted().len(), 2);
     assert_eq!(node.queued("foo.example"), []);

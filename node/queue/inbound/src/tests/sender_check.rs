@@ -10,25 +10,14 @@ use mail_auth::dkim::DkimSigner;
 
 use super::*;
 
-/// Sends a message to a@foo.example, and returns the answer.
+/// Sends a message to a@foo.example, and returns the answer. The sender asks for the whole message in a bounce.
 async fn send(sessions: &Sessions, client: &str, sender: &str, content: &str) -> String {
-    send_to(sessions, client, sender, "a", content).await
-}
-
-/// The sender asks for the whole message in a bounce.
-async fn send_to(
-    sessions: &Sessions,
-    client: &str,
-    sender: &str,
-    user: &str,
-    content: &str,
-) -> String {
     let mut client = sessions.client(client).await;
-    let reply = client.ask(&format!("MAIL FROM:<{sender}> RET=FULL")).await;
-    assert!(reply.starts_with("250"), "{reply}");
-    let reply = client.ask(&format!("RCPT TO:<{user}@foo.example>")).await;
-    assert!(reply.starts_with("250"), "{reply}");
-    assert!(client.ask("DATA").await.starts_with("354"));
+    client
+        .expect(&format!("MAIL FROM:<{sender}> RET=FULL"), "250")
+        .await;
+    client.expect_rcpt("a", "250").await;
+    client.expect("DATA", "354").await;
     client.ask(&format!("{content}.")).await
 }
 
@@ -143,10 +132,11 @@ async fn check_senders(wait_max: Duration) {
         .replace("d=a.example", "d=b.example")
         .repeat(8)
         + &signed;
-    // These signatures hold, and the first of each pair is just within a limit.
+    // These signatures are valid, and the first of each pair is just within a limit.
     let with_fields =
         |count: usize| "X-Pad: with some text to make it long\r\n".repeat(count - 3) + &signed;
-    let (many_fields, too_many_fields) = (with_fields(1000), with_fields(1001));
+    let many_fields = with_fields(1000);
+    let too_many_fields = with_fields(1001);
     let with_names = |count: usize| {
         let names = (0..count).map(|number| format!("x-{number:05}"));
         let names: Vec<String> = names.chain(["From".to_owned()]).collect();
@@ -155,32 +145,36 @@ async fn check_senders(wait_max: Duration) {
         let signature = signer.headers(names).sign(plain.trim_end().as_bytes());
         signature.unwrap().to_header() + &plain
     };
-    let (many_names, too_many_names) = (with_names(255), with_names(256));
+    let many_names = with_names(255);
+    let too_many_names = with_names(256);
     let unverified = "unknown: spf=fail smtp.mailfrom=a.example; dkim=policy; dmarc=permerror header.from=a.example";
     let long_from = format!("F rom: {}\r\n{unsigned}", "=?ab?q?x ".repeat(500));
     let other = "From: joe@b.example\r\n\r\nhi\r\n".to_owned();
     let silent = "From: joe@silent.example\r\n\r\nhi\r\n".to_owned();
-    let (own, foreign) = ("192.0.2.7", "198.51.100.1");
-    let (mark, refuse) = (SenderCheck::Mark, SenderCheck::Refuse);
+    let own = "192.0.2.7";
+    let foreign = "198.51.100.1";
+    let ann = "ann@a.example";
+    let mark = SenderCheck::Mark;
+    let refuse = SenderCheck::Refuse;
     for (how, client, sender, content, expected) in [
         (
             mark,
             own,
-            "ann@a.example",
+            ann,
             &unsigned,
             "proven: spf=pass smtp.mailfrom=a.example; dkim=none; dmarc=pass header.from=a.example",
         ),
         (
             mark,
             foreign,
-            "ann@a.example",
+            ann,
             &unsigned,
             "forged: spf=fail smtp.mailfrom=a.example; dkim=none; dmarc=fail header.from=a.example",
         ),
         (
             refuse,
             foreign,
-            "ann@a.example",
+            ann,
             &unsigned,
             "550 5.7.1 the message does not come from a.example",
         ),
@@ -188,11 +182,11 @@ async fn check_senders(wait_max: Duration) {
         (
             refuse,
             foreign,
-            "ann@a.example",
+            ann,
             &signed,
             "proven: spf=fail smtp.mailfrom=a.example; dkim=pass header.d=a.example; dmarc=pass header.from=a.example",
         ),
-        (refuse, foreign, "ann@a.example", &changed, "550 5.7.1 "),
+        (refuse, foreign, ann, &changed, "550 5.7.1 "),
         // The owner of b.example asks for nothing.
         (
             refuse,
@@ -209,12 +203,12 @@ async fn check_senders(wait_max: Duration) {
             "dnsfailed: spf=temperror smtp.mailfrom=silent.example; dkim=none; dmarc=temperror header.from=silent.example",
         ),
         // A signature that was not verified proves nothing either way.
-        (mark, foreign, "ann@a.example", &key_fails, "dnsfailed"),
-        (refuse, foreign, "ann@a.example", &with_length, "proven"),
-        (refuse, foreign, "ann@a.example", &of_a_part, "unknown"),
-        (refuse, foreign, "ann@a.example", &repaired, "451 4.7.5"),
+        (mark, foreign, ann, &key_fails, "dnsfailed"),
+        (refuse, foreign, ann, &with_length, "proven"),
+        (refuse, foreign, ann, &of_a_part, "unknown"),
+        (refuse, foreign, ann, &repaired, "451 4.7.5"),
         // A name whose DNS is silent spoils no other check.
-        (refuse, foreign, "ann@a.example", &beside_silent, "proven"),
+        (refuse, foreign, ann, &beside_silent, "proven"),
         (
             refuse,
             foreign,
@@ -227,43 +221,25 @@ async fn check_senders(wait_max: Duration) {
         (refuse, foreign, "joe@b.example", &two_authors, "550 5.7.1"),
         (refuse, foreign, "joe@b.example", &final_dot, "550 5.7.1"),
         (refuse, foreign, "joe@b.example", &no_address, "550 5.7.1"),
-        (mark, foreign, "ann@a.example", &ninth, "unknown"),
-        (refuse, foreign, "ann@a.example", &many_fields, "proven"),
-        (refuse, foreign, "ann@a.example", &many_names, "proven"),
-        (mark, foreign, "ann@a.example", &too_many_fields, unverified),
-        (mark, foreign, "ann@a.example", &too_many_names, unverified),
-        (mark, foreign, "ann@a.example", &changed, "forged"),
+        (mark, foreign, ann, &ninth, "unknown"),
+        (refuse, foreign, ann, &many_fields, "proven"),
+        (refuse, foreign, ann, &many_names, "proven"),
+        (mark, foreign, ann, &too_many_fields, unverified),
+        (mark, foreign, ann, &too_many_names, unverified),
+        (mark, foreign, ann, &changed, "forged"),
         // Such a signature neither bounces honest mail nor lets a forger in.
-        (
-            refuse,
-            foreign,
-            "ann@a.example",
-            &too_many_names,
-            "451 4.7.5",
-        ),
-        (refuse, foreign, "ann@a.example", &ninth, "451 4.7.5"),
-        (refuse, own, "ann@a.example", &too_many_names, "proven"),
-        (
-            mark,
-            own,
-            "ann@a.example",
-            &long_from,
-            "552 5.3.4 the From field",
-        ),
+        (refuse, foreign, ann, &too_many_names, "451 4.7.5"),
+        (refuse, foreign, ann, &ninth, "451 4.7.5"),
+        (refuse, own, ann, &too_many_names, "proven"),
+        (mark, own, ann, &long_from, "552 5.3.4 the From field"),
         // Domains without SPF: the client is the mail exchanger, the domain's address, or neither.
         (mark, "192.0.2.25", "joe@small.example", &other, "proven"),
         (mark, "192.0.2.80", "joe@small.example", &other, "proven"),
         (mark, foreign, "joe@small.example", &other, "unknown"),
         (mark, foreign, "joe@lame.example", &other, "dnsfailed"),
         // A proxy hides the client's address.
-        (refuse, "10.0.0.1", "ann@a.example", &unsigned, "unchecked"),
-        (
-            SenderCheck::Off,
-            foreign,
-            "ann@a.example",
-            &unsigned,
-            "unchecked",
-        ),
+        (refuse, "10.0.0.1", ann, &unsigned, "unchecked"),
+        (SenderCheck::Off, foreign, ann, &unsigned, "unchecked"),
     ] {
         node.set_policy("foo.example", sender_check(how)).await;
         let begin = Instant::now();

@@ -20,44 +20,34 @@ use tokio::time::Instant;
 use super::content::{Content, message_id};
 use super::{Transaction, disk_low, mail_loop, quota_exceeded};
 use crate::metrics::Reason;
-use crate::submission::Refused;
+use crate::submission::Rejected;
 
 impl Transaction<'_> {
-    /// The content is complete: accepts the message, or refuses it.
+    /// The content is complete: accepts the message, or rejects it.
     pub(super) async fn message(&mut self, session: &Session) -> Option<Reply> {
         let begin = Instant::now();
         self.write_header();
-        let authenticated = match self.unusable() {
-            Some(refusal) => Err(refusal),
-            None => self.authenticate(session).await,
-        };
-        let filtered = match authenticated {
-            Ok(authentication) => self.filter_message(session, authentication).await,
-            Err(refusal) => Err(refusal),
-        };
-        let completed = match filtered {
-            Ok(authentication) => self.complete(session, authentication).await,
-            Err(refusal) => Err(refusal),
-        };
-        let message = match completed {
+        let message = match self.checked_message(session).await {
             Ok(message) => message,
-            Err(refusal) => return Some(refusal),
+            Err(rejection) => return Some(rejection),
         };
         let is_primary_up = self.primary.is_some();
-        let message = match self.pass(message).await {
+        let message = match self.pass_through(message).await {
             ControlFlow::Break(answer) => return Some(answer),
             ControlFlow::Continue(message) => message,
         };
         let envelope = message.envelope();
-        let (id, bytes, recipients) = (envelope.id, envelope.body.len, envelope.recipients.len());
+        let id = envelope.id;
+        let bytes = envelope.body.len;
+        let recipients = envelope.recipients.len();
         match message.commit().await {
             Outcome::Accepted(receipt) => {
-                let reply = self.held(receipt.message());
+                let reply = self.queued_reply(receipt.message());
                 // A repeated message was counted when it came first.
                 if !receipt.is_repeat() {
-                    self.count_accepted(id, (bytes, recipients), &reply, begin);
+                    self.count_accepted(id, bytes, recipients, &reply, begin);
                 }
-                self.owe(receipt);
+                self.keep_receipt(receipt);
                 Some(reply)
             }
             Outcome::Refused(why) => Some(self.not_accepted(id, why, is_primary_up)),
@@ -68,23 +58,32 @@ impl Transaction<'_> {
         }
     }
 
-    /// The refusal if the content cannot be accepted.
+    async fn checked_message(&mut self, session: &Session) -> Result<Message, Reply> {
+        if let Some(rejection) = self.unusable() {
+            return Err(rejection);
+        }
+        let authentication = self.authenticate(session).await?;
+        let authentication = self.filter_message(session, authentication).await?;
+        self.complete(session, authentication).await
+    }
+
+    /// The rejection if the content cannot be accepted.
     fn unusable(&mut self) -> Option<Reply> {
         let content = self.content.as_mut()?;
         if let Some(error) = content.failed.take() {
             if error.kind() == io::ErrorKind::StorageFull {
-                return Some(self.refuse("disk_low", disk_low()));
+                return Some(self.reject("disk_low", disk_low()));
             }
             return Some(self.not_stored(&error));
         }
-        if let Some(refusal) = content.header_refusal() {
-            return Some(self.refuse("too_large", refusal));
+        if let Some(rejection) = content.header_rejection() {
+            return Some(self.reject("too_large", rejection));
         }
-        if let Some(why) = content.refused.take() {
-            return Some(self.refuse_at_door(&why));
+        if let Some(why) = content.rejected.take() {
+            return Some(self.reject_submission(&why));
         }
-        let refusal = mail_loop::refusal(hops(&content.header, &content.our_names))?;
-        Some(self.refuse("loop", refusal))
+        let rejection = mail_loop::rejection(hops(&content.header, &content.our_names))?;
+        Some(self.reject("loop", rejection))
     }
 
     /// Flushes the body, and makes the envelope.
@@ -96,7 +95,7 @@ impl Transaction<'_> {
         let (Some(mail), Some(content), Some(id)) =
             (self.mail.take(), self.content.take(), self.message)
         else {
-            return Err(self.refuse("sequence", Reply::new(503, 5, 1, "no transaction")));
+            return Err(self.reject("sequence", Reply::new(503, 5, 1, "no transaction")));
         };
         let Content {
             draft,
@@ -165,8 +164,7 @@ impl Transaction<'_> {
         Ok(message)
     }
 
-    /// The answer that this message is in the queue.
-    fn held(&self, message: MessageId) -> Reply {
+    fn queued_reply(&self, message: MessageId) -> Reply {
         let copies = self.shared.cluster.durable_copies(message);
         let text = format!(
             "Ok: {message} queued on {} of {} nodes",
@@ -178,7 +176,8 @@ impl Transaction<'_> {
     fn count_accepted(
         &mut self,
         id: MessageId,
-        (bytes, recipients): (u64, usize),
+        bytes: u64,
+        recipients: usize,
         reply: &Reply,
         begin: Instant,
     ) {
@@ -197,16 +196,17 @@ impl Transaction<'_> {
         }
     }
 
-    /// The client gets `250` next, and the transaction is over.
-    pub(super) fn owe(&mut self, receipt: Receipt) {
+    /// Ends the transaction, and keeps the receipt until the `250` is written.
+    pub(super) fn keep_receipt(&mut self, receipt: Receipt) {
         if receipt.is_repeat() {
             tracing::info!(msg = %receipt.message(), client = %self.client, "the sender repeated the message, and gets the answer now");
         }
-        (self.message, self.received) = (None, None);
+        self.message = None;
+        self.received = None;
         self.answer = Some(receipt);
     }
 
-    /// The `250` was written, or could not be. `heard`: as far as that can be known, the client reads it.
+    /// Tells the acceptor whether the client seems to have got its `250`. If not, a repeat is expected.
     pub(super) async fn answer_written(&mut self, heard: bool) {
         let Some(receipt) = self.answer.take() else {
             return;
@@ -228,12 +228,12 @@ impl Transaction<'_> {
             NotAccepted::ByLedger(why) => self.refused_by_ledger(why),
             NotAccepted::NotProposed(why) => {
                 let text = format!("not accepted: {why}; please try again");
-                self.refuse("no_quorum", Reply::new(451, 3, 2, text))
+                self.reject("no_quorum", Reply::new(451, 3, 2, text))
             }
             NotAccepted::Cancelled => {
                 self.shared.cluster.note(history::about("cancelled", id));
                 let text = "not accepted in time; please try again";
-                self.refuse("no_quorum", Reply::new(451, 3, 2, text))
+                self.reject("no_quorum", Reply::new(451, 3, 2, text))
             }
         }
     }
@@ -245,24 +245,23 @@ impl Transaction<'_> {
             "the body was not stored: {error}"
         );
         let text = "the message could not be stored; please try again";
-        self.refuse("body", Reply::new(451, 3, 0, text))
+        self.reject("body", Reply::new(451, 3, 0, text))
     }
 
     fn refused_by_ledger(&mut self, why: Refusal) -> Reply {
         match why {
-            Refusal::FullForNow => self.refuse("quota", quota_exceeded(false)),
-            Refusal::FullForGood => self.refuse("quota", quota_exceeded(true)),
-            Refusal::NotYourDomain => self.refuse_at_door(&Refused::NotOwnDomain),
-            Refusal::TooMuchWaits => self.refuse_at_door(&Refused::TooMuchWaits),
-            Refusal::TooMuchSent => self.refuse("too_much", Reply::new(451, 7, 1, why.to_string())),
+            Refusal::FullForNow => self.reject("quota", quota_exceeded(false)),
+            Refusal::FullForGood => self.reject("quota", quota_exceeded(true)),
+            Refusal::NotYourDomain => self.reject_submission(&Rejected::NotOwnDomain),
+            Refusal::TooMuchWaits => self.reject_submission(&Rejected::TooMuchWaits),
+            Refusal::TooMuchSent => self.reject("too_much", Reply::new(451, 7, 1, why.to_string())),
             why => {
                 let text = format!("the message was not accepted: {why}");
-                self.refuse("ledger", Reply::new(451, 3, 0, text))
+                self.reject("ledger", Reply::new(451, 3, 0, text))
             }
         }
     }
 
-    /// The client gets no answer, because the outcome is unknown.
     fn leave_unanswered(&mut self, id: MessageId, why: &str) {
         tracing::warn!(
             msg = %id,

@@ -1,52 +1,50 @@
-//! AUTH: a customer logs in, and may send what the door lets through (`submission.rs`).
+//! The steps of a customer's submission: AUTH, the check that the login is still valid, and the DKIM signature.
 
-use holdfast_cluster::now;
-use holdfast_ledger::customers::account::Scopes;
-use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
 
 use super::Transaction;
-use crate::submission::Refused;
+use crate::submission::Rejected;
+use crate::submission::signer::{NotSigned, Signer};
 
 impl Transaction<'_> {
     pub(super) async fn log_in(&mut self, login: Login) -> Reply {
-        let send = Scopes {
-            send: true,
-            ..Scopes::default()
+        let Some(logins) = &self.shared.logins else {
+            return Reply::new(502, 5, 1, "not here");
         };
-        let (authenticator, cluster) = (&self.shared.authenticator, &self.shared.cluster);
-        let login = authenticator.program(cluster, &login, self.client, send);
-        match login.await {
-            Ok((account, credentials)) => {
-                (self.account, self.credentials) = (Some(account), Some(credentials));
+        match logins
+            .log_in(&self.shared.cluster, &login, self.client)
+            .await
+        {
+            Ok((account, login_check)) => {
+                self.account = Some(account);
+                self.login_check = Some(login_check);
                 Reply::new(235, 7, 0, "welcome")
             }
-            Err(why) => self.refuse("login", why.to_reply()),
+            Err(reply) => self.reject("login", reply),
         }
     }
 
-    /// The refusal if the login is no longer valid. A thief of a password may keep a session open after the password
-    /// was changed.
+    /// The rejection if the login is no longer valid. A session may outlive the change of a stolen password.
     pub(super) fn login_ended(&mut self) -> Option<Reply> {
-        let credentials = self.credentials.as_ref()?;
+        let login_check = self.login_check.as_ref()?;
         if let Err(behind) = self.shared.cluster.may_answer_people() {
             let text = format!("{behind}; please try again");
-            return Some(self.refuse("login", Reply::new(451, 3, 0, text)));
+            return Some(self.reject("login", Reply::new(451, 3, 0, text)));
         }
-        match credentials.account(&self.shared.cluster.view(), now()) {
+        match login_check(&self.shared.cluster.view()) {
             Ok(Some(account)) => {
                 self.account = Some(account);
                 None
             }
             Ok(None) => {
                 let text = "your password or token is no longer valid; connect and log in again";
-                Some(self.refuse("login", Reply::new(421, 7, 0, text)))
+                Some(self.reject("login", Reply::new(421, 7, 0, text)))
             }
             Err(error) => {
                 tracing::error!("{error}");
                 let text = "the accounts cannot be read; please try again";
-                Some(self.refuse("state", Reply::new(451, 3, 0, text)))
+                Some(self.reject("state", Reply::new(451, 3, 0, text)))
             }
         }
     }
@@ -65,12 +63,12 @@ impl Transaction<'_> {
         signed.map(Some).map_err(|why| {
             tracing::warn!(msg = self.message.map(tracing::field::display), "{why}");
             let text = "the message could not be signed; please try again";
-            self.refuse("signing", Reply::new(451, 3, 0, text))
+            self.reject("signing", Reply::new(451, 3, 0, text))
         })
     }
 
-    pub(super) fn refuse_at_door(&mut self, why: &Refused) -> Reply {
+    pub(super) fn reject_submission(&mut self, why: &Rejected) -> Reply {
         let (reason, reply) = why.to_reply();
-        self.refuse(reason, reply)
+        self.reject(reason, reply)
     }
 }

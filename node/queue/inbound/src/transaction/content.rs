@@ -13,14 +13,14 @@ use holdfast_mail::content::trace::{Arrival, received};
 use holdfast_mail::content::{opening, spam_status};
 use holdfast_mail::{Domain, mutant};
 use holdfast_message::Summarizer;
-use holdfast_operations::signing::{NotSigned, Signer};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::Session;
 use holdfast_transport::sender_check::BodyHashes;
 
 use super::{QUORUM_WAIT_AT_DATA, Transaction};
 use crate::filters::content_copy::ContentCopy;
-use crate::submission::{self, Author, HEADER_BYTES_MAX, Refused};
+use crate::submission::signer::{NotSigned, Signer};
+use crate::submission::{self, Author, HEADER_BYTES_MAX, Rejected};
 
 /// How much of a Message-ID field the history keeps, characters. A line of RFC 5322 is not longer.
 const MESSAGE_ID_CHARS_MAX: usize = 998;
@@ -52,19 +52,18 @@ pub(super) struct Content {
     pub(super) copy: Option<ContentCopy>,
     /// The content, or the `Received` line, has a byte above 127.
     pub(super) is_eight_bit: bool,
-    /// The door does not let a customer's header through.
-    pub(super) refused: Option<Refused>,
+    /// Why the rules of submission reject the header.
+    pub(super) rejected: Option<Rejected>,
     pub(super) failed: Option<io::Error>,
 }
 
 impl Transaction<'_> {
-    /// The content may begin: writes the `Received` line.
+    /// Answers DATA or the first BDAT, and writes the `Received` line.
     pub(super) async fn begin_content(&mut self, session: &Session) -> Reply {
-        if let Some(refusal) = self.no_quorum(QUORUM_WAIT_AT_DATA).await {
-            return refusal;
+        if let Some(rejection) = self.no_quorum(QUORUM_WAIT_AT_DATA).await {
+            return rejection;
         }
-        let domains = self.recipients.iter().filter_map(|to| to.address.domain());
-        let draft = self.shared.cluster.acceptor().begin(domains);
+        let draft = self.shared.cluster.acceptor().begin();
         let id = draft.id();
         let only_recipient = match &self.recipients[..] {
             [one] => Some(one.address.as_str()),
@@ -98,7 +97,7 @@ impl Transaction<'_> {
                 None => self.filters.begin_content(&self.recipients),
             },
             is_eight_bit: !line.is_ascii(),
-            refused: None,
+            rejected: None,
             failed: None,
         };
         content.write(Bytes::from(line));
@@ -106,13 +105,12 @@ impl Transaction<'_> {
         Reply::new(250, 0, 0, "Ok")
     }
 
-    /// Stores the next piece of the content.
     pub(super) fn store(&mut self, mut bytes: Vec<u8>) {
         let has_room = self.has_room();
         let Some(content) = &mut self.content else {
             return;
         };
-        if content.failed.is_some() || content.refused.is_some() || content.is_header_too_long() {
+        if content.failed.is_some() || content.rejected.is_some() || content.is_header_too_long() {
             return;
         }
         content.is_eight_bit |= !bytes.is_ascii();
@@ -141,14 +139,14 @@ impl Transaction<'_> {
         }
     }
 
-    /// Many large messages of one domain may have begun before the disks became tight.
+    /// Checked for each piece, because many large messages may have begun before the disks became nearly full.
     fn has_room(&self) -> bool {
         let cluster = &self.shared.cluster;
         if cluster.disk_share().is_none() || self.primary.is_some() {
             return cluster.has_room();
         }
         let is_large_user = |domain: &Domain| cluster.is_large_user(domain);
-        let is_stopped = match self.pass.as_ref().and_then(|it| it.domain.as_ref()) {
+        let is_stopped = match self.authorized.as_ref().and_then(|it| it.domain.as_ref()) {
             Some(sender) => is_large_user(sender),
             None => {
                 BTreeSet::from_iter(self.recipients.iter().filter_map(|to| to.address.domain()))
@@ -173,21 +171,21 @@ impl Transaction<'_> {
         if content.copy.is_some() {
             spam_status::remove_forged(&mut unwritten);
         }
-        if let (Some(account), Some(pass)) = (&self.account, &self.pass) {
+        if let (Some(account), Some(authorized)) = (&self.account, &self.authorized) {
             let fields = opening::missing(&content.header, id, &self.options.name, now());
             content.header.splice(..0, fields.bytes());
             content.header_end = content.header_end.map(|end| end + fields.len());
             unwritten.splice(..0, fields.bytes());
             let view = self.shared.cluster.view();
-            match pass.header(&view, &content.our_names, &unwritten) {
+            match authorized.header(&view, &content.our_names, &unwritten) {
                 Ok((stored, author)) => {
                     unwritten = stored;
                     if author == Author::Own {
-                        (content.sender_check, content.body_hashes) =
-                            (SenderCheck::Off, BodyHashes::default());
+                        content.sender_check = SenderCheck::Off;
+                        content.body_hashes = BodyHashes::default();
                     }
                 }
-                Err(why) => content.refused = Some(why),
+                Err(why) => content.rejected = Some(why),
             }
             content.signer = Signer::for_header(&view, account, &unwritten);
         }
@@ -196,8 +194,8 @@ impl Transaction<'_> {
 }
 
 impl Content {
-    /// The refusal if the header section is beyond a limit, so that it cannot be checked.
-    pub(super) fn header_refusal(&self) -> Option<Reply> {
+    /// The rejection if the header section is beyond a limit, so that it cannot be checked.
+    pub(super) fn header_rejection(&self) -> Option<Reply> {
         let (what, limit) = if self.is_header_too_long() {
             ("header", HEADER_BYTES_MAX)
         } else if self.sender_check != SenderCheck::Off && self.is_from_too_long() {
@@ -242,7 +240,7 @@ impl Content {
         self.has_header = self.header_end.is_some() || self.header.len() == HEADER_BYTES_MAX;
         if let Some(end) = self.header_end
             && self.sender_check != SenderCheck::Off
-            && self.header_refusal().is_none()
+            && self.header_rejection().is_none()
         {
             self.body_hashes = BodyHashes::for_signatures_in(&self.header[..end]);
             self.body_hashes.read(&bytes[end - before..]);

@@ -1,5 +1,4 @@
-//! RCPT and the end of the content: refuses doubtful mail where the recipients' domains want that
-//! (`../filters/`). Mail that customers submit is not filtered.
+//! Applies the spam filters at RCPT and at the end of the content. Mail that customers submit is not filtered.
 
 use holdfast_mail::{Address, Authentication, Domain};
 use holdfast_smtp::reply::Reply;
@@ -9,16 +8,16 @@ use super::Transaction;
 use crate::filters::session::Message;
 
 impl Transaction<'_> {
-    /// The refusal if a blocklist has the client, and the domain does not take such mail now.
+    /// The rejection if a blocklist has the client, and the domain does not take such mail now.
     pub(super) async fn filter_client(&mut self, to: &Address, domain: &Domain) -> Option<Reply> {
         let mail = self.mail.as_ref().filter(|_| self.account.is_none())?;
         let filters = &mut self.filters;
         filters
-            .refuse_recipient(&mail.reverse_path, to, domain)
+            .reject_recipient(&mail.reverse_path, to, domain)
             .await
     }
 
-    /// Adds what the filters say to what is known of the message, or returns its refusal.
+    /// Adds what the filters say to what is known of the message, or returns its rejection.
     pub(super) async fn filter_message(
         &mut self,
         session: &Session,
@@ -40,6 +39,6 @@ impl Transaction<'_> {
             header: &content.header,
         };
         let checked = self.filters.check(&message, copy, authentication).await;
-        checked.map_err(|refusal| self.refuse("filter", refusal))
+        checked.map_err(|rejection| self.reject("filter", rejection))
     }
 }

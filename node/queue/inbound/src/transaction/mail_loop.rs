@@ -1,4 +1,4 @@
-//! Refuses mail that goes round in a loop, by the number of its `Received` fields.
+//! Rejects mail in a loop, by the number of its `Received` fields.
 
 use holdfast_mail::content::trace::Hops;
 use holdfast_smtp::reply::Reply;
@@ -8,12 +8,10 @@ use holdfast_smtp::reply::Reply;
 /// 100".
 const RECEIVED_MAX: usize = 100;
 
-/// How often one message may come through this cluster. Once is normal, and twice if the primary forwards it. More is a
-/// loop.
+/// How often one message may pass this cluster. Once is normal, and each forwarding by a primary may add one.
 const OUR_HOPS_MAX: usize = 4;
 
-/// The reply to a message that is in a loop.
-pub(super) fn refusal(Hops { received, ours }: Hops) -> Option<Reply> {
+pub(super) fn rejection(Hops { received, ours }: Hops) -> Option<Reply> {
     (received > RECEIVED_MAX || ours > OUR_HOPS_MAX).then(|| {
         let text = format!("mail loop: received {received} times, by us {ours} times");
         Reply::new(554, 4, 6, text)

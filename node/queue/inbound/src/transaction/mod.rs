@@ -11,7 +11,7 @@
 //! | `account.rs` | AUTH: what customers may send |
 //! | `pass_through.rs` | RCPT and the end of the content: the primary answers itself |
 //! | `overtaking.rs` | the end of the content: must it wait behind queued mail? |
-//! | `rejection.rs` | all: refusals are counted, and written to the log and the history |
+//! | `rejection.rs` | all: rejections are counted, and written to the log and the history |
 
 mod acceptance;
 mod account;
@@ -35,7 +35,6 @@ use holdfast_ledger::WhileUp;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::{MessageId, Recipient};
-use holdfast_operations::accounts::Credentials;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
 use holdfast_smtp::server::{Named, Question, Session};
@@ -46,7 +45,7 @@ use tokio::time::Instant;
 use super::{Options, Shared, etrn};
 use crate::filters::session::SessionFilters;
 use crate::pass_through::PrimarySession;
-use crate::submission::Pass;
+use crate::submission::{Authorized, LoginCheck};
 use content::Content;
 use rejection::RejectedMail;
 
@@ -56,7 +55,6 @@ use rejection::RejectedMail;
 const QUORUM_WAIT_AT_MAIL: Duration = Duration::from_secs(5);
 const QUORUM_WAIT_AT_DATA: Duration = Duration::from_secs(30);
 
-/// How often the node looks for the quorum in this time.
 const QUORUM_POLL: Duration = Duration::from_millis(50);
 
 /// How many domains are checked at MAIL, to find out whether any of them could accept a message of the announced size.
@@ -72,12 +70,11 @@ pub(super) struct Transaction<'a> {
     closing: watch::Receiver<bool>,
     /// The account that has logged in. It may send mail to any address.
     account: Option<Account>,
-    /// What the account has logged in with.
-    credentials: Option<Credentials>,
+    login_check: Option<LoginCheck>,
     filters: SessionFilters<'a>,
     mail: Option<Mail>,
-    /// For the message of an account.
-    pass: Option<Pass>,
+    /// Set at MAIL if an account has logged in.
+    authorized: Option<Authorized>,
     recipients: Vec<Recipient>,
     /// The length of these recipients with their ORCPT parameters.
     recipient_octets: usize,
@@ -88,17 +85,16 @@ pub(super) struct Transaction<'a> {
     /// The last message whose content has begun, for the log lines of this transaction.
     message: Option<MessageId>,
     content: Option<Content>,
-    /// Why this handler refused the last command. The session's own refusals have no reason here.
+    /// The metric label for the last rejection by this handler. `None` for rejections by the SMTP session itself.
     reason: Option<&'static str>,
-    /// The number of refusals in this session.
-    refusals: u64,
+    rejections: u64,
     /// The last MAIL, if it was rejected. Its recipients may be on their way already (RFC 2920).
     rejected_mail: Option<RejectedMail>,
-    /// The complete message, for the history, until it is accepted or refused.
+    /// The complete message, for the history, until it is accepted or rejected.
     received: Option<TraceEvent>,
     /// Set while the client sends nothing more and waits for the result of its message. It may have disconnected.
     is_silent: Arc<AtomicBool>,
-    /// The answer that a message is accepted, until it is written.
+    /// The receipt of an accepted message, until its `250` is written.
     answer: Option<Receipt>,
 }
 
@@ -115,10 +111,10 @@ impl<'a> Transaction<'a> {
             client,
             closing,
             account: None,
-            credentials: None,
+            login_check: None,
             filters: SessionFilters::new(shared, &options.filters, client),
             mail: None,
-            pass: None,
+            authorized: None,
             recipients: Vec::new(),
             recipient_octets: 0,
             primary: None,
@@ -126,7 +122,7 @@ impl<'a> Transaction<'a> {
             message: None,
             content: None,
             reason: None,
-            refusals: 0,
+            rejections: 0,
             rejected_mail: None,
             received: None,
             is_silent: Arc::default(),
@@ -134,20 +130,20 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Records the reason of a refusal, for the log and the counters.
-    fn refuse(&mut self, reason: &'static str, reply: Reply) -> Reply {
+    /// Records the reason of a rejection, for the log and the counters.
+    fn reject(&mut self, reason: &'static str, reply: Reply) -> Reply {
         self.reason = Some(reason);
         reply
     }
 
-    /// The refusal if this node still cannot get mail committed after this time. A dead leader is replaced within
+    /// The rejection if this node still cannot get mail committed after this time. A dead leader is replaced within
     /// seconds, and the client need not notice that.
     async fn no_quorum(&mut self, wait_max: Duration) -> Option<Reply> {
         let deadline = Instant::now() + wait_max;
         while !self.shared.cluster.commits() {
             if Instant::now() >= deadline {
                 let text = "no quorum of our nodes can be reached; please try again or another of our mail exchangers";
-                return Some(self.refuse("no_quorum", Reply::new(451, 3, 2, text)));
+                return Some(self.reject("no_quorum", Reply::new(451, 3, 2, text)));
             }
             tokio::time::sleep(QUORUM_POLL).await;
         }
@@ -156,23 +152,23 @@ impl<'a> Transaction<'a> {
 
     async fn mail(&mut self, mail: Mail) -> Reply {
         self.forget();
-        if let Some(refusal) = self.no_quorum(QUORUM_WAIT_AT_MAIL).await {
-            return refusal;
+        if let Some(rejection) = self.no_quorum(QUORUM_WAIT_AT_MAIL).await {
+            return rejection;
         }
         if !self.shared.cluster.has_room() {
-            return self.refuse("disk_low", disk_low());
+            return self.reject("disk_low", disk_low());
         }
-        if let Some(refusal) = self.login_ended() {
-            return refusal;
+        if let Some(rejection) = self.login_ended() {
+            return rejection;
         }
         if let Some(account) = &self.account {
-            match Pass::new(&self.shared.cluster, account, &mail.reverse_path, mail.size) {
-                Ok(pass) => self.pass = Some(pass),
-                Err(why) => return self.refuse_at_door(&why),
+            match Authorized::new(&self.shared.cluster, account, &mail.reverse_path, mail.size) {
+                Ok(authorized) => self.authorized = Some(authorized),
+                Err(why) => return self.reject_submission(&why),
             }
         } else if mail.size.is_some_and(|size| self.is_too_large(size)) {
             let text = "message exceeds the size limit of every domain on this server";
-            return self.refuse("too_large", Reply::new(552, 3, 4, text));
+            return self.reject("too_large", Reply::new(552, 3, 4, text));
         }
         self.mail = Some(mail);
         Reply::new(250, 1, 0, "Ok")
@@ -194,7 +190,7 @@ impl<'a> Transaction<'a> {
         self.rejected_mail = None;
         self.received = None;
         self.mail = None;
-        self.pass = None;
+        self.authorized = None;
         self.recipients.clear();
         self.recipient_octets = 0;
         self.leave_primary();
@@ -248,7 +244,7 @@ impl SessionHandler for Transaction<'_> {
     }
 
     fn refused(&mut self, reply: &Reply, named: Option<Named>) {
-        self.record_refusal(reply, named);
+        self.record_rejection(reply, named);
     }
 
     fn reset(&mut self) {
@@ -262,7 +258,7 @@ fn disk_low() -> Reply {
     Reply::new(452, 3, 1, text)
 }
 
-/// The other mail exchangers of the cluster say the same.
+/// The text names no other mail exchanger, because all nodes would give this reply.
 fn large_user() -> Reply {
     Reply::new(
         452,

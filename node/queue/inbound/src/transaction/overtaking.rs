@@ -1,18 +1,16 @@
-//! Mail from one sender to one mailbox arrives in order. So a message is not passed through while an earlier one is
-//! queued.
+//! Keeps a passed-through message from overtaking queued mail of the same sender to the same mailbox.
 
 use std::collections::BTreeSet;
 
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, Envelope, Recipient, mutant};
 
-/// How many rows of the queue, and how many of their envelopes, are read for one message. Behind a longer queue, the
-/// message is queued too.
+/// The reads for one message. If the queue is longer, the message is queued too.
 const ROWS_MAX: usize = 1024;
 const ENVELOPES_MAX: usize = 128;
 
 /// Whether the domain's queue may have a message of the same sender for one of the same mailboxes. A message that the
-/// primary has deferred, or has not answered, holds up no other.
+/// primary has deferred, or has not answered, delays no other.
 pub(super) fn may_overtake(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -23,7 +21,7 @@ pub(super) fn may_overtake(
     }
     let mut rows = query::queued(kv, domain, None, ROWS_MAX + 1)?;
     let is_long = rows.len() > ROWS_MAX;
-    // After a connection that broke earlier, the last reply has no code.
+    // A row keeps its position after a broken connection. Its last reply then has no code.
     rows.retain(|row| row.doubts == 0 && !row.last_reply.starts_with(['4', '5']));
     if is_long || rows.len() > ENVELOPES_MAX {
         return Ok(true);

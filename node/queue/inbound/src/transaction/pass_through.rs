@@ -21,7 +21,7 @@ use crate::metrics;
 use crate::pass_through::refusals::PassedRefusals;
 use crate::pass_through::{Passed, PrimarySession, Undelivered};
 
-/// One of so many sessions of this node may wait for a primary.
+/// Half of this node's sessions may wait for primaries.
 const PASSED_SHARE: usize = 2;
 
 impl Transaction<'_> {
@@ -44,7 +44,7 @@ impl Transaction<'_> {
         let why = match asked {
             Ok(Ok(refusal)) => {
                 if let (Some(refusal), Some(mail)) = (&refusal, &self.mail) {
-                    self.learn_refusal(domain, (&mail.reverse_path, recipient), refusal, false);
+                    self.learn_refusal(domain, &mail.reverse_path, recipient, refusal, false);
                 }
                 return refusal;
             }
@@ -53,7 +53,7 @@ impl Transaction<'_> {
                 why
             }
             Err(_) => {
-                // The session waits for an answer, so it cannot end in good order.
+                // The session waits for an answer, so it is dropped without QUIT.
                 self.primary = None;
                 self.shared.pass_limits.failed(domain);
                 "the primary did not answer in time".to_owned()
@@ -139,9 +139,9 @@ impl Transaction<'_> {
         let health = query::health(&view, domain).ok()?;
         let question = Question::PassThrough {
             up_since: reach.since,
-            refuses_all: self.shared.passed_habits.refuses_all(
+            refuses_all: self.shared.passed_history.refuses_all(
                 domain,
-                &query::habits(&view, domain).ok()?,
+                &query::acceptance_history(&view, domain).ok()?,
                 health.last,
             ),
         };
@@ -154,19 +154,22 @@ impl Transaction<'_> {
             .ok()
     }
 
-    /// The sender gets this answer of the primary. A refusal of the content is taken for one as spam.
+    /// Adds a 5xx of the primary to the acceptance history. A refusal of the content counts as spam.
     fn learn_refusal(
         &self,
         domain: &Domain,
-        (from, to): (&ReversePath, &Recipient),
+        from: &ReversePath,
+        to: &Recipient,
         reply: &Reply,
         is_spam: bool,
     ) {
         if reply.code >= 500 {
-            let (to, reply) = (&to.address, &reply.to_string());
-            let (refusal, now) = (Refused { to, reply, is_spam }, self.shared.cluster.time());
+            let to = &to.address;
+            let reply = &reply.to_string();
+            let refusal = Refused { to, reply, is_spam };
+            let now = self.shared.cluster.time();
             self.shared
-                .passed_habits
+                .passed_history
                 .refused(domain, from, refusal, now);
         }
     }
@@ -180,7 +183,10 @@ impl Transaction<'_> {
 
     /// Sends the complete message to the primary, if the transaction is passed through. Ends with the answer for the
     /// sender, or continues with the message to queue, for the recipients that are left in it.
-    pub(super) async fn pass(&mut self, mut message: Message) -> ControlFlow<Reply, Message> {
+    pub(super) async fn pass_through(
+        &mut self,
+        mut message: Message,
+    ) -> ControlFlow<Reply, Message> {
         if let Some(answer) = self.answer_for_earlier_pass(&message).await {
             self.leave_primary();
             return ControlFlow::Break(answer);
@@ -197,19 +203,20 @@ impl Transaction<'_> {
             primary: primary.address(),
             ..history::about("passed", message.envelope().id)
         };
-        let (bodies, domain) = (self.shared.cluster.bodies(), primary.domain().clone());
+        let bodies = self.shared.cluster.bodies();
+        let domain = primary.domain().clone();
         match primary.deliver(bodies, message.envelope()).await {
             Passed::Answered(reply) => {
                 let envelope = message.envelope();
                 if reply.is_positive() {
                     self.shared.welcomes.accepted(&self.shared.cluster, &domain);
-                    self.shared.passed_habits.accepted(
+                    self.shared.passed_history.accepted(
                         &domain,
                         envelope,
                         self.shared.cluster.time(),
                     );
                 } else if let Some(to) = envelope.recipients.first() {
-                    self.learn_refusal(&domain, (&envelope.reverse_path, to), &reply, true);
+                    self.learn_refusal(&domain, &envelope.reverse_path, to, &reply, true);
                 }
                 ControlFlow::Break(self.answered_by_primary(reply, message, attempt, begin))
             }
@@ -220,8 +227,8 @@ impl Transaction<'_> {
         }
     }
 
-    /// The answer if the message may repeat one that a node has passed through. This one may be on its way to the
-    /// queue, because the primary has failed since.
+    /// The reply if the message repeats one that any node has passed through. A message that is about to be queued is
+    /// checked too, because the primary may have failed since.
     async fn answer_for_earlier_pass(&mut self, message: &Message) -> Option<Reply> {
         if !self.is_for_a_passing_domain(message.envelope()) {
             return None;
@@ -230,12 +237,12 @@ impl Transaction<'_> {
             Earlier::None => None,
             Earlier::Delivered(receipt) => {
                 let text = format!("Ok: {} was delivered already", receipt.message());
-                self.owe(receipt);
+                self.keep_receipt(receipt);
                 Some(Reply::new(250, 0, 0, text))
             }
             Earlier::Undecided => {
                 let text = "an equal message is being delivered; please try again";
-                Some(self.refuse("primary", Reply::new(451, 3, 0, text)))
+                Some(self.reject("primary", Reply::new(451, 3, 0, text)))
             }
         }
     }
@@ -263,7 +270,8 @@ impl Transaction<'_> {
         if *self.closing.borrow() || !message.begin_pass(domain).await {
             return false;
         }
-        let (domain, envelope) = (domain.clone(), message.envelope().clone());
+        let domain = domain.clone();
+        let envelope = message.envelope().clone();
         let cluster = &self.shared.cluster;
         let overtakes =
             cluster.read_long(move |kv| overtaking::may_overtake(kv, &domain, &envelope));
@@ -288,13 +296,12 @@ impl Transaction<'_> {
         if !reply.is_positive() {
             self.count_passed("refused");
             self.received = Some(passed);
-            return self.refuse("primary", reply);
+            return self.reject("primary", reply);
         }
         self.count_passed("accepted");
         let bytes = message.envelope().body.len;
         self.shared.counters.accepted.inc();
         self.shared.counters.accepted_bytes.inc_by(bytes);
-        // The message came in and went out.
         self.shared.cluster.activity().accepted();
         self.shared.cluster.activity().delivered();
         tracing::info!(
@@ -307,7 +314,7 @@ impl Transaction<'_> {
             "passed through: {reply}"
         );
         self.shared.cluster.note_lasting(passed, begin.elapsed());
-        self.owe(message.passed());
+        self.keep_receipt(message.passed());
         reply
     }
 

@@ -1,4 +1,4 @@
-//! RCPT: who gets mail here, and why a recipient is refused.
+//! RCPT: which recipients are accepted, and why the others are rejected.
 
 use holdfast_cluster::now;
 use holdfast_ledger::mail::domain::names;
@@ -14,9 +14,8 @@ use crate::postmaster;
 use crate::recipient_verification::Answer;
 use crate::submission::{self, NoRoom};
 
-/// The recipients of one message with their ORCPT parameters, octets. Each recipient may have eight hundred, and a
-/// message a thousand recipients: all connections together could use too much memory. A hundred recipients of any
-/// length always fit, as RFC 5321 section 4.5.3.1.8 wants.
+/// The total size of a message's recipients and ORCPT parameters, which bounds a session's memory. A hundred recipients
+/// of any length always fit (RFC 5321 section 4.5.3.1.8).
 const RECIPIENT_OCTETS_MAX: usize = 256 << 10;
 
 impl Transaction<'_> {
@@ -26,14 +25,14 @@ impl Transaction<'_> {
                 Ok(Some(mailbox)) => recipient.address = mailbox,
                 Ok(None) => {
                     let text = "the postmaster's mailbox is not set up yet; please try again later";
-                    return self.refuse("no_domain", Reply::new(450, 2, 1, text));
+                    return self.reject("no_domain", Reply::new(450, 2, 1, text));
                 }
                 Err(error) => return self.unreadable_domains(&error),
             }
         }
         let Some(domain) = recipient.address.domain() else {
             let text = "the address has no domain";
-            return self.refuse("no_domain", Reply::new(550, 1, 1, text));
+            return self.reject("no_domain", Reply::new(550, 1, 1, text));
         };
         let (domain, accepting) = {
             let view = self.shared.cluster.view();
@@ -64,39 +63,39 @@ impl Transaction<'_> {
             let text = format!(
                 "this server takes no mail for {domain} at present; please try again later"
             );
-            return self.refuse("suspended", Reply::new(451, 7, 1, text));
+            return self.reject("suspended", Reply::new(451, 7, 1, text));
         }
         if !self.is_listed(address, domain) {
-            return self.refuse_unlisted(address, domain);
+            return self.reject_unlisted(address, domain);
         }
         if names_another_host(address) {
             let text = format!(
                 "{address} names another host; only the mail server of {domain} can route it"
             );
-            return self.refuse("relay", Reply::new(451, 7, 1, text));
+            return self.reject("relay", Reply::new(451, 7, 1, text));
         }
         // Any sender can invent host names, and the number of hosts with queued mail is limited.
         if record.name != *domain && self.shared.verification.is_no_host(domain).await {
             let text = format!("there is no host {domain}");
-            return self.refuse("no_host", Reply::new(550, 1, 2, text));
+            return self.reject("no_host", Reply::new(550, 1, 2, text));
         }
-        if let Some((reason, refusal)) = self.verify(address, domain).await {
-            return self.refuse(reason, refusal);
+        if let Some((reason, rejection)) = self.verify(address, domain).await {
+            return self.reject(reason, rejection);
         }
-        if let Some(refusal) = self.defer_to_primary(record, domain, address) {
-            return self.refuse("primary_is_up", refusal);
+        if let Some(rejection) = self.defer_to_primary(record, domain, address) {
+            return self.reject("primary_is_up", rejection);
         }
-        if let Some(refusal) = self.filter_client(address, domain).await {
-            return self.refuse("filter", refusal);
+        if let Some(rejection) = self.filter_client(address, domain).await {
+            return self.reject("filter", rejection);
         }
-        let refusal = self.primary_refusal(&recipient, record, domain, session);
-        if let Some(refusal) = refusal.await {
-            return self.refuse("primary", refusal);
+        let rejection = self.primary_refusal(&recipient, record, domain, session);
+        if let Some(rejection) = rejection.await {
+            return self.reject("primary", rejection);
         }
         // Mail that is passed through is not queued, so it needs no space in the quota.
         if !self.is_passed_to(domain) {
-            if let Some((reason, refusal)) = self.room_refusal(record, domain).await {
-                return self.refuse(reason, refusal);
+            if let Some((reason, rejection)) = self.room_rejection(record, domain).await {
+                return self.reject(reason, rejection);
             }
             // A message for several domains is queued.
             self.leave_primary();
@@ -110,30 +109,30 @@ impl Transaction<'_> {
             // RFC 6761 section 6.4: these names never exist. Drills use one of them.
             if is_invalid(domain) {
                 let text = format!("there is no domain {domain}");
-                return self.refuse("no_domain", Reply::new(550, 1, 2, text));
+                return self.reject("no_domain", Reply::new(550, 1, 2, text));
             }
             return self.add(recipient);
         }
-        // Its MX records may have been published before the proof was seen.
+        // The domain is ordered, and its MX records may be published before its ownership is proven.
         if !matches!(query::order(&self.shared.cluster.view(), domain), Ok(None)) {
             let text =
                 format!("this server takes no mail for {domain} yet; please try again later");
-            return self.refuse("unproven", Reply::new(451, 7, 1, text));
+            return self.reject("unproven", Reply::new(451, 7, 1, text));
         }
         // A new cluster may have been created by mistake, because the disk of a member was not mounted.
         if self.has_no_domains() {
             let text = "this server has no domains yet; please try again later";
-            return self.refuse("state", Reply::new(451, 3, 0, text));
+            return self.reject("state", Reply::new(451, 3, 0, text));
         }
         let text =
             format!("relaying denied: {domain} is not a domain that this server is a backup for");
-        self.refuse("relay", Reply::new(550, 7, 1, text))
+        self.reject("relay", Reply::new(550, 7, 1, text))
     }
 
     fn unreadable_domains(&mut self, error: &KvError) -> Reply {
         tracing::error!("{error}");
         let text = "the list of domains cannot be read; please try again";
-        self.refuse("state", Reply::new(451, 3, 0, text))
+        self.reject("state", Reply::new(451, 3, 0, text))
     }
 
     /// Adds the recipient, if the envelope has room for it.
@@ -143,29 +142,28 @@ impl Transaction<'_> {
         if octets > RECIPIENT_OCTETS_MAX {
             let text =
                 "too many recipients in one message; please send it to the others separately";
-            return self.refuse("too_many_recipients", Reply::new(452, 5, 3, text));
+            return self.reject("too_many_recipients", Reply::new(452, 5, 3, text));
         }
         self.recipient_octets = octets;
         self.recipients.push(recipient);
         Reply::new(250, 1, 5, "Ok")
     }
 
-    /// Whether the domain's list of recipients has the address. If the list cannot be read, the answer is yes, and the
-    /// primary decides.
+    /// Whether the domain's recipient list has the address. After a read error, the primary decides.
     fn is_listed(&self, address: &Address, domain: &Domain) -> bool {
         let view = self.shared.cluster.view();
         query::takes_mail_for(&view, domain, address.local()).unwrap_or(true)
     }
 
-    fn refuse_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
+    fn reject_unlisted(&mut self, address: &Address, domain: &Domain) -> Reply {
         let cluster = &self.shared.cluster;
         if query::is_list_in_doubt(&cluster.view(), domain, cluster.time()).unwrap_or(true) {
             let text =
                 format!("the list of recipients of {domain} is not up to date; please try again");
-            self.refuse("state", Reply::new(451, 3, 0, text))
+            self.reject("state", Reply::new(451, 3, 0, text))
         } else {
             let text = format!("{address} is not a recipient of {domain}");
-            self.refuse("unknown_recipient", Reply::new(550, 1, 1, text))
+            self.reject("unknown_recipient", Reply::new(550, 1, 1, text))
         }
     }
 
@@ -174,13 +172,13 @@ impl Transaction<'_> {
             .is_ok_and(|policy| policy.suspended.is_some())
     }
 
-    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is refused for good.
+    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is rejected for good.
     fn has_no_domains(&self) -> bool {
         let first = query::domains(&self.shared.cluster.view(), None, 1);
         first.map_or(true, |first| first.is_empty())
     }
 
-    /// The refusal if the domain's primary is asked about recipients, and does not have this one or gives no answer.
+    /// The rejection if the domain verifies recipients, and the primary lacks this one or does not answer.
     async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
         // A primary that is asked may verify the sender of the question, which is this node's postmaster.
         if self.options.postmaster.as_ref() == Some(address) {
@@ -222,7 +220,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// The refusal if senders are asked to deliver to the primary, and it is up. Mail with the null reverse-path is
+    /// The rejection if senders are asked to deliver to the primary, and it is up. Mail with the null reverse-path is
     /// accepted: a notification is tried less often, and its sender is not told of a failure.
     fn defer_to_primary(
         &self,
@@ -240,8 +238,8 @@ impl Transaction<'_> {
         let reach = query::reach(&view, &record.name).ok()??;
         let deferred = &self.shared.deferred_senders;
         let mut deferred = deferred.lock();
-        if !health::puts_off(&policy, &reach, (self.shared.clock)())
-            || deferred.believes(self.client, (from, to), &record.name, now())
+        if !health::defers_senders(&policy, &reach, (self.shared.clock)())
+            || deferred.count_try(self.client, from, to, &record.name, now())
         {
             return None;
         }
@@ -252,8 +250,8 @@ impl Transaction<'_> {
         Some(Reply::new(451, 4, 3, text))
     }
 
-    /// The refusal if the domain has no room for a message of the size in MAIL.
-    async fn room_refusal(
+    /// The rejection if the domain has no room for a message of the size in MAIL.
+    async fn room_rejection(
         &self,
         record: &DomainRecord,
         domain: &Domain,
@@ -261,8 +259,9 @@ impl Transaction<'_> {
         let size = self.mail.as_ref().and_then(|mail| mail.size).unwrap_or(1);
         let no_room = submission::no_room(
             &self.shared.cluster,
-            self.pass.as_ref(),
-            (&record.name, domain),
+            self.authorized.as_ref(),
+            &record.name,
+            domain,
             size,
         );
         Some(match no_room.await? {
@@ -277,7 +276,7 @@ impl Transaction<'_> {
 }
 
 /// Whether the domain is one of those that never exist (RFC 6761 section 6.4).
-pub(crate) fn is_invalid(domain: &Domain) -> bool {
+pub fn is_invalid(domain: &Domain) -> bool {
     domain.as_str() == "invalid" || domain.as_str().ends_with(".invalid")
 }
 
@@ -285,7 +284,7 @@ pub(crate) fn is_invalid(domain: &Domain) -> bool {
 /// `"joe@other.example"`. Such an address asks the primary to relay the message. The primary may trust this server more
 /// than the sender, and so be an open relay. Postfix refuses these addresses too (`allow_untrusted_routing`). `100%`
 /// and `a!b` have no host name and are accepted.
-pub(crate) fn names_another_host(address: &Address) -> bool {
+pub fn names_another_host(address: &Address) -> bool {
     let local = address.local().trim_matches('"');
     let (path, user) = local.rsplit_once('!').unwrap_or(("", local));
     let before = path.split(['!', '%', '@']);

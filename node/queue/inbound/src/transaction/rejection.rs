@@ -1,4 +1,4 @@
-//! Counts refusals, and writes them to the log and the history.
+//! Counts rejections, and writes them to the log and the history.
 
 use bytes::Bytes;
 use holdfast_cluster_proto::TraceEvent;
@@ -9,13 +9,12 @@ use holdfast_smtp::server::Named;
 use super::Transaction;
 use crate::metrics::Reason;
 
-/// How many recipients the history names for a refused command. A client may name a thousand, and be refused again and
-/// again.
+/// How many recipients the history names for a rejected command. A client may name a thousand each time.
 const NAMED_RECIPIENTS_MAX: usize = 10;
 
-/// How many refusals of one session are in the log and the history one by one. The others are summed up at the end of
-/// the session, because a client whose every recipient is refused would fill both.
-const RECORDED_REFUSALS_MAX: u64 = 100;
+/// How many rejections of one session are in the log and the history one by one. The others are summed up at the end of
+/// the session, because a client whose every recipient is rejected would fill both.
+const RECORDED_REJECTIONS_MAX: u64 = 100;
 
 pub(super) struct RejectedMail {
     sender: String,
@@ -23,16 +22,16 @@ pub(super) struct RejectedMail {
 }
 
 impl Transaction<'_> {
-    pub(super) fn record_refusal(&mut self, reply: &Reply, named: Option<Named>) {
+    pub(super) fn record_rejection(&mut self, reply: &Reply, named: Option<Named>) {
         let reason = self.reason.take().unwrap_or_else(|| reason_of(reply));
         self.shared
             .counters
             .refused
             .get_or_create(&Reason { reason })
             .inc();
-        self.refusals += 1;
+        self.rejections += 1;
         let received = self.received.take();
-        if self.refusals <= RECORDED_REFUSALS_MAX {
+        if self.rejections <= RECORDED_REJECTIONS_MAX {
             tracing::info!(
                 client = %self.client,
                 msg = self.message.map(tracing::field::display),
@@ -41,20 +40,26 @@ impl Transaction<'_> {
                 "refused: {}",
                 reply.lines.join(" ")
             );
-            self.note_refusal(reply, named, received);
+            self.note_rejection(reply, named, received);
         }
     }
 
-    /// Writes a refusal to the history, with what is known of its transaction.
-    fn note_refusal(&mut self, reply: &Reply, named: Option<Named>, received: Option<TraceEvent>) {
+    /// Writes a rejection to the history, with what is known of its transaction.
+    fn note_rejection(
+        &mut self,
+        reply: &Reply,
+        named: Option<Named>,
+        received: Option<TraceEvent>,
+    ) {
         let mut text = reply.to_string();
         let (from, to) = match (named, &self.rejected_mail) {
             (Some(Named::Sender(sender)), _) => {
-                let (from, reply) = (sender.clone(), reply.clone());
+                let from = sender.clone();
+                let reply = reply.clone();
                 self.rejected_mail = Some(RejectedMail { sender, reply });
                 (Some(from), Vec::new())
             }
-            // Who looks for the recipient needs the reason, and not "MAIL comes first".
+            // A trace of the recipient should show why MAIL was rejected, and not "MAIL comes first".
             (Some(Named::Recipient(to)), Some(mail)) if self.mail.is_none() => {
                 text = mail.reply.to_string();
                 (Some(mail.sender.clone()), vec![to])
@@ -79,10 +84,10 @@ impl Transaction<'_> {
         });
     }
 
-    /// Writes to the history how the session ended, if refusals are not recorded yet or a transaction was open.
+    /// Writes to the history how the session ended, if rejections are not recorded yet or a transaction was open.
     pub(crate) fn ended(&self, why: &str) {
-        if self.refusals > RECORDED_REFUSALS_MAX {
-            let others = self.refusals - RECORDED_REFUSALS_MAX;
+        if self.rejections > RECORDED_REJECTIONS_MAX {
+            let others = self.rejections - RECORDED_REJECTIONS_MAX;
             let text = format!("{others} more refusals in the same session");
             tracing::info!(client = %self.client, "{text}");
             self.shared.cluster.note(TraceEvent {
@@ -103,9 +108,9 @@ impl Transaction<'_> {
         }
     }
 
-    /// The domain that answers for the message of an account. With the null sender, nothing else says whose it is.
+    /// The sending domain of an account's message. With the null sender, nothing else shows its owner.
     pub(super) fn sent_by(&self) -> String {
-        let domain = self.pass.as_ref().and_then(|it| it.domain.as_ref());
+        let domain = self.authorized.as_ref().and_then(|it| it.domain.as_ref());
         domain.map_or_else(String::new, ToString::to_string)
     }
 
@@ -120,7 +125,7 @@ impl Transaction<'_> {
     }
 }
 
-/// The reason of a refusal by the session itself.
+/// The reason of a rejection by the session itself.
 fn reason_of(reply: &Reply) -> &'static str {
     let status = reply.status.map(|status| (status.subject, status.detail));
     match (reply.code, status) {

@@ -1,4 +1,4 @@
-//! The end of the content: checks the sender, and refuses forged mail where the recipients' domains want that.
+//! The end of the content: checks the sender, and rejects forged mail where the recipients' domains want that.
 
 use std::collections::BTreeSet;
 
@@ -15,11 +15,11 @@ use super::Transaction;
 use crate::metrics;
 
 impl Transaction<'_> {
-    /// What to do with a message whose sender is forged. The refusal is for all recipients, so all of their domains
-    /// must want it. A customer's message is checked only if its author is another's (`submission.rs`).
+    /// What to do with a message whose sender is forged. The rejection is for all recipients, so all of their domains
+    /// must want it. A customer's message is checked only if its From domain is not the account's (`submission/`).
     pub(super) fn wanted_sender_check(&self) -> SenderCheck {
         let cluster = &self.shared.cluster;
-        // A stranger with a private address is a proxy before this node, or a neighbour, and not the sender's host.
+        // A client with a private address is a proxy or a neighbour, so SPF would judge the wrong host.
         if self.account.is_none() && !is_public(self.client)
             || cluster.level() < level::SENDER_CHECKS
         {
@@ -44,7 +44,7 @@ impl Transaction<'_> {
         }
     }
 
-    /// What SPF, DKIM and DMARC say about the sender, or the refusal of a forged message.
+    /// What SPF, DKIM and DMARC say about the sender, or the rejection of a forged message.
     pub(super) async fn authenticate(
         &mut self,
         session: &Session,
@@ -71,7 +71,7 @@ impl Transaction<'_> {
         let checked = sender_check::check(&self.shared.resolver, arrived).await;
         let checked = checked.map_err(|busy| {
             let text = format!("{busy} to check a header of this length; please try again");
-            self.refuse("limit", Reply::new(451, 3, 2, text))
+            self.reject("limit", Reply::new(451, 3, 2, text))
         })?;
         for (method, result) in checked.results {
             let label = metrics::SenderCheck { method, result };
@@ -85,21 +85,21 @@ impl Transaction<'_> {
             text: checked.authentication.results.clone(),
             ..history::about("checked", id)
         });
-        // The setting is read again: `final_answer.rs` knows how old the state is now, and not how old it was at DATA.
+        // Read the setting again: a 5xx needs a current state, and that is checked now, not at DATA.
         let is_wanted = |_: &Rejection| self.wanted_sender_check() == SenderCheck::Refuse;
         match checked.rejection.filter(is_wanted) {
             Some(Rejection::Forged(domain)) => {
                 let text = format!(
                     "the message does not come from {domain}, whose owner asks to reject such mail (DMARC)"
                 );
-                Err(self.refuse("forged", Reply::new(550, 7, 1, text)))
+                Err(self.reject("forged", Reply::new(550, 7, 1, text)))
             }
             Some(Rejection::Unverified(domain)) => {
                 let text = format!(
                     "{domain} asks to reject mail that is not proven (DMARC), and this server does not verify its \
                      signature; please deliver to the first mail exchanger"
                 );
-                Err(self.refuse("limit", Reply::new(451, 7, 5, text)))
+                Err(self.reject("limit", Reply::new(451, 7, 5, text)))
             }
             // The login proves the envelope's sender, who is told of failures whatever the From field has.
             None if self.account.is_some() => Ok(Some(Authentication {
