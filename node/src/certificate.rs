@@ -41,7 +41,7 @@ pub(super) fn public_identity(
         return Ok(None);
     };
     let identity = Identity::parse(&issued.chain, &issued.key).inspect_err(|error| {
-        // The leader has checked it before. With a self-signed certificate the node still accepts mail.
+        // The leader has checked the certificate. If it fails here, a self-signed one keeps mail flowing.
         tracing::error!("the certificate in the ledger cannot be used: {error}");
     });
     Ok(identity.ok())
@@ -54,7 +54,8 @@ pub(super) fn record_of_new_key(
     old: Option<&Identity>,
     new: Option<&Identity>,
 ) -> Option<String> {
-    let (old, new) = (old?.key()?, new?.key()?);
+    let old = old?.key()?;
+    let new = new?.key()?;
     (old != new).then(|| tlsa_record(host, &new))
 }
 
@@ -62,8 +63,7 @@ pub(super) fn unusable(error: TlsError) -> ServeError {
     ServeError::Tls(error.to_string())
 }
 
-/// The certificate that the cluster has ordered, and when it came. `None` if the configuration names files, because
-/// these are preferred.
+/// The cluster's ACME certificate, and when it was issued. `None` if the configuration names files.
 fn ordered(config: &Config, cluster: Option<&Cluster>) -> Option<(AcmeIssued, Timestamp)> {
     if config.smtp.tls_cert.is_some() {
         return None;
@@ -96,7 +96,6 @@ impl Version {
     }
 }
 
-/// Notices when the certificate changes.
 #[derive(Debug)]
 pub(super) struct CertificateWatch {
     in_use: Version,
@@ -150,7 +149,8 @@ mod tests {
     #[test]
     fn another_key_is_noticed_with_the_record_that_it_needs() {
         let identity = || Identity::self_signed("mx1.example").unwrap();
-        let (old, new) = (identity(), identity());
+        let old = identity();
+        let new = identity();
         let record = |old, new| record_of_new_key("mx1.example", old, new);
         assert_eq!(record(Some(&old), Some(&old)), None);
         assert_eq!(record(None, Some(&new)), None, "the first certificate");

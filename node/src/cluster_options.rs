@@ -52,7 +52,7 @@ pub fn offline_options(config: &Config) -> Options {
     }
 }
 
-/// Ends the process at once, and starts it again if the reason may pass. No mail is lost: senders still have the
+/// Ends the process at once, and starts it again if the fault may be temporary. No mail is lost: senders still have the
 /// messages that were not acknowledged.
 fn end_process(data_dir: &Path, why: &str) {
     static TURN: Mutex<()> = Mutex::new(());

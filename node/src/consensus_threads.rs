@@ -1,7 +1,7 @@
 //! The threads of consensus and of the cluster port.
 //!
-//! They have a runtime of their own. So no task of a feature stands in line before a heartbeat, whatever its clients
-//! send, and no feature can use up the threads that wait for the disk.
+//! These threads have their own runtime. So no other task can delay a heartbeat, whatever clients send, or use up the
+//! blocking threads that consensus needs for the disk.
 
 use std::io;
 use std::panic::resume_unwind;

@@ -1,7 +1,6 @@
 //! Why a node does not start, or why it stopped, and what to type then.
 
-use std::io;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -17,9 +16,9 @@ use crate::services::LEAVE_TIME_MAX;
 pub enum ServeError {
     #[error(transparent)]
     Config(#[from] ConfigError),
-    #[error("cannot use {path}: {error}. Nothing was started")]
+    #[error("{}. Nothing was started", self.why())]
     DataDir { path: PathBuf, error: io::Error },
-    #[error("{}. Nothing was started", not_listening(.service, .address, .error))]
+    #[error("{}. Nothing was started", self.why())]
     Listen {
         service: &'static str,
         address: SocketAddr,
@@ -31,7 +30,7 @@ pub enum ServeError {
     Threads(io::Error),
     #[error(transparent)]
     Permissions(#[from] PermissionError),
-    #[error("a socket from systemd cannot be used: {0}. Nothing was started")]
+    #[error("{}. Nothing was started", self.why())]
     InheritedSockets(String),
     #[error(
         "a socket unit listens on {address} for `{name}`, and this node has no service of that name: clients would \
@@ -83,9 +82,9 @@ fn setting(service: &str) -> String {
     }
 }
 
-/// Why a service does not listen.
 fn not_listening(service: &str, address: &SocketAddr, error: &io::Error) -> String {
-    let (port, setting) = (address.port(), setting(service));
+    let port = address.port();
+    let setting = setting(service);
     match error.kind() {
         ErrorKind::PermissionDenied => {
             let user = User::me().name();
@@ -99,7 +98,21 @@ fn not_listening(service: &str, address: &SocketAddr, error: &io::Error) -> Stri
 }
 
 impl ServeError {
-    /// What to type.
+    /// The text for a failed `init` or `join`. The node runs then, so "Nothing was started" is left out.
+    pub(crate) fn why(&self) -> String {
+        match self {
+            Self::DataDir { path, error } => format!("cannot use {}: {error}", path.display()),
+            Self::Listen {
+                service,
+                address,
+                error,
+            } => not_listening(service, address, error),
+            Self::InheritedSockets(why) => format!("a socket from systemd cannot be used: {why}"),
+            other => other.to_string(),
+        }
+    }
+
+    /// What the operator should do.
     #[must_use]
     pub fn fix(&self) -> Option<String> {
         Some(match self {

@@ -9,9 +9,10 @@ use holdfast_cluster::membership;
 use holdfast_cluster_proto as wire;
 use holdfast_config::Config;
 use holdfast_context::Cluster;
+use holdfast_mail::Advised;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::node_finder::NodeFinder;
-use holdfast_operations::Error;
+use holdfast_operations::{Error, Kind};
 use tokio::sync::mpsc;
 
 use super::error::ServeError;
@@ -27,7 +28,7 @@ const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 const PROGRESS_EVERY: Duration = Duration::from_millis(250);
 
 impl Node {
-    /// Does what an operator asks for. `member` is set once the node is one.
+    /// Answers `cluster init` or `cluster join`. Sets `member` on success.
     pub(super) async fn answer(
         &mut self,
         request: MembershipRequest,
@@ -68,9 +69,9 @@ impl Node {
             self.start_member(stores, Some(bootstrap), ready).await
         };
         founded.await.map_err(|error| {
-            Error::in_doubt(format!(
-                "the new cluster does not start: {error}. It has no mail\nfix: stop the node, empty {}, start the node, \
-                 and try again",
+            let why = format!("the new cluster does not start: {error}. It has no mail");
+            Error::in_doubt(why).operator_fix(format!(
+                "stop the node, empty {}, start the node, and try again",
                 options.data_dir.display()
             ))
         })
@@ -85,17 +86,16 @@ impl Node {
         let name = &options.member.name;
         let stores = holdfast_cluster::create(&options, identity).await;
         let stores = stores.map_err(|error| {
-            Error::in_doubt(format!(
-                "the cluster has admitted {name}, but its data cannot be written here: {error}\nfix: remove the node on \
-                 another one: holdfast cluster leave {name}; then join with a new token"
+            let why = format!("the cluster has admitted {name}, but its data cannot be written here: {error}");
+            Error::in_doubt(why).operator_fix(format!(
+                "remove the node on another one: holdfast cluster leave {name}; then join with a new token"
             ))
         })?;
         let member = self.start_member(stores, None, ready).await;
         let member = member.map_err(|error| {
-            Error::in_doubt(format!(
-                "the cluster has admitted {name}, but the node does not start: {error}\nfix: restart this node; it then \
-                 continues by itself"
-            ))
+            let why =
+                format!("the cluster has admitted {name}, but the node does not start: {error}");
+            Error::in_doubt(why).operator_fix("restart this node; it then continues by itself")
         })?;
         Ok((member, members))
     }
@@ -107,7 +107,8 @@ impl Node {
     ) -> Result<Ready, ServeError> {
         let config = self.config.load_full();
         let resolver = |memory| Resolver::new(&config.dns.servers, memory).map_err(ServeError::Dns);
-        let (uncached, resolver) = (resolver(Memory::None)?, resolver(Memory::Kept)?);
+        let uncached = resolver(Memory::None)?;
+        let resolver = resolver(Memory::Kept)?;
         let (clients, config) = read(&config)?;
         self.listeners.reopen_cluster(&config)?;
         Ok(Ready {
@@ -149,12 +150,13 @@ impl Node {
     }
 }
 
-/// Tells an operator why nothing was begun.
+/// The error for a check that failed before anything was changed.
 fn not_begun(error: &ServeError) -> Error {
-    let why = error.to_string();
-    let why = why.trim_end_matches(". Nothing was started");
-    let fix = error.fix().map(|fix| format!("\nfix: {fix}"));
-    Error::conflict(format!("{why}{}", fix.unwrap_or_default()))
+    let advised = Advised {
+        why: error.why(),
+        fix: error.fix(),
+    };
+    Error::advised(Kind::Conflict, advised)
 }
 
 /// Makes a new member a voter, and tells the operator how far it has caught up.
@@ -185,7 +187,9 @@ async fn catch_up(
                     Ok(()) => Ok(Progress { done: true, ..step("voter") }),
                     Err(error) => {
                         tracing::error!("this node is not a voter yet: {error}");
-                        Err(Error::in_doubt(error.to_string()))
+                        let mut error = Error::from(error);
+                        error.kind = Kind::InDoubt;
+                        Err(error)
                     }
                 };
                 send_progress(end).await;

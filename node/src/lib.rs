@@ -4,17 +4,20 @@
 //!   serve ─► Node::prepare     ports, metrics, admin socket; the node answers operators from here on
 //!         ─► Node::run         opens the data, and reacts to signals and operators until the end
 //!              ├─ join.rs      the node founds a cluster or joins one, unless it is a member already
-//!              └─ member.rs    consensus, on threads of its own, and then the list of services
+//!              └─ services/    consensus, on threads of its own, and then the list of services
 //! ```
 //!
 //! A node stops in this order: services that clients connect to, services that work for the cluster, consensus, and
-//! last the metrics (`services/stages.rs`). So new mail stops before deliveries do, and the node is a member until its leases
-//! are given back.
+//! last the metrics (`services/stages.rs`). So new mail stops before deliveries do, and the node is a member until its
+//! leases are released.
 //!
 //! | question | file |
 //! |---|---|
-//! | What starts when, and what stops first? | `services/mod.rs`, `services/stages.rs`, `cluster/src/raft/stoppable.rs` |
+//! | What starts when, and what stops first? | `services/`, `cluster/src/raft/stoppable.rs` |
 //! | Where is a metric counted? | `metrics.rs` in the folder of the feature, `cluster_metrics/mod.rs` |
+//! | How does the queue get logins and notices? | `services/adapters.rs` |
+//! | Which ports open, and when is the node ready? | `listeners.rs`, `readiness.rs` |
+//! | What changes without a restart? | `reload.rs`, `settings.rs`, `certificate.rs` |
 
 mod barrier;
 mod certificate;
@@ -36,8 +39,7 @@ mod tests;
 use std::path::Path;
 
 use holdfast_config::Config;
-use holdfast_context::observe;
-use holdfast_context::observe::supervisor;
+use holdfast_context::observe::{self, supervisor};
 use holdfast_net::authority;
 use holdfast_storage::Severity;
 use holdfast_system::open_files;

@@ -1,5 +1,4 @@
-//! The ports of a node. All of them are opened before anything else starts, so that a mistake in the configuration
-//! shows at once.
+//! The ports of a node. They are opened first, so that a mistake in the configuration shows at once.
 
 use std::net::SocketAddr;
 
@@ -76,7 +75,6 @@ impl Listeners {
         Ok(())
     }
 
-    /// The listeners that accept mail.
     pub(super) fn take_inbound(&mut self) -> Vec<(ListenerKind, Listener)> {
         let all = [
             (ListenerKind::Exchange, self.smtp.take()),
@@ -94,9 +92,9 @@ impl Listeners {
             .collect()
     }
 
-    /// Refuses clients while the node belongs to no cluster. SMTP clients are sent to another mail exchanger, and
-    /// other clients are disconnected. Never returns: a member's services take the listeners.
-    pub(super) async fn refuse_clients(&self) {
+    /// Rejects clients while the node belongs to no cluster. SMTP clients are sent to another mail exchanger, and other
+    /// clients are disconnected. Never returns: a member's services take the listeners.
+    pub(super) async fn reject_clients(&self) {
         let smtp = [&self.smtp, &self.submission, &self.submissions, &self.atrn];
         let others = [&self.finger, &self.acme, &self.portal, &self.console];
         let smtp: Vec<&Listener> = smtp.into_iter().flatten().collect();
@@ -112,7 +110,7 @@ impl Listeners {
     }
 }
 
-/// Uses the sockets that systemd holds open for a service, and opens the others that the configuration names. Every
+/// Uses the sockets that systemd has opened for a service, and opens the others that the configuration names. Every
 /// socket from systemd is served, even if the configuration does not name it: otherwise its clients would wait for
 /// ever.
 fn listen(

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use holdfast_admin as admin;
 use holdfast_admin::members::missing_data::Missing;
 use holdfast_admin::{Admin, MembershipRequest, NodeState};
 use holdfast_cluster::Stores;
@@ -15,7 +14,7 @@ use holdfast_context::history::History;
 use holdfast_context::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
 use holdfast_operations::accounts::Authenticator;
-use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, give_back_reserve};
+use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, release_reserve};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -66,7 +65,8 @@ impl Node {
         metrics.register(|registry| flush_times.register(registry));
         if let Some(listener) = listeners.metrics.take() {
             let barrier = super::barrier::route(&config, &node_state);
-            let (node_state, is_stopping) = (node_state.clone(), stop.clone());
+            let node_state = node_state.clone();
+            let is_stopping = stop.clone();
             let checks = move || readiness::checks(&node_state.load(), is_stopping.is_cancelled());
             services.start(Stage::Watchers, "metrics", |stop| {
                 metrics.clone().serve(listener, checks, barrier, stop)
@@ -157,19 +157,19 @@ impl Node {
                 _ = hangup.recv() => self.reload(member.as_ref()),
                 _ = look.tick() => self.renew_certificate(&mut watch, member.as_ref()),
                 Some(request) = self.requests.recv() => self.answer(request, member).await,
-                // The other two are for a node that belongs to no cluster.
+                // The last two branches are for a node that belongs to no cluster.
                 node = node_wanted(self.listeners.cluster.as_ref()),
                     if matches!(**self.node_state.load(), NodeState::NoCluster) =>
                 {
                     let dir = self.config.load().data_dir.clone();
                     self.has_no_data(Some(Missing::Member { node, dir }));
                 }
-                () = self.listeners.refuse_clients() => {}
+                () = self.listeners.reject_clients() => {}
             }
         }
     }
 
-    /// Stops everything in order. What watches the node is answered until the end.
+    /// Stops everything in order. Metrics and health checks are served until the end.
     async fn shut_down(self, member: Option<RunningMember>) {
         self.stop.cancel();
         supervisor::stops();
@@ -204,8 +204,8 @@ impl Node {
                 return Err(error.into());
             };
             tracing::warn!(
-                "{}: {what}. No acknowledged mail is lost, and the node continues by itself. {error}",
-                admin::WAITS
+                "this node waits before it opens its data: {what}. No acknowledged mail is lost, and the node \
+                 continues by itself. {error}"
             );
             self.node_state.store(Arc::new(NodeState::Waiting(what)));
             if let Err(error) = delete_unfinished_blobs(&self.config.load().data_dir.join("bodies"))
@@ -260,14 +260,15 @@ fn prepare_data_dir(dir: &Path) -> Result<(), ServeError> {
         })?;
     permissions::check_data(dir)?;
     // Even the admin socket needs some space.
-    give_back_reserve(dir);
+    release_reserve(dir);
     Ok(())
 }
 
 /// Opens the admin socket. If that fails for lack of space, say, it tries again in the background.
 fn answer_operators(config: &Config, admin: &Admin) -> Result<(), ServeError> {
     let socket = config.admin_socket();
-    let (path, admin) = (socket.clone(), admin.clone());
+    let path = socket.clone();
+    let admin = admin.clone();
     let open = move || admin.serve(&path);
     match open() {
         Ok(()) => {}

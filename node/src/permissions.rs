@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io;
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
@@ -15,10 +14,9 @@ use rustix::process::{getegid, geteuid};
 /// The node's own folders in a data directory. The node uses no other files there, such as a copy that root has made.
 const FOLDERS: [&str; 5] = ["bodies", "history", "identity", "ledger", "snapshots"];
 
-/// At the top of a file system. It always belongs to root.
+/// This folder is at the top of a file system, and always belongs to root.
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// A user of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct User {
     uid: u32,
@@ -165,7 +163,7 @@ pub enum PermissionError {
 }
 
 impl PermissionError {
-    /// What to type.
+    /// What the operator should do.
     #[must_use]
     pub fn fix(&self) -> String {
         match self {
@@ -182,9 +180,6 @@ impl PermissionError {
 }
 
 /// Checks that this process can use a data directory, and that its owner still can afterwards.
-///
-/// # Errors
-/// One of them cannot.
 pub fn check_data(dir: &Path) -> Result<(), PermissionError> {
     let me = User::me();
     let Some(owner) = User::owner_of(dir) else {
@@ -213,18 +208,12 @@ pub fn check_data(dir: &Path) -> Result<(), PermissionError> {
 }
 
 /// Checks that this process can create files in a folder.
-///
-/// # Errors
-/// The folder belongs to another user, or its disk is read-only.
 pub fn check_writable(dir: &Path) -> io::Result<()> {
     let wanted = Access::WRITE_OK | Access::EXEC_OK;
     Ok(access(dir, wanted)?)
 }
 
 /// Checks that this process may read the certificate's files. The caller finds all other faults when it reads them.
-///
-/// # Errors
-/// It may not.
 pub fn check_certificate(cert: &Path, key: &Path) -> Result<(), PermissionError> {
     let is_unreadable = |file: &&Path| {
         File::open(file).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
@@ -274,7 +263,8 @@ mod tests {
             let link = at(&format!("live/mx1/{name}.pem"));
             symlink(format!("../../archive/mx1/{name}1.pem"), link).unwrap();
         }
-        let (cert, key) = (at("live/mx1/fullchain.pem"), at("live/mx1/privkey.pem"));
+        let cert = at("live/mx1/fullchain.pem");
+        let key = at("live/mx1/privkey.pem");
         let fix = OTHER.to_read(&cert, &key);
         let paths = ["archive", "live", "live/mx1/privkey.pem"].map(at);
         let paths = paths.map(|path| path.display().to_string()).join(" ");

@@ -42,7 +42,7 @@ impl Node {
         tracing::info!("the configuration was read again");
     }
 
-    /// The file as it is now, and what clients will meet.
+    /// Reads the configuration file, and the settings for clients that follow from it.
     fn read_again(
         &self,
         old: &Config,

@@ -9,14 +9,13 @@ use holdfast_delivery as delivery;
 use holdfast_inbound as inbound;
 use holdfast_inbound::filters::Filters;
 use holdfast_mail::Address;
-use holdfast_net::tls;
-use holdfast_net::tls::{Identity, SmtpServer, WebServer};
+use holdfast_net::tls::{self, Identity, SmtpServer, WebServer};
 use holdfast_transport::primary::relay::Relay;
 
 use super::certificate::{identity, public_identity, record_of_new_key, unusable};
 use super::error::ServeError;
 
-/// What clients meet: the limits for mail, and the certificate. Primaries meet the certificate too.
+/// The limits for incoming mail, and the TLS certificate.
 pub(super) struct ClientSettings {
     inbound: inbound::Options,
     portal_tls: WebServer,
@@ -49,8 +48,8 @@ impl ClientSettings {
         })
     }
 
-    /// For a member that starts. An unusable certificate file must not keep mail away, so the member starts without
-    /// it, and uses the file as soon as it is good. Returns the settings, and the configuration that they follow.
+    /// Reads the settings at the start, and returns the configuration that was used. Unusable certificate files are
+    /// left out until they are mended, so that mail is still accepted.
     pub(super) fn read_or_do_without(config: &Config) -> Result<(Self, Config), ServeError> {
         let error = match Self::read(config, None) {
             Ok(settings) => return Ok((settings, config.clone())),
@@ -62,7 +61,8 @@ impl ClientSettings {
              most browsers reject: {error}. To do: {fix}"
         );
         let mut without = config.clone();
-        (without.smtp.tls_cert, without.smtp.tls_key) = (None, None);
+        without.smtp.tls_cert = None;
+        without.smtp.tls_key = None;
         Ok((Self::read(&without, None)?, without))
     }
 }
@@ -80,7 +80,6 @@ impl LiveSettings {
         cluster.set_certificate(clients.public);
         let mut delivery = delivery::Options::default();
         delivery.relay_via = Relay::of(&config.courier).map(Arc::new);
-        delivery.portal = config.portal_url();
         delivery.set(&config.courier);
         Self {
             atrn_tls: Arc::new(ArcSwap::from_pointee(clients.inbound.tls.clone())),
@@ -92,7 +91,8 @@ impl LiveSettings {
 
     /// Takes effect with the next connection.
     pub(super) fn set_clients(&self, cluster: &Cluster, clients: ClientSettings) {
-        let (host, old) = (&cluster.me().smtp_name, cluster.certificate());
+        let host = &cluster.me().smtp_name;
+        let old = cluster.certificate();
         if let Some(record) = record_of_new_key(host, old.as_deref(), clients.public.as_ref()) {
             tracing::warn!(
                 "the new certificate has another key than the old one. If you publish TLSA records for this node, \

@@ -2,10 +2,10 @@
 
 use std::fmt;
 
-use holdfast_admin::DAMAGED_COUNTED;
 use holdfast_cluster::Measurements;
 use holdfast_context::Cluster;
 use holdfast_ledger::query;
+use holdfast_reports::status::DAMAGED_COUNTED;
 
 use super::Page;
 

@@ -1,4 +1,4 @@
-//! The metrics of finished mail, and of slips that wait for a person. They come from the ledger, so all nodes agree.
+//! The metrics of finished mail, and of changes that may be mistaken. They come from the ledger, so all nodes agree.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,9 +16,9 @@ use super::{DOMAINS_PAGE, LABELLED_MAX, Page};
 pub(super) struct Fates {
     recipients: FateCounts,
     listed: FinishedCounts,
-    /// Some domains with messages that only the grace of a shorter lifetime keeps.
+    /// Some domains with messages that have outlived a shortened lifetime, and are kept only for its grace period.
     in_grace: Vec<(String, f64)>,
-    /// Some domains whose lists have lost names.
+    /// Some domains whose recipient lists have lost names.
     lost_names: Vec<(String, f64)>,
 }
 
@@ -38,7 +38,8 @@ impl Fates {
 
 /// Looks at the oldest mail of each domain, and counts only in the domains that get a label.
 fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvError> {
-    let (mut owners, mut after) = (BTreeSet::new(), None);
+    let mut owners = BTreeSet::new();
+    let mut after = None;
     loop {
         let page = query::domains_with_mail(view, after.as_ref(), DOMAINS_PAGE)?;
         for domain in &page {

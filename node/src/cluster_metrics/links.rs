@@ -1,4 +1,4 @@
-//! The metrics about the links between the nodes, and about nodes that are not what they claim.
+//! The metrics about the links between the nodes, and about nodes that have a different state or are clones.
 
 use std::fmt;
 

@@ -32,37 +32,21 @@ use prometheus_client::metrics::gauge::ConstGauge;
 
 use fates::Fates;
 
-/// Domains read at once.
 const DOMAINS_PAGE: usize = 256;
 
-/// Domains that get a label in one metric. An operator can look after so many.
+/// Domains that get a label in one metric. More would not help an operator.
 const LABELLED_MAX: usize = 20;
 
 pub(crate) struct ClusterMetrics {
-    cluster: Cluster,
+    pub(crate) cluster: Cluster,
     /// SMTP uses the same certificate.
-    web: Arc<ArcSwap<WebServer>>,
-    surveys: Arc<Surveys>,
+    pub(crate) web: Arc<ArcSwap<WebServer>>,
+    pub(crate) surveys: Arc<Surveys>,
 }
 
 impl fmt::Debug for ClusterMetrics {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("ClusterMetrics")
-    }
-}
-
-impl ClusterMetrics {
-    #[must_use]
-    pub(crate) fn new(
-        cluster: Cluster,
-        web: Arc<ArcSwap<WebServer>>,
-        surveys: Arc<Surveys>,
-    ) -> Self {
-        Self {
-            cluster,
-            web,
-            surveys,
-        }
     }
 }
 
@@ -92,7 +76,7 @@ impl Collector for ClusterMetrics {
         page.gauge(
             "disk_low",
             "1 while new mail is rejected because less disk space is free than limits.disk_free_min_bytes",
-            f64::from(u8::from(self.cluster.disk_low())),
+            f64::from(self.cluster.disk_low()),
         )?;
         page.labelled(
             "clock_ahead_seconds",
@@ -178,10 +162,7 @@ struct Page<'a, 'b>(&'a mut DescriptorEncoder<'b>);
 
 impl Page<'_, '_> {
     fn gauge(&mut self, name: &str, help: &str, value: f64) -> fmt::Result {
-        let encoder = self
-            .0
-            .encode_descriptor(name, help, None, MetricType::Gauge)?;
-        ConstGauge::new(value).encode(encoder)
+        self.gauge_if_known(name, help, Some(value))
     }
 
     fn counter(&mut self, name: &str, help: &str, value: u64) -> fmt::Result {
@@ -212,17 +193,17 @@ impl Page<'_, '_> {
         self.gauge(
             "raft_has_quorum",
             "1 while this node hears from a leader with a quorum. Otherwise mail is rejected for now (4xx)",
-            f64::from(u8::from(cluster.has_quorum())),
+            f64::from(cluster.has_quorum()),
         )?;
         self.gauge(
             "raft_stalled",
             "1 while there is a quorum, but entries do not commit. Then no mail is accepted or delivered",
-            f64::from(u8::from(cluster.is_stalled())),
+            f64::from(cluster.is_stalled()),
         )?;
         self.gauge(
             "raft_is_leader",
             "1 on the leader",
-            f64::from(u8::from(measured.leader == Some(cluster.me().id))),
+            f64::from(measured.leader == Some(cluster.me().id)),
         )?;
         self.gauge("raft_term", "The term of the leader", measured.term as f64)?;
         self.counter(
@@ -279,17 +260,16 @@ impl Page<'_, '_> {
         value.map_or(Ok(()), |value| ConstGauge::new(value).encode(encoder))
     }
 
-    /// Drains and drills.
     fn maintenance(&mut self, cluster: &Cluster, drills: &[Drill]) -> fmt::Result {
         self.gauge(
             "drained",
             "1 while this node is drained for maintenance: it accepts and delivers no mail",
-            f64::from(u8::from(cluster.is_drained())),
+            f64::from(cluster.is_drained()),
         )?;
         self.gauge(
             "drill_pretends",
             "1 while this node simulates a failure in a drill",
-            f64::from(u8::from(cluster.fault_injector().pretends())),
+            f64::from(cluster.fault_injector().pretends()),
         )?;
         let last = last_of_each(drills);
         let of_each = |value: &dyn Fn(&Drill, bool) -> f64| -> Vec<(String, f64)> {
@@ -308,7 +288,7 @@ impl Page<'_, '_> {
             "drill_last_passed",
             "1 if the last completed drill of a kind has passed, 0 if it failed",
             "kind",
-            of_each(&|_, passed| f64::from(u8::from(passed))),
+            of_each(&|_, passed| f64::from(passed)),
         )
     }
 
@@ -356,7 +336,6 @@ impl Page<'_, '_> {
     }
 }
 
-/// The queued mail.
 #[derive(Debug, Default)]
 struct Queue {
     total: query::Counts,
@@ -427,7 +406,8 @@ mod tests {
                 ..DrillReport::default()
             }),
         };
-        let (leader, region) = (DrillKind::LeaderLoss, DrillKind::RegionLoss);
+        let leader = DrillKind::LeaderLoss;
+        let region = DrillKind::RegionLoss;
         let drills = [
             drill(1, leader, Some(DrillVerdict::Failed)),
             drill(2, leader, Some(DrillVerdict::Passed)),

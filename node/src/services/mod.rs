@@ -1,5 +1,6 @@
-//! What a node runs as a member of a cluster ([`Node::start_services`] has the list), and how it leaves.
+//! Starts and stops the services of a cluster member. [`Node::start_services`] has the list.
 
+mod adapters;
 pub(crate) mod stages;
 
 use std::sync::Arc;
@@ -28,16 +29,14 @@ use super::error::ServeError;
 use super::listeners::Listeners;
 use super::node::Node;
 use super::settings::{ClientSettings, LiveSettings};
-use stages::InRehearsal::{Rests, Runs};
+use stages::InRehearsal::{Off, Runs};
 use stages::{MemberServices, Services, Stage};
 
-/// How long a node that has stopped its work waits for its removal. The node that removes it tries for a shorter time
-/// (`membership::leave`).
+/// How long a node that has stopped its work waits for its removal. `membership::leave` times out sooner.
 pub(super) const LEAVE_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// What a member needs to start. Whatever is missing is found before consensus starts.
 pub(super) struct Ready {
-    /// Asks the name servers each time.
     pub(super) uncached: Resolver,
     pub(super) resolver: Resolver,
     pub(super) clients: ClientSettings,
@@ -87,11 +86,11 @@ impl Node {
         let settings = LiveSettings::new(&config, &cluster, clients.unwrap_or(ready.clients));
         let relay = settings.delivery.relay_via.clone();
         other_nodes::answer_others(&cluster, &ready.resolver, relay);
-        let cluster_metrics = ClusterMetrics::new(
-            cluster.clone(),
-            settings.portal_tls.clone(),
-            self.admin.surveys.clone(),
-        );
+        let cluster_metrics = ClusterMetrics {
+            cluster: cluster.clone(),
+            web: settings.portal_tls.clone(),
+            surveys: self.admin.surveys.clone(),
+        };
         self.metrics.register(|registry| {
             settings.delivery.counters.register(registry);
             registry.register_collector(Box::new(cluster_metrics));
@@ -124,7 +123,7 @@ impl Node {
         let dns = Arc::new(resolver.clone());
         let requests = Arc::new(PickupRequests::default());
 
-        services.start(Stage::Cluster, "monitor", Rests, |stop| {
+        services.start(Stage::Cluster, "monitor", Off, |stop| {
             monitor::run(cluster.clone(), dns.clone(), stop)
         });
         services.start(Stage::Cluster, "watch", Runs, |stop| {
@@ -135,42 +134,48 @@ impl Node {
         });
         // The names of a sandbox are in no public zone.
         if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
-            services.start(Stage::Cluster, "zones", Rests, |stop| {
+            services.start(Stage::Cluster, "zones", Off, |stop| {
                 watch::zones::run(cluster.clone(), dns.clone(), stop)
             });
         }
-        services.start(Stage::Cluster, "orders", Rests, |stop| {
+        services.start(Stage::Cluster, "orders", Off, |stop| {
             holdfast_operations::domains::contract::proof::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "cancellations", Rests, |stop| {
+        services.start(Stage::Cluster, "cancellations", Off, |stop| {
             holdfast_operations::domains::contract::cancellation::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "signing", Rests, |stop| {
+        services.start(Stage::Cluster, "signing", Off, |stop| {
             holdfast_operations::signing::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "recipients", Rests, |stop| {
+        services.start(Stage::Cluster, "recipients", Off, |stop| {
             holdfast_operations::domains::recipient_source::run(cluster.clone(), stop)
         });
-        services.start(Stage::Cluster, "drill", Rests, |stop| {
+        services.start(Stage::Cluster, "drill", Off, |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });
-        services.start(Stage::Cluster, "certificate", Rests, |stop| {
+        services.start(Stage::Cluster, "certificate", Off, |stop| {
             acme::run(cluster.clone(), dns.clone(), stop)
         });
-        services.start(Stage::Cluster, "delivery", Rests, |stop| {
-            delivery::run(settings.delivery.clone(), cluster.clone(), dns, stop)
+        services.start(Stage::Cluster, "delivery", Off, |stop| {
+            let mut options = settings.delivery.clone();
+            options.notifier = Some(Arc::new(adapters::BrandedNotifier {
+                resolver: dns.clone(),
+                portal: config.portal_url(),
+            }));
+            delivery::run(options, cluster.clone(), dns, stop)
         });
 
-        // In a rehearsal, it sends every client to the other mail exchangers.
+        // In a rehearsal of a restore, port 25 sends every client to the other mail exchangers.
         services.start(Stage::Clients, "inbound", Runs, |stop| {
             let dependencies = inbound::Dependencies {
                 cluster: cluster.clone(),
-                release: requests.clone(),
+                pickup_requests: requests.clone(),
                 resolver,
-                authenticator: self.authenticator.clone(),
+                logins: Some(Arc::new(adapters::SmtpLogins(self.authenticator.clone()))),
                 metrics: self.metrics.clone(),
             };
-            let (options, ports) = (settings.inbound.clone(), listeners.take_inbound());
+            let options = settings.inbound.clone();
+            let ports = listeners.take_inbound();
             let serving = inbound::run(options, dependencies, ports, stop);
             let cluster = cluster.clone();
             async move {
@@ -186,17 +191,17 @@ impl Node {
                 authenticator: self.authenticator.clone(),
                 reversed: settings.delivery.reversed.clone(),
             };
-            services.start(Stage::Clients, "atrn", Rests, |stop| {
+            services.start(Stage::Clients, "atrn", Off, |stop| {
                 atrn::run(context, listener, stop)
             });
         }
         if let Some(listener) = listeners.finger {
-            services.start(Stage::Clients, "finger", Rests, |stop| {
+            services.start(Stage::Clients, "finger", Off, |stop| {
                 finger::run(cluster.clone(), requests.clone(), listener, stop)
             });
         }
         if let Some(listener) = listeners.acme {
-            services.start(Stage::Clients, "acme", Rests, |stop| {
+            services.start(Stage::Clients, "acme", Off, |stop| {
                 acme::answer(cluster.clone(), listener, stop)
             });
         }

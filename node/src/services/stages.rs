@@ -16,8 +16,8 @@ use holdfast_system::vital;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// How long a service may take to stop. Deliveries under way take 20 seconds at most, and then their leases are given
-/// back. Two stages that take this long are still faster than the 90 seconds after which systemd kills the process.
+/// How long a service may take to stop. Deliveries under way take 20 seconds at most, and then their leases are
+/// released. Two stages that take this long are still faster than the 90 seconds after which systemd kills the process.
 const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// When a service stops.
@@ -37,10 +37,10 @@ const STATE_POLL: Duration = Duration::from_millis(20);
 /// What a service does in a cluster that is a rehearsal of a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum InRehearsal {
-    /// It only answers, or talks to other nodes.
+    /// The service only answers, or talks to other nodes.
     Runs,
-    /// It sends or fetches something, or lets mail expire.
-    Rests,
+    /// The service would send or fetch something, or let mail expire.
+    Off,
 }
 
 /// The services of a member. Each says what it does in a rehearsal.
@@ -78,7 +78,7 @@ impl MemberServices<'_> {
     }
 }
 
-/// A node that joins knows that only when it has the state.
+/// Waits for the replicated state, which a node that has just joined does not have yet.
 async fn is_rehearsal(cluster: Cluster) -> bool {
     let read = |view: &dyn KvRead| -> Result<Option<bool>, KvError> {
         query::cluster(view)?
@@ -155,7 +155,9 @@ impl Services {
         F: Future<Output = ()> + Send + 'static,
     {
         let Group { stop, tasks } = self.group(stage);
-        let (running, stop, fatal) = (run(stop.clone()), stop.clone(), self.fatal.clone());
+        let running = run(stop.clone());
+        let stop = stop.clone();
+        let fatal = self.fatal.clone();
         let watched = async move {
             let too_late = async {
                 stop.cancelled().await;
@@ -233,7 +235,7 @@ mod tests {
         assert_eq!(*reasons.lock(), [""; 0]);
     }
 
-    /// A node that leaves its cluster takes no mail while it gives its leases back.
+    /// A node that leaves its cluster takes no mail while it releases its leases.
     #[tokio::test(start_paused = true)]
     async fn stopping_the_work_of_the_cluster_stops_the_clients_too() {
         let (services, _) = services();

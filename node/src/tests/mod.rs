@@ -1,5 +1,8 @@
 //! Whole nodes in this process.
 
+mod books;
+mod simulation;
+
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,8 +62,9 @@ async fn a_node_that_opens_its_data_does_not_know_yet_whether_it_has_a_cluster()
     running.abort();
 }
 
-/// Certificate and key, as PEM, valid for so many seconds.
+/// Certificate and key, as PEM, valid for this many seconds.
 fn renewed(seconds: u64) -> (String, String) {
+    use holdfast_fixtures::ledger::local_primary;
     use holdfast_net::operator_identity::block;
     let ca = authority::Authority::create([1; 16]).unwrap();
     let (key, request) = authority::request().unwrap();
@@ -75,7 +79,8 @@ fn renewed(seconds: u64) -> (String, String) {
 #[tokio::test]
 async fn a_certificate_that_is_renewed_on_disk_is_used_and_a_broken_one_is_not() {
     let dir = tempfile::tempdir().unwrap();
-    let (cert, key) = (dir.path().join("mx.pem"), dir.path().join("mx.key"));
+    let cert = dir.path().join("mx.pem");
+    let key = dir.path().join("mx.key");
     let write = |(certificate, private): (String, String)| {
         std::fs::write(&cert, certificate).unwrap();
         std::fs::write(&key, private).unwrap();
@@ -83,7 +88,8 @@ async fn a_certificate_that_is_renewed_on_disk_is_used_and_a_broken_one_is_not()
     write(renewed(1_000));
     let mut node = prepared(dir.path());
     let mut config = (**node.config.load()).clone();
-    (config.smtp.tls_cert, config.smtp.tls_key) = (Some(cert.clone()), Some(key.clone()));
+    config.smtp.tls_cert = Some(cert.clone());
+    config.smtp.tls_key = Some(key.clone());
     node.config.store(Arc::new(config));
     let member = node.found().await.unwrap();
     let ends = || member.settings.portal_tls.load().expires();
@@ -233,15 +239,7 @@ async fn consensus_goes_on_while_every_thread_of_the_features_is_busy() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = prepared(dir.path());
     let member = node.found().await.unwrap();
-    let command = holdfast_ledger::Command::SetDomain {
-        domain: holdfast_mail::Domain::parse("foo.example").unwrap(),
-        primary: holdfast_ledger::Primary {
-            host: "127.0.0.1".into(),
-            port: 1,
-        },
-        must_be_new: false,
-        must_exist: false,
-    };
+    let command = local_primary(holdfast_mail::Domain::parse("foo.example").unwrap(), 1);
     let (cluster, (done, reply)) = (member.cluster.clone(), std::sync::mpsc::channel());
     node.consensus.handle().spawn(async move {
         let deadline = tokio::time::Instant::now() + TIME_MAX;

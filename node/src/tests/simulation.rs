@@ -1,12 +1,11 @@
-//! Delivery in simulated clusters. Only the servers outside are a mock. The primary of the simulation's own domain
-//! accepts every message, slowly. The mail of another customer has a harder life: see `books/`. For nodes that are half
-//! well, see `half_well/`.
+//! The real delivery and operations in simulated clusters. Only the outside servers are a mock. The primary of the
+//! simulation's own domain accepts every message, slowly. `books/` adds a customer whose mail meets many faults.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_cluster::simulation::{Shared, goes_the_same_way, play};
-use holdfast_context::Cluster;
+use holdfast_delivery as delivery;
 use holdfast_mail::MessageId;
 use holdfast_net::simulated;
 use holdfast_transport::primary::other_nodes;
@@ -16,32 +15,19 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::books;
-use crate::Options;
 
 /// Much longer than any [`pause`].
 const STOOD_STILL: Duration = Duration::from_secs(1);
 
-/// Starts what a member runs for its deliveries.
-pub(super) fn start_delivery(
-    replica: holdfast_cluster::Replica,
-    relay_via: Option<Arc<Relay>>,
-    stop: CancellationToken,
-) -> Cluster {
-    let cluster = holdfast_fixtures::node::around(replica);
-    // All servers are addresses, so no DNS server is needed.
-    let resolver = Arc::new(cluster.resolver().clone());
-    other_nodes::answer_others(&cluster, &resolver, relay_via.clone());
-    let options = Options {
-        relay_via,
-        ..Options::default()
-    };
-    tokio::spawn(crate::run(options, cluster.clone(), resolver, stop));
-    cluster
-}
-
 fn start_node(replica: holdfast_cluster::Replica, history: Shared) {
     let relay = Arc::new(Relay::at("127.0.0.1", 1));
-    let cluster = start_delivery(replica, Some(relay), CancellationToken::new());
+    let cluster = holdfast_fixtures::node::around(replica);
+    let resolver = Arc::new(cluster.resolver().clone());
+    other_nodes::answer_others(&cluster, &resolver, Some(relay.clone()));
+    let mut options = delivery::Options::default();
+    options.relay_via = Some(relay);
+    let stop = CancellationToken::new();
+    tokio::spawn(delivery::run(options, cluster.clone(), resolver, stop));
     books::start(&cluster, &history);
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(move |stream| {
@@ -54,7 +40,7 @@ fn start_node(replica: holdfast_cluster::Replica, history: Shared) {
 /// A message that is arriving.
 #[derive(Default)]
 struct Arrival {
-    /// Only the simulation's own letters name their id.
+    /// Only the simulation's own messages name their id.
     id: Option<MessageId>,
     to: Vec<String>,
     content: Option<Vec<u8>>,

@@ -1,7 +1,7 @@
-//! A customer in the simulation, beside its faults and its days that pass.
+//! The simulation's bookkeeping: every accepted recipient of one customer must be accounted for, whatever fails.
 //!
 //! Proven, unknown and forged senders write to mailboxes that work, are full or do not exist, and some send spam. The
-//! domain has a quota. People make a slip with the queue lifetime, delete rows, and discard mail; content gives way.
+//! domain has a quota. People shorten the queue lifetime by mistake, delete rows, and discard mail; content is evicted.
 //! Then the server is mended, and an operator redelivers what was not delivered.
 //!
 //! `people.rs` acts, `rules.rs` judges, and this file is the servers outside and what they have seen.
@@ -18,27 +18,27 @@ use holdfast_mail::{Domain, MessageId, Proof};
 
 const DOMAIN: &str = "c.example";
 
-/// The queue lifetime, unless a slip has shortened it.
+/// The queue lifetime, unless a mistaken change has shortened it.
 const LIFETIME: Duration = Duration::from_secs(30 * 3600);
 
 /// When the senders stop and the server is mended, and when the operator redelivers.
 const MENDED: Duration = Duration::from_secs(55);
 const REDELIVERY: Duration = Duration::from_secs(70);
 
-/// A letter's number, and the address of one of its recipients.
+/// A message's number, and the address of one of its recipients.
 type Who = (usize, String);
 
 #[derive(Default)]
 struct Books {
     is_set_up: bool,
-    /// The slip was proposed.
-    has_slipped: bool,
+    /// The mistaken change was proposed.
+    is_shortened: bool,
     is_mended: bool,
-    has_given_way: bool,
-    letters: Vec<Letter>,
+    has_evicted: bool,
+    messages: Vec<Message>,
     /// The first copies that the primary accepted, in their order.
     arrived: Vec<Who>,
-    /// The letters that a notification was about, with its text.
+    /// The messages that a notification was about, with its text.
     notices: BTreeMap<usize, String>,
     /// The recipients that a person saw in a row, and ended.
     ended_by_hand: BTreeSet<Who>,
@@ -50,16 +50,16 @@ struct Books {
     broken: BTreeSet<String>,
 }
 
-struct Letter {
+struct Message {
     id: MessageId,
     from: String,
     proof: Proof,
     to: Vec<String>,
     is_spam: bool,
     answer: Answer,
-    /// The letter of the same sender that was acknowledged before this one began.
+    /// The message of the same sender that was acknowledged before this one began.
     follows: Option<usize>,
-    /// It was acknowledged before the slip.
+    /// It was acknowledged before the mistaken change.
     is_protected: bool,
 }
 
@@ -85,7 +85,7 @@ pub(super) fn start(cluster: &Cluster, history: &Shared) {
     tokio::spawn(people::operate(cluster.clone(), history.clone()));
 }
 
-/// What a server says against a recipient.
+/// The server's refusal of a recipient, if any.
 pub(super) fn refusal(history: &Shared, to: &str) -> Option<&'static str> {
     let is_mended = with(history, |books| books.is_mended);
     match to.split('@').next() {
@@ -96,7 +96,7 @@ pub(super) fn refusal(history: &Shared, to: &str) -> Option<&'static str> {
     }
 }
 
-/// A letter or a notification has come. Returns what the server says against it.
+/// A message or a notification has come. Returns what the server says against it.
 pub(super) fn arrives(history: &Shared, to: &[String], content: &str) -> Option<&'static str> {
     let numbers = content.split("Message-ID: <letter-").skip(1);
     let numbers = numbers.map(|rest| rest.split('@').next().unwrap().parse::<usize>().unwrap());
@@ -106,7 +106,7 @@ pub(super) fn arrives(history: &Shared, to: &[String], content: &str) -> Option<
                 books.notices.entry(number).or_default().push_str(content);
                 continue;
             }
-            if books.letters[number].is_spam && !books.is_mended {
+            if books.messages[number].is_spam && !books.is_mended {
                 return Some("550 5.7.1 rejected as spam");
             }
             for to in to {

@@ -5,7 +5,8 @@ use std::time::Duration;
 use holdfast_cluster::acceptor::{Outcome, Sender};
 use holdfast_cluster::simulation::Shared;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, State, query};
+use holdfast_fixtures::ledger::local_primary;
+use holdfast_ledger::{Command, Disposal, PolicyChange, Reply, State, query};
 use holdfast_mail::{Address, Authentication, Envelope, Proof, Recipient, ReversePath};
 use holdfast_operations::Person;
 use holdfast_operations::mail_action::{self, Action, Selection};
@@ -13,10 +14,10 @@ use holdfast_operations::mail_search::{self, Wanted};
 use holdfast_system::random;
 use tokio::time::{Instant, sleep};
 
-use super::{Answer, DOMAIN, LIFETIME, Letter, MENDED, REDELIVERY, Who, domain, with};
+use super::{Answer, DOMAIN, LIFETIME, MENDED, Message, REDELIVERY, Who, domain, with};
 
-/// The earliest time of the slip.
-const SLIP: Duration = Duration::from_secs(20);
+/// The earliest time of the mistaken change.
+const MISTAKE: Duration = Duration::from_secs(20);
 
 fn pick<T: Copy>(values: &[T]) -> T {
     values[usize::from(random::<1>()[0]) % values.len()]
@@ -27,7 +28,7 @@ fn elapsed(history: &Shared) -> Duration {
     history.elapsed()
 }
 
-/// One letter after the other. Most are a series of one sender to one mailbox.
+/// One message after the other. Most are a series of one sender to one mailbox.
 pub(super) async fn send(cluster: Cluster, history: Shared) {
     let regular = format!("node{}@proven.example", cluster.me().id);
     let mut last = None;
@@ -45,8 +46,8 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
             _ => ("joe@forged.example", Proof::Forged, troubled()),
         };
         let is_regular = from == regular;
-        let mut draft = cluster.acceptor().begin([&domain()]);
-        let letter = Letter {
+        let mut draft = cluster.acceptor().begin();
+        let message = Message {
             id: draft.id(),
             from: from.to_owned(),
             proof,
@@ -57,11 +58,11 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
             is_protected: false,
         };
         let address = |text: &str| Address::parse(text, false).unwrap();
-        let recipients = letter.to.iter().map(|to| Recipient::new(address(to)));
+        let recipients = message.to.iter().map(|to| Recipient::new(address(to)));
         let recipients = recipients.collect();
         let number = with(&history, |books| {
-            books.letters.push(letter);
-            books.letters.len() - 1
+            books.messages.push(message);
+            books.messages.len() - 1
         });
         let content = format!("Message-ID: <letter-{number}@a.example>\r\n\r\nHello.\r\n");
         draft.write(content.into()).unwrap();
@@ -79,8 +80,8 @@ pub(super) async fn send(cluster: Cluster, history: Shared) {
             Outcome::Unknown(_) => Answer::None,
         };
         with(&history, |books| {
-            books.letters[number].answer = answer;
-            books.letters[number].is_protected = !books.has_slipped;
+            books.messages[number].answer = answer;
+            books.messages[number].is_protected = !books.is_shortened;
         });
         if is_regular && answer == Answer::Accepted {
             last = Some(number);
@@ -98,8 +99,8 @@ pub(super) async fn operate(cluster: Cluster, history: Shared) {
         sleep(Duration::from_secs(1)).await;
         let now = elapsed(&history);
         with(&history, |books| books.look_at(&cluster));
-        let (is_set_up, has_slipped, is_mended) = with(&history, |books| {
-            (books.is_set_up, books.has_slipped, books.is_mended)
+        let (is_set_up, is_shortened, is_mended) = with(&history, |books| {
+            (books.is_set_up, books.is_shortened, books.is_mended)
         });
         if !is_set_up {
             let is_set_up = set_up(&cluster).await;
@@ -109,18 +110,19 @@ pub(super) async fn operate(cluster: Cluster, history: Shared) {
         } else if now >= MENDED {
             if !is_mended && set_lifetime(&cluster, LIFETIME).await {
                 with(&history, |books| books.is_mended = true);
-                let (domain, via) = (domain(), "operator".to_owned());
+                let domain = domain();
+                let via = "operator".to_owned();
                 propose(&cluster, Command::Flush { domain, via }).await;
             }
-        } else if now >= SLIP && !has_slipped && pick(&[true, false, false, false]) {
-            with(&history, |books| books.has_slipped = true);
+        } else if now >= MISTAKE && !is_shortened && pick(&[true, false, false, false]) {
+            with(&history, |books| books.is_shortened = true);
             set_lifetime(&cluster, Duration::from_secs(10)).await;
         } else {
             match random::<1>()[0] % 32 {
                 0..=2 => end_a_row(&cluster, &history, Disposal::Delete, State::Refused).await,
                 3 => end_a_row(&cluster, &history, Disposal::Discard, State::Queued).await,
                 4 => {
-                    with(&history, |books| books.has_given_way = true);
+                    with(&history, |books| books.has_evicted = true);
                     propose(&cluster, Command::GiveWay { content_bytes: 0 }).await;
                 }
                 _ => {}
@@ -135,15 +137,7 @@ async fn propose(cluster: &Cluster, command: Command) -> bool {
 }
 
 async fn set_up(cluster: &Cluster) -> bool {
-    let add = Command::SetDomain {
-        domain: domain(),
-        primary: Primary {
-            host: "127.0.0.1".into(),
-            port: 1,
-        },
-        must_be_new: false,
-        must_exist: false,
-    };
+    let add = local_primary(domain(), 1);
     let change = PolicyChange {
         probation_ms: Some(pick(&[0, 8_000])),
         quota_messages: Some(40),
@@ -191,10 +185,10 @@ async fn end_a_row(cluster: &Cluster, history: &Shared, how: Disposal, state: St
     let chosen = with(history, |books| {
         rows.mail.iter().find_map(|row| {
             let number = books.number_of(row.envelope.id);
-            let letter = &books.letters[number];
+            let message = &books.messages[number];
             let is_settled = match state {
-                State::Refused => !letter.is_spam,
-                _ => letter.to.len() == 1,
+                State::Refused => !message.is_spam,
+                _ => message.to.len() == 1,
             };
             is_settled.then(|| {
                 let shown = || row.recipients().map(|to| (number, to));

@@ -24,7 +24,7 @@ impl Story for Books {
             self.order();
             println!(
                 "books: {} letters, {} arrived, {} finished undelivered, {} notices, {} redelivered",
-                self.letters.len(),
+                self.messages.len(),
                 self.arrived.len(),
                 self.finished.len(),
                 self.notices.len(),
@@ -37,17 +37,17 @@ impl Story for Books {
 
 impl Books {
     pub(super) fn number_of(&self, id: MessageId) -> usize {
-        let number = self.letters.iter().position(|letter| letter.id == id);
+        let number = self.messages.iter().position(|message| message.id == id);
         number.expect("all mail of the domain is a letter")
     }
 
-    fn holds(&mut self, holds: bool, what: impl FnOnce() -> String) {
-        if !holds {
+    fn expect(&mut self, expect: bool, what: impl FnOnce() -> String) {
+        if !expect {
             self.broken.insert(what());
         }
     }
 
-    /// What must hold in every state: each fate has its reason, and the views agree.
+    /// What must be true in every state: each fate has its reason, and the views agree.
     pub(super) fn look_at(&mut self, cluster: &Replica) {
         let view = cluster.view();
         for mail in query::finished(&view, &domain(), None, ALL).unwrap() {
@@ -58,33 +58,34 @@ impl Books {
             {
                 let who = (self.number_of(mail.message), to.address.clone());
                 let is_right = self.is_right(&view, &who, to, &mail);
-                self.holds(is_right, || format!("{who:?} has a wrong end: {mail:?}"));
+                self.expect(is_right, || format!("{who:?} has a wrong end: {mail:?}"));
                 self.finished.insert(who);
             }
         }
         let tally = mail_search::tally(&view, &domain()).unwrap();
         for state in State::OPEN.into_iter().chain(State::FINISHED) {
-            let (counted, listed) = (tally.of(state), listed(&view, state).0);
-            self.holds(counted == listed, || {
+            let counted = tally.of(state);
+            let listed = listed(&view, state).0;
+            self.expect(counted == listed, || {
                 format!("{counted} messages count as {state:?}, and the list has {listed}")
             });
         }
     }
 
     fn is_right(&self, view: &dyn KvRead, who: &Who, to: &Ended, mail: &Finished) -> bool {
-        let letter = &self.letters[who.0];
-        let is_early = letter.is_protected && to.at < mail.received_at.plus(GRACE_TIME);
-        let (cause, may_give_way) = match to.fate {
+        let message = &self.messages[who.0];
+        let is_early = message.is_protected && to.at < mail.received_at.plus(GRACE_TIME);
+        let (cause, may_be_evicted) = match to.fate {
             Fate::Delivered => return true,
             Fate::Discarded { .. } => {
-                // The recipients share a row, and the copy of an earlier one may have given way.
+                // The recipients share a row, and the copy of an earlier one may have been evicted.
                 let is_of_another = self.deleted.contains(who)
                     && mail
                         .recipients
                         .iter()
                         .any(|it| it.at < to.at && it.fate.state() != State::Discarded);
                 return self.ended_by_hand.contains(who)
-                    && (mail.content != Content::GaveWay || is_of_another);
+                    && (mail.content != Content::Evicted || is_of_another);
             }
             Fate::Bounced { cause, is_notified } => {
                 let has_notice = self
@@ -95,7 +96,7 @@ impl Books {
                     .unwrap()
                     .is_some()
                     || !query::reports(view, None, 1).unwrap().is_empty();
-                if letter.proof == Proof::Forged || !if is_notified { has_notice } else { is_owed }
+                if message.proof == Proof::Forged || !if is_notified { has_notice } else { is_owed }
                 {
                     return false;
                 }
@@ -103,9 +104,9 @@ impl Books {
             }
             Fate::Dropped { cause, why } => {
                 let has_reason = match why {
-                    Silence::Forged => letter.proof == Proof::Forged,
-                    Silence::Spam => letter.proof == Proof::Unknown && letter.is_spam,
-                    Silence::Unreachable => letter.from.starts_with("unreachable@"),
+                    Silence::Forged => message.proof == Proof::Forged,
+                    Silence::Spam => message.proof == Proof::Unknown && message.is_spam,
+                    Silence::Unreachable => message.from.starts_with("unreachable@"),
                     Silence::NullSender | Silence::NotWanted | Silence::DeliveredBefore => false,
                 };
                 if !has_reason {
@@ -116,7 +117,7 @@ impl Books {
         };
         let is_restorable = match mail.content {
             Content::Kept { .. } => true,
-            Content::GaveWay => self.has_given_way && (may_give_way || cause == Cause::Refused),
+            Content::Evicted => self.has_evicted && (may_be_evicted || cause == Cause::Refused),
             Content::Removed => false,
         };
         is_restorable && !(cause == Cause::Expired && is_early)
@@ -128,13 +129,16 @@ impl Books {
             let all = states.iter().flat_map(|state| listed(view, *state).1);
             all.map(|(id, to)| (self.number_of(id), to)).collect()
         };
-        let (open, undelivered) = (in_states(&State::OPEN), in_states(&State::UNDELIVERED));
-        let (mut acknowledged, mut unanswered, mut broken) = (0, 0, Vec::new());
-        for (number, letter) in self.letters.iter().enumerate() {
-            for who in letter.to.iter().map(|to| (number, to.clone())) {
+        let open = in_states(&State::OPEN);
+        let undelivered = in_states(&State::UNDELIVERED);
+        let mut acknowledged = 0;
+        let mut unanswered = 0;
+        let mut broken = Vec::new();
+        for (number, message) in self.messages.iter().enumerate() {
+            for who in message.to.iter().map(|to| (number, to.clone())) {
                 let has_arrived = self.arrived.contains(&who);
                 let is_known = has_arrived || open.contains(&who) || undelivered.contains(&who);
-                match letter.answer {
+                match message.answer {
                     Answer::None => unanswered += 1,
                     Answer::Accepted => acknowledged += 1,
                     Answer::Refused if is_known => {
@@ -142,7 +146,7 @@ impl Books {
                     }
                     Answer::Refused => {}
                 }
-                if letter.answer == Answer::Accepted && !is_known {
+                if message.answer == Answer::Accepted && !is_known {
                     broken.push(format!("{who:?} has ended unseen"));
                 }
                 if self.redelivered.contains(&who) && !has_arrived {
@@ -162,15 +166,15 @@ impl Books {
             )
         });
         let counted = open.len() as u64 + ended - reopened;
-        self.holds((acknowledged..=acknowledged + unanswered).contains(&counted), || {
+        self.expect((acknowledged..=acknowledged + unanswered).contains(&counted), || {
             format!("the usage accounts for {counted} recipients, and {acknowledged} were acknowledged")
         });
     }
 
-    /// The primary defers no letter of a series. So only one that had left the queue may be overtaken.
+    /// The primary defers no message of a series. So only one that had left the queue may be overtaken.
     fn order(&mut self) {
         let arrival = |number: usize| {
-            let who = (number, self.letters[number].to[0].clone());
+            let who = (number, self.messages[number].to[0].clone());
             let has_left = self.finished.contains(&who) || self.ended_by_hand.contains(&who);
             self.arrived
                 .iter()
@@ -178,13 +182,13 @@ impl Books {
                 .filter(|_| !has_left)
         };
         let overtakes = |number: &usize| {
-            let earlier = self.letters[*number].follows.and_then(arrival);
+            let earlier = self.messages[*number].follows.and_then(arrival);
             earlier
                 .zip(arrival(*number))
                 .is_some_and(|(earlier, later)| later < earlier)
         };
-        let overtaking: Vec<usize> = (0..self.letters.len()).filter(overtakes).collect();
-        self.holds(overtaking.is_empty(), || {
+        let overtaking: Vec<usize> = (0..self.messages.len()).filter(overtakes).collect();
+        self.expect(overtaking.is_empty(), || {
             format!("these letters arrived before an older one of their sender: {overtaking:?}")
         });
     }
