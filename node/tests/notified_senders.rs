@@ -33,7 +33,8 @@ fn receive(
     stop: &CancellationToken,
 ) -> (SocketAddr, JoinHandle<()>) {
     let listener = node::any_port().behind(&[Network::parse("127.0.0.1").unwrap()]);
-    let (address, name) = (listener.address().unwrap(), &cluster.me().smtp_name);
+    let address = listener.address().unwrap();
+    let name = &cluster.me().smtp_name;
     let options = Options {
         name: name.clone(),
         postmaster: None,
@@ -45,15 +46,13 @@ fn receive(
     };
     let dependencies = Dependencies {
         cluster: cluster.clone(),
-        release: Arc::default(),
+        pickup_requests: Arc::default(),
         resolver: Resolver::new(&[dns], Memory::Kept).unwrap(),
-        authenticator: Arc::default(),
+        logins: None,
         metrics: Metrics::default(),
     };
-    let (options, ports) = (
-        Arc::new(ArcSwap::from_pointee(options)),
-        vec![(ListenerKind::Exchange, listener)],
-    );
+    let options = Arc::new(ArcSwap::from_pointee(options));
+    let ports = vec![(ListenerKind::Exchange, listener)];
     let serving = holdfast_inbound::run(options, dependencies, ports, stop.clone());
     (address, tokio::spawn(serving))
 }
@@ -93,7 +92,8 @@ impl Delivering {
         let cluster = node::found(dir.path(), feature_level).await;
         let zone = Arc::new(Mutex::new(zone));
         let dns = changing_name_server(zone.clone()).await;
-        let (primary, relay) = (FakePrimary::start(), FakePrimary::start());
+        let primary = FakePrimary::start();
+        let relay = FakePrimary::start();
         node::set_primary(&cluster, "foo.example", primary.port).await;
         let sender_check = Some(SenderCheck::Mark.into());
         let change = PolicyChange {
@@ -149,7 +149,8 @@ impl Delivering {
 
     fn start(&mut self) {
         let resolver = Arc::new(Resolver::new(&[self.dns], Memory::Kept).unwrap());
-        let (options, cluster) = (self.options.clone(), self.cluster.clone());
+        let options = self.options.clone();
+        let cluster = self.cluster.clone();
         let delivery = holdfast_delivery::run(options, cluster, resolver, self.stop.clone());
         self.delivery = Some(tokio::spawn(delivery));
     }
@@ -256,7 +257,7 @@ async fn forged_senders_hear_nothing_and_unknown_ones_get_the_header_unless_they
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_sender_whose_dns_failed_is_checked_again_and_holds_up_no_other() {
+async fn a_sender_whose_dns_failed_is_checked_again_and_delays_no_other() {
     let failing = |name| (name, "SERVFAIL".to_owned());
     let zone = vec![failing("a.example"), failing("b.example")];
     let mut it = Delivering::open_at(level::NEWEST, zone).await;

@@ -1,6 +1,6 @@
 //! Reads the input of a target as a list of choices.
 
-/// Reads decisions from the front. Bytes that are not there count as 0, so every input is one.
+/// Reads choices from the front of the input. Missing bytes count as 0, so every input is valid.
 pub struct Choices<'a>(&'a [u8]);
 
 impl<'a> Choices<'a> {
@@ -44,7 +44,7 @@ impl<'a> Choices<'a> {
         self.0.is_empty()
     }
 
-    /// What no decision was read from.
+    /// The bytes that are not read yet.
     #[must_use]
     pub fn rest(self) -> &'a [u8] {
         self.0

@@ -1,7 +1,8 @@
 //! The memory and the time of every parser grow no faster than its input.
 //!
 //! A fuzzer's inputs are too short to show that. So an input is a *recipe*: its pieces between `~` and `~` are repeated
-//! until the text is long. Every test run checks the memory. Only `ops/dev/fuzz` checks the time, because that needs a clock.
+//! until the text is long. Every test run checks the memory. Only `ops/dev/fuzz` checks the time, because that needs a
+//! clock.
 
 use std::hint::black_box;
 use std::path::Path;
@@ -16,7 +17,6 @@ use holdfast_message::{
     Answer, Draft, Header, Message, Summarizer, answer, form, links, mailboxes, only_address,
     reply_to, without_blind_copies,
 };
-use holdfast_recipient_files::directory;
 use holdfast_smtp::finger;
 use holdfast_smtp::seven_bit::SevenBit;
 
@@ -25,7 +25,7 @@ use crate::{Random, play};
 
 const LONG_OCTETS: usize = 128 << 10;
 
-/// As a connection brings them.
+/// The size of one read from a connection.
 const PIECE_OCTETS: usize = 16 << 10;
 
 /// What a parser may take for tables and buffers, whatever its input.
@@ -41,10 +41,10 @@ const NOISE: Duration = Duration::from_millis(100);
 #[derive(Clone, Copy)]
 pub struct Parsers {
     pub name: &'static str,
-    read: fn(&[u8]),
+    pub read: fn(&[u8]),
     /// Octets of memory for each octet of input.
-    memory: u64,
-    words: &'static [&'static [u8]],
+    pub memory: u64,
+    pub words: &'static [&'static [u8]],
 }
 
 pub const PARSERS: &[Parsers] = &[
@@ -79,12 +79,6 @@ pub const PARSERS: &[Parsers] = &[
             b"%22",
             b"Content-Type: ",
         ],
-    },
-    Parsers {
-        name: "cost_lists",
-        read: lists,
-        memory: 200,
-        words: &[b"@a.example", b",", b"\"", b"\n", b"\x30\x00", b"\x04\x01a"],
     },
 ];
 
@@ -134,10 +128,8 @@ impl Parsers {
     /// The recipes in `corpus/NAME`, and so many seeded mutations of them.
     #[must_use]
     pub fn recipes(&self, corpus: &Path, mutations: u64) -> Vec<Vec<u8>> {
-        let (seeds, mut random) = (
-            play::files(&corpus.join(self.name)),
-            Random::new(play::seed()),
-        );
+        let seeds = play::files(&corpus.join(self.name));
+        let mut random = Random::new(play::seed());
         assert!(!seeds.is_empty(), "{} has no corpus", self.name);
         let mutated = seeds
             .iter()
@@ -165,7 +157,7 @@ fn grown(recipe: &[u8], octets: usize) -> Vec<u8> {
     repeated.flatten().collect()
 }
 
-fn domain() -> Domain {
+pub fn domain() -> Domain {
     Domain::parse("a.example").expect("a name")
 }
 
@@ -191,8 +183,9 @@ fn smtp(input: &[u8]) {
 
 /// All that reads a message on its way in or out.
 fn header(input: &[u8]) {
-    let (mut summarizer, mut converter, mut out) =
-        (Summarizer::default(), SevenBit::default(), Vec::new());
+    let mut summarizer = Summarizer::default();
+    let mut converter = SevenBit::default();
+    let mut out = Vec::new();
     let mut body = CanonicalBody::new(Form::Relaxed);
     for piece in input.chunks(PIECE_OCTETS) {
         summarizer.read(piece);
@@ -216,7 +209,7 @@ fn header(input: &[u8]) {
     ));
 }
 
-/// What a worker does with a message, and with what a person types.
+/// What a decoder does with a message, and with what a person types.
 fn message(input: &[u8]) {
     if let Ok(message) = Message::read(input) {
         black_box((
@@ -254,33 +247,4 @@ fn form(input: &[u8]) {
         usize::MAX,
         Vec::from,
     ));
-}
-
-/// Files of recipients, and replies of a directory: whole ones, and the attributes of one entry.
-fn lists(input: &[u8]) {
-    black_box(holdfast_recipient_files::read(input, &domain()).ok());
-    black_box(holdfast_recipient_files::paging::Page::read(input, &[], &domain(), None).ok());
-    black_box(holdfast_recipient_files::people::read(input, &domain(), &[]).ok());
-    let element = |tag: u8, content: &[u8]| {
-        [
-            &[tag, 0x84][..],
-            &(content.len() as u32).to_be_bytes(),
-            content,
-        ]
-        .concat()
-    };
-    let entry = |attributes: &[u8]| {
-        let entry = element(
-            0x64,
-            &[element(4, b"cn=a"), element(0x30, attributes)].concat(),
-        );
-        element(0x30, &[element(2, &[3]), entry].concat())
-    };
-    let values = element(0x30, &[element(4, b"mail"), element(0x31, input)].concat());
-    for reply in [input.to_vec(), entry(input), entry(&values)] {
-        black_box((
-            directory::goes_on(&reply),
-            directory::read(&reply, &domain(), "the search").ok(),
-        ));
-    }
 }

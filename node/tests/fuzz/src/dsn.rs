@@ -11,7 +11,6 @@ use crate::mime::{self, Entity};
 use crate::random::Random;
 use crate::smtp::reference::is_strict;
 
-/// What envelopes, answers and headers are made of.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"\r\n",
     b"\n",
@@ -63,7 +62,7 @@ const ADDRESSES: [&str; 8] = [
      üüüüüüüüüüüüüüüüüüüüüüüüüüüüüüü.üüüüüüüüüüüüüüüüüüüüüüüüüü.example",
 ];
 
-/// A message that failed or is late, then the beginning of it.
+/// The input chooses a failed or late message, and then has the start of its content.
 pub fn dsn(data: &[u8]) {
     let mut choices = Choices::new(data);
     let kinds = [Kind::Failed, Kind::Delayed, Kind::Relayed];
@@ -90,7 +89,7 @@ pub fn dsn(data: &[u8]) {
     }
     let report = Report {
         kind,
-        // Nobody knows it before the notification is written.
+        // A sender cannot know the id before the notification is written.
         id: MessageId::new(NOW, Random::of(data).draw().into()),
         at: NOW,
         reporting: HOST,
@@ -131,7 +130,7 @@ fn is_due(envelope: &Envelope, recipient: &Recipient, kind: Kind) -> bool {
     due
 }
 
-/// Reads it as a program would that has to find out what became of a message.
+/// Parses the notification as a program that processes bounces would.
 fn check(report: &Report<'_>, written: &Written, returned: Option<&[u8]>) {
     let bytes = [&written.head[..], &written.tail].concat();
     mime::lines(&bytes);
@@ -395,7 +394,7 @@ fn address(choices: &mut Choices<'_>) -> Address {
     Address::parse(text, true).expect("an address")
 }
 
-/// Anything, and rarely a lot of it.
+/// Arbitrary text, which is sometimes very long.
 fn text(choices: &mut Choices<'_>) -> String {
     let count = choices.byte();
     let bytes = choices.bytes((count % 64).into());

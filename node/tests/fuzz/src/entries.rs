@@ -2,7 +2,7 @@
 
 use holdfast_ledger::{Batch, Command, Replies, Reply};
 
-/// Bytes taken for each thing that lies in a log or goes between nodes.
+/// Decodes the bytes as each type that is logged or sent between nodes.
 pub fn entries(data: &[u8]) {
     if let Ok(batch) = Batch::decode(data) {
         assert_eq!(Batch::decode(&batch.encode()), Ok(batch));

@@ -3,7 +3,6 @@
 use holdfast_mail::{Domain, address::DOMAIN_OCTETS_MAX};
 use holdfast_smtp::finger::{QUERY_OCTETS_MAX, Query, parse};
 
-/// What queries are made of.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"example.org",
     b"/W",
@@ -38,7 +37,6 @@ pub fn finger(data: &[u8]) {
     }
 }
 
-/// Word by word.
 fn slowly(line: &[u8]) -> Query {
     let Ok(text) = std::str::from_utf8(line) else {
         return Query::Unknown;
@@ -62,7 +60,7 @@ fn slowly(line: &[u8]) -> Query {
     }
 }
 
-/// The domain stands in the answer, which is one line; and asking by it asks for the same.
+/// The domain must fit into a one-line answer, and must parse to itself.
 fn asks_for(domain: Domain) {
     let name = domain.as_str();
     assert!(name.len() <= DOMAIN_OCTETS_MAX, "{name}");

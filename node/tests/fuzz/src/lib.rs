@@ -2,7 +2,8 @@
 //!
 //! A target is a function of bytes. It panics if a rule is broken. The same functions run in two ways: [`play`] replays
 //! the corpus and seeded mutations of it on every test run, and `ops/dev/fuzz TARGET SECONDS` looks for new inputs by
-//! coverage. `cost.rs` has the targets for memory and time. An input that fails belongs into `corpus/TARGET/`, which every test run replays.
+//! coverage. `cost.rs` has the targets for memory and time. An input that fails belongs into `corpus/TARGET/`, which
+//! every test run replays.
 
 mod apply;
 mod choices;

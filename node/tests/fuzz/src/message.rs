@@ -30,8 +30,6 @@ pub(crate) const WORDS: &[&[u8]] = &[
     b"\\",
 ];
 
-/// # Panics
-/// A promise is broken.
 pub fn message(input: &[u8]) {
     let summary = |size: usize| {
         let mut summarizer = Summarizer::default();

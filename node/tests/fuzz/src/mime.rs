@@ -15,8 +15,7 @@ pub(crate) struct Entity<'a> {
 }
 
 impl<'a> Entity<'a> {
-    /// # Panics
-    /// Where it is none.
+    /// Panics if the bytes are malformed.
     pub(crate) fn read(bytes: &'a [u8]) -> Self {
         let end = bytes.windows(4).position(|four| four == b"\r\n\r\n");
         let end = end.expect("an empty line behind the header");
@@ -38,9 +37,10 @@ impl<'a> Entity<'a> {
         &value.1
     }
 
-    /// The content behind its encoding, which it keeps to.
+    /// The decoded content. Panics if the encoding is broken.
     pub(crate) fn content(&self) -> Vec<u8> {
-        let (is_ascii, body) = (self.body.is_ascii(), self.body);
+        let is_ascii = self.body.is_ascii();
+        let body = self.body;
         match self.only("Content-Transfer-Encoding") {
             "7bit" => assert!(is_ascii, "8 bits in 7: {}", body.escape_ascii()),
             "8bit" => {}
@@ -71,11 +71,13 @@ pub(crate) fn fields(section: &[u8]) -> Vec<(String, String)> {
     fields
 }
 
-/// What stands between the lines of a boundary; the last of them closes the message.
+/// The parts between the boundaries. The last boundary must close the message.
 pub(crate) fn parts<'a>(body: &'a [u8], boundary: &str) -> Vec<&'a [u8]> {
     let open = format!("--{boundary}");
     let mut parts = Vec::new();
-    let (mut at, mut begun, mut closed) = (0, None, false);
+    let mut at = 0;
+    let mut begun = None;
+    let mut closed = false;
     for line in body.split_inclusive(|byte| *byte == b'\n') {
         let behind = at + line.len();
         if let Some(rest) = line.strip_prefix(open.as_bytes()) {
@@ -92,7 +94,7 @@ pub(crate) fn parts<'a>(body: &'a [u8], boundary: &str) -> Vec<&'a [u8]> {
     parts
 }
 
-/// Lines without their ends, each of a length that travels.
+/// The lines without their ends. Panics if one is too long.
 pub(crate) fn lines(bytes: &[u8]) -> Vec<&[u8]> {
     let mut lines: Vec<_> = bytes.split(|byte| *byte == b'\n').collect();
     let last = lines.pop();

@@ -6,21 +6,21 @@ use std::path::Path;
 
 use crate::Random;
 
-/// What one kind of input must never do.
+/// A fuzz target.
 #[derive(Clone, Copy)]
 pub struct Target {
     pub name: &'static str,
-    /// Panics where a promise is broken.
+    /// Panics if a rule is broken.
     pub run: fn(&[u8]),
-    /// Put into inputs by mutation.
+    /// The dictionary for mutations.
     pub words: &'static [&'static [u8]],
     /// Mutated inputs of one test run.
     pub rounds: u64,
 }
 
-/// Multiplies the rounds of every target, for a machine that has time.
+/// The variable that multiplies the number of inputs.
 const TIMES: &str = "HOLDFAST_FUZZ_TIMES";
-/// Another seed than that of the test suite.
+/// The variable that overrides the seed.
 const SEED: &str = "HOLDFAST_FUZZ_SEED";
 
 /// Runs `target` on the files of `corpus/NAME` and on mutations of them, the same each time.
@@ -72,13 +72,13 @@ pub(crate) fn files(folder: &Path) -> Vec<Vec<u8>> {
         .collect()
 }
 
-/// What the chance of a test run begins with.
+/// The seed of this test run.
 #[must_use]
 pub fn seed() -> u64 {
     number(SEED).unwrap_or(0x5eed)
 }
 
-/// How often a test run does what it does once by default.
+/// The factor for the number of random inputs, 1 by default.
 #[must_use]
 pub fn times() -> u64 {
     number(TIMES).unwrap_or(1)

@@ -10,7 +10,7 @@ impl Random {
         Self(seed)
     }
 
-    /// Seeded by what `bytes` are (FNV-1a).
+    /// Seeded with the FNV-1a hash of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, byte| {
@@ -71,7 +71,7 @@ impl Random {
                     let noise: Vec<u8> = (0..self.below(12)).map(|_| self.draw() as u8).collect();
                     insert(&mut bytes, at, &noise);
                 }
-                // Rarely a lot of one thing: limits are met by repetition.
+                // Sometimes repeat a piece very often, to reach limits.
                 6 if self.below(12) == 0 => {
                     let word = self.pick(words).copied().unwrap_or(b"x");
                     let many = word.repeat(self.below(1 + 3000 / word.len().max(1)));

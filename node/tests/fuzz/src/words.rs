@@ -4,7 +4,6 @@ use holdfast_mail::content::trace;
 use holdfast_mail::{Address, Domain, MessageId, ReversePath, Status, Timestamp, address};
 use holdfast_smtp::request::{Etrn, Request};
 
-/// What commands and addresses are made of.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"MAIL FROM:<",
     b"RCPT TO:<",
@@ -49,7 +48,7 @@ pub(crate) const WORDS: &[&[u8]] = &[
     b"postmaster",
 ];
 
-/// One text, taken for everything it could be.
+/// Gives one text to every parser.
 pub fn words(data: &[u8]) {
     command(data);
     hops(data);
@@ -92,7 +91,7 @@ fn name(domain: &Domain) {
     one_line(text);
 }
 
-/// Nothing in it ends a line, for anybody downstream.
+/// The text must have nothing that any server takes for a line end.
 fn one_line(text: &str) {
     let breaks = |c: char| c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
     assert!(!text.contains(breaks), "{text:?}");
@@ -141,7 +140,7 @@ fn parameter(value: Option<&str>) {
     }
 }
 
-/// The greeting's name stands in a line that we write, as one word that cannot be more.
+/// The HELO name must stay one word in our `Received` line.
 fn received(name: &str) {
     let plain = |c: char| c.is_ascii_alphanumeric() || "-._?".contains(c);
     let is_literal = Domain::parse(name).is_ok_and(|domain| domain.is_literal());

@@ -3,6 +3,8 @@
 
 #[path = "../../../../queue/cluster/src/fuzz.rs"]
 mod fuzz;
+#[path = "../../tests/cost/lists.rs"]
+mod lists;
 mod membership;
 #[allow(dead_code, reason = "the targets need a part of it")]
 mod raft;
@@ -18,7 +20,8 @@ type Target = Box<dyn Fn(&[u8]) + Send + Sync>;
 
 static TARGET: LazyLock<Target> = LazyLock::new(|| {
     let name = std::env::var("HOLDFAST_FUZZ_TARGET").unwrap_or_default();
-    if let Some(parsers) = PARSERS.iter().find(|it| it.name == name) {
+    let mut all = PARSERS.iter().chain([&lists::LISTS]);
+    if let Some(parsers) = all.find(|it| it.name == name) {
         return Box::new(|recipe| {
             parsers.check_memory(recipe, |read| allocation_counter::measure(read).bytes_max);
             parsers.check_time(recipe, |read| {

@@ -26,7 +26,7 @@ const DOMAINS: [&str; 4] = ["a.example", "b.example", "a.example.org", "example"
 /// Kinds of command to choose from. The last ones choose from the ledger's own list.
 const KINDS: u64 = 64;
 
-/// In a By, or a Receive, no other is carried; its bytes would not even be read.
+/// A command that wraps another is not nested further, because the decoder would not read it.
 pub(super) fn command(choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
     match choices.below(KINDS) {
         32 => Command::Audited {
@@ -446,7 +446,8 @@ fn account_change(choices: &mut Choices<'_>) -> AccountChange {
 
 /// Any one field by its tag, so that a new field is tried too.
 fn any_setting(choices: &mut Choices<'_>) -> PolicyChange {
-    let (tag, mut bytes) = (1 + choices.below(64) as u32, Vec::new());
+    let tag = 1 + choices.below(64) as u32;
+    let mut bytes = Vec::new();
     let value = [0, 1, HOUR_MS, u64::MAX][choices.below(4) as usize];
     prost::encoding::uint64::encode(tag, &value, &mut bytes);
     prost::Message::decode(&bytes[..]).expect("each field of a policy is a number")
@@ -514,7 +515,7 @@ fn plan_change(choices: &mut Choices<'_>) -> PlanChange {
     }
 }
 
-/// Mostly one of the log's.
+/// Usually a value that the log has used.
 pub(super) fn seq(choices: &mut Choices<'_>, log: &Log) -> Seq {
     Seq::new(choices.below(log.index + 2), choices.below(2) as u16)
 }
@@ -564,20 +565,20 @@ pub(super) fn domain(choices: &mut Choices<'_>) -> Domain {
     Domain::parse(name).expect("a domain")
 }
 
-/// Mostly one that is, or was, a member.
+/// Usually a present or former member.
 pub(super) fn node(choices: &mut Choices<'_>, log: &Log) -> NodeId {
     let place = choices.byte();
     let known = log.given.iter().nth(usize::from(place / 4));
     NodeId(*known.filter(|_| place % 4 == 3).unwrap_or(&1))
 }
 
-/// Mostly one that was given to a lease.
+/// Usually the epoch of a granted lease.
 pub(super) fn epoch(choices: &mut Choices<'_>, log: &Log) -> u64 {
     let back = usize::from(choices.byte() % 8);
     *log.epochs.iter().rev().nth(back).unwrap_or(&5)
 }
 
-/// One of a few, so that commands meet; some are too old.
+/// One of a few ids, so that commands refer to the same message. Some ids are too old.
 pub(super) fn id(choices: &mut Choices<'_>, now: u64) -> MessageId {
     let byte = choices.byte();
     let born = match byte >> 4 {

@@ -18,10 +18,10 @@ mod provider;
 const START: u64 = 1_800_000_000_000;
 const HOUR_MS: u64 = 3_600_000;
 
-/// Entries that one input may hold, so that its cost has a bound.
+/// The most entries from one input, which bounds its cost.
 const ENTRIES_MAX: u64 = 120;
 
-/// Commands and times chosen by the bytes; and the bytes themselves, where they are an entry.
+/// Applies commands and times that the bytes choose, and the bytes themselves if they decode as an entry.
 pub fn apply(data: &[u8]) {
     let mut log = Log::default();
     if let Ok(batch) = Batch::decode(data) {

@@ -5,7 +5,7 @@ use super::server::Server;
 use crate::choices::Choices;
 use crate::random::Random;
 
-/// Content in chunks: how long they are, then the content.
+/// The input has the lengths of the chunks, and then the content.
 pub fn bdat(data: &[u8]) {
     let mut choices = Choices::new(data);
     let longest = 1 + choices.below(96) as usize;

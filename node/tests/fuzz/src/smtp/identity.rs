@@ -10,10 +10,12 @@ use super::server::Server;
 use crate::choices::Choices;
 use crate::random::Random;
 
-/// Our server takes a message, our client brings it on, and another server takes it again.
+/// Our server accepts a message, our client relays it, and a second server accepts it.
 pub fn identity(data: &[u8]) {
     let mut choices = Choices::new(data);
-    let (chunked_in, chunking, pipelining) = (choices.flag(), choices.flag(), choices.flag());
+    let chunked_in = choices.flag();
+    let chunking = choices.flag();
+    let pipelining = choices.flag();
     let longest = 1 + choices.below(80) as usize;
     let wanted = with_line_ends(choices.rest());
     let mut random = Random::of(data);
@@ -78,8 +80,7 @@ fn close_last_line(content: &mut Vec<u8>) {
     }
 }
 
-/// Brings `body` to a server of ours with a client of ours; and what was written behind the
-/// reply to DATA.
+/// Sends `body` from our client to our server. Also returns the bytes that followed the reply to DATA.
 fn bring(
     body: &[u8],
     chunking: bool,

@@ -14,7 +14,6 @@ use holdfast_smtp::login::Login;
 use crate::choices::Choices;
 use crate::random::Random;
 
-/// What primaries say.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"220 primary\r\n",
     b"250 ok\r\n",
@@ -45,12 +44,12 @@ pub(crate) const WORDS: &[&[u8]] = &[
 /// What a name and a secret look like on the wire: with AUTH PLAIN, and one by one.
 const SECRETS: [&str; 3] = ["AGFubgBzM2NyZXQ=", "YW5u", "czNjcmV0"];
 
-/// Options, then what the primary says.
+/// The input has the options, and then the primary's replies.
 pub fn primary(data: &[u8]) {
     converse(data);
 }
 
-/// How many messages it took, for one recipient at least.
+/// Returns how many messages were delivered to at least one recipient.
 fn converse(data: &[u8]) -> usize {
     let mut choices = Choices::new(data);
     let first = choices.byte();
@@ -59,11 +58,13 @@ fn converse(data: &[u8]) -> usize {
         2 => Tls::Required,
         _ => Tls::Never,
     };
-    let (login, only_ask) = (first & 4 > 0, first & 8 > 0);
+    let login = first & 4 > 0;
+    let only_ask = first & 8 > 0;
     let envelope = Arc::new(envelope(&mut choices));
     // How eagerly the primary speaks, and whether the connection is lost at the end.
     let lmtp = choices.below(4) == 0;
-    let (longest, lost) = (1 + choices.below(40) as usize, choices.flag());
+    let longest = 1 + choices.below(40) as usize;
+    let lost = choices.flag();
     let said = choices.rest();
     let mut pieces = Random::of(data).cut(said, longest).into_iter();
     let mut options = Options::new("mx.example", tls);
@@ -86,7 +87,7 @@ fn converse(data: &[u8]) -> usize {
         fed: Vec::new(),
         unanswered: 0,
         wait: 0,
-        interrupts: longest % 3 == 0,
+        interrupts: longest.is_multiple_of(3),
     };
     while shell.go_on(&mut pieces) {
         match pieces.next() {
@@ -104,9 +105,9 @@ struct Shell {
     envelope: Arc<Envelope>,
     /// No content is to be sent.
     only_ask: bool,
-    /// Each recipient is answered for by itself.
+    /// The server replies to the content once for each recipient.
     lmtp: bool,
-    /// Messages given to it.
+    /// Messages given to the session.
     sent: u32,
     /// Messages that a recipient got.
     taken: usize,
@@ -114,7 +115,7 @@ struct Shell {
     written: Vec<u8>,
     /// What the primary said since the last write.
     fed: Vec<u8>,
-    /// Bytes of the primary since something came of them.
+    /// Bytes from the primary since the session last made progress.
     unanswered: usize,
     wait: u64,
     /// The primary speaks while the message is being written.
@@ -122,7 +123,7 @@ struct Shell {
 }
 
 impl Shell {
-    /// Until the primary is to speak; `false` once the session is over.
+    /// Runs until the session waits for a reply. Returns false once the session is over.
     fn go_on<'a>(&mut self, pieces: &mut impl Iterator<Item = &'a [u8]>) -> bool {
         for _ in 0..10_000 {
             match self.session.next() {
@@ -221,7 +222,7 @@ impl Shell {
             let whole = wire.ends_with(&[chunk.as_bytes(), &content].concat())
                 || wire.ends_with(&super::reference::stuffed(&content));
             assert!(whole, "delivered, and not sent: {}", wire.escape_ascii());
-            // Some whole reply began behind the last byte of the message, and was a yes.
+            // A complete positive reply must have begun after the last byte of the message.
             let mut lines = self.fed.split_inclusive(|byte| *byte == b'\n');
             let yes = lines.any(|line| line.starts_with(b"2") && line.ends_with(b"\n"));
             assert!(
@@ -245,7 +246,8 @@ fn body(len: u64) -> Vec<u8> {
 
 fn envelope(choices: &mut Choices<'_>) -> Envelope {
     let count = 1 + choices.below(4);
-    let (wide, dsn) = (choices.flag(), choices.flag());
+    let wide = choices.flag();
+    let dsn = choices.flag();
     let recipients = (0..count)
         .map(|n| Recipient {
             address: Address::parse(&format!("r{n}@b.example"), false).expect("an address"),
@@ -274,7 +276,7 @@ fn envelope(choices: &mut Choices<'_>) -> Envelope {
 mod tests {
     use super::*;
 
-    /// A corpus whose first bytes mean something else by now tries nothing.
+    /// If the meaning of the option bytes changes, the corpus may silently stop testing deliveries.
     #[test]
     fn the_primaries_of_the_corpus_that_take_mail_get_some() {
         let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/corpus/primary");

@@ -1,8 +1,7 @@
 //! Simple and slow readers and writers of content, to compare with. Some follow the rule, and some are as lenient as
 //! careless servers.
 
-/// The end-of-data variants that servers have been seen to take for the end: the union of the
-/// published lists of SMTP smuggling. Two of them hold a true end, [`TRUE_ENDS`].
+/// The end-of-data sequences from the published SMTP smuggling attacks. Two contain a true end: [`TRUE_ENDS`].
 pub const ENDS_OF_DATA: [&[u8]; 16] = [
     b"\n.\n",
     b"\n.\r",
@@ -25,7 +24,6 @@ pub const ENDS_OF_DATA: [&[u8]; 16] = [
 /// CRLF "." CRLF is the end whatever stands around it.
 pub const TRUE_ENDS: [&[u8]; 2] = [b"\0\r\n.\r\n", b"\r\n.\r\n\0"];
 
-/// What content is made of where it is interesting.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"\r\n",
     b"\r\n.\r\n",
@@ -49,7 +47,8 @@ pub(crate) const WORDS: &[&[u8]] = &[
 #[must_use]
 pub fn content(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
     let mut content = Vec::new();
-    let (mut read, mut was_crlf) = (0, true);
+    let mut read = 0;
+    let mut was_crlf = true;
     for line in bytes.split_inclusive(|byte| *byte == b'\n') {
         read += line.len();
         let line = line.strip_suffix(b"\n")?;
@@ -68,7 +67,7 @@ pub fn content(bytes: &[u8]) -> Option<(Vec<u8>, usize)> {
     None
 }
 
-/// Content that came by its length, as it is kept.
+/// BDAT content as it is stored.
 #[must_use]
 pub fn repaired(bytes: &[u8]) -> Vec<u8> {
     let mut kept = Vec::new();
@@ -97,7 +96,7 @@ pub fn is_strict(bytes: &[u8]) -> bool {
     true
 }
 
-/// Strict content as it goes behind DATA, end and all.
+/// Dot-stuffs strict content, and adds the final dot.
 #[must_use]
 pub fn stuffed(content: &[u8]) -> Vec<u8> {
     let mut wire = Vec::new();
@@ -121,8 +120,7 @@ pub fn stuffed(content: &[u8]) -> Vec<u8> {
     wire
 }
 
-/// Where a server that takes every one of [`ENDS_OF_DATA`] for the end sees ends in what was
-/// written behind its 354: places right behind each.
+/// The offsets at which a server that accepts all [`ENDS_OF_DATA`] would see the content end.
 #[must_use]
 pub fn lenient_ends(wire: &[u8]) -> Vec<usize> {
     // The reply to DATA is the end of a line.
@@ -148,7 +146,7 @@ mod tests {
 
     #[test]
     fn a_lenient_server_sees_ends_where_a_strict_one_sees_none() {
-        // A true end is also one for those who do not wait for its last byte.
+        // A lenient server may see a true end before its last byte.
         assert_eq!(lenient_ends(b"a\n.\nb\r\n.\r\n"), [4, 9, 10]);
         assert_eq!(lenient_ends(b"a\r\n..\r\n.\r\n"), [9, 10]);
         assert_eq!(lenient_ends(b".\r\n"), [2, 3]);

@@ -4,7 +4,6 @@ use holdfast_smtp::limits::{COMMAND_BYTES_MAX, PIECE_BYTES, TIMED_BLOCK_BYTES};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{Options, Question, Service, Session, Step};
 
-/// What sessions are made of.
 pub(crate) const WORDS: &[&[u8]] = &[
     b"EHLO c.example\r\n",
     b"HELO c\r\n",
@@ -55,7 +54,7 @@ pub(crate) const WORDS: &[&[u8]] = &[
 /// How the session is set up and what its questions are answered: the first bytes of an input.
 pub(crate) const HEAD_BYTES: usize = 6;
 
-/// What one session did, but for how its replies were grouped into writes.
+/// What one session did, apart from how its replies were grouped into writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Diary {
     pub(crate) events: Vec<Event>,
@@ -95,8 +94,7 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Reads its options and answers from the head of an input: digits and letters in the
-    /// corpus, anything in general.
+    /// Reads the options and the answers from the first bytes of an input.
     pub(crate) fn new(head: &[u8]) -> Self {
         let at = |place: usize| head.get(place).copied().unwrap_or(b'0');
         let sizes = [1 << 20, 64, 3000, 150_000];
@@ -169,7 +167,8 @@ impl Server {
                     assert!(!self.secure, "TLS within TLS");
                     self.diary.events.push(Event::Tls);
                     self.session.tls_started();
-                    (self.secure, self.user) = (true, None);
+                    self.secure = true;
+                    self.user = None;
                 }
                 Step::StartTls => {
                     self.at_handshake = true;
@@ -225,7 +224,8 @@ impl Server {
 
     /// Each port has its own questions, and none gets a secret without TLS or a request without a login.
     fn assert_in_place(&self, question: &Question) {
-        let (service, known) = (self.service, self.user.is_some());
+        let service = self.service;
+        let known = self.user.is_some();
         let in_place = match question {
             Question::Mail(_) | Question::Rcpt(_) | Question::Content | Question::Message => {
                 service == Service::Exchange || service == Service::Submission && known
@@ -239,14 +239,14 @@ impl Server {
         assert!(in_place, "{service:?}: {question:?}, {:?}", self.diary);
     }
 
-    /// The roles turn behind the reply to ATRN, and nothing was said since.
+    /// Client and server swap roles right after the reply to ATRN.
     fn may_turn(&self) -> bool {
         let asked = self.diary.events.last();
         matches!(asked, Some(Event::Asked(question)) if question.starts_with("Atrn"))
             && self.diary.said.ends_with(b"250 2.0.0 yes\r\n")
     }
 
-    /// A client that sends on without completing anything is not listened to for ever.
+    /// The session must bound the input that completes no command.
     fn hears_in_time(&mut self, more: usize) {
         let turn = self.session.timer().turn;
         if turn != self.turn || self.diary.closed {

@@ -19,13 +19,14 @@ pub fn session(data: &[u8]) {
     }
 }
 
-/// The slowest client; and, while content comes, the slow reader beside the session.
+/// Sends one byte at a time, and compares the content with the reference reader.
 fn byte_by_byte(head: &[u8], stream: &[u8]) -> Diary {
     let mut server = Server::new(head);
     server.go_on();
     let mut content_from = None;
     for (at, byte) in stream.iter().enumerate() {
-        let (said, messages) = (server.diary.said.len(), server.diary.messages.len());
+        let said = server.diary.said.len();
+        let messages = server.diary.messages.len();
         server.take(&[*byte]);
         let now = &server.diary;
         let Some(from) = content_from else {

@@ -45,7 +45,8 @@ pub fn seven_bit(message: &[u8]) {
 }
 
 fn converted<'a>(pieces: impl IntoIterator<Item = &'a [u8]>) -> Vec<u8> {
-    let (mut converter, mut out) = (SevenBit::default(), Vec::new());
+    let mut converter = SevenBit::default();
+    let mut out = Vec::new();
     for piece in pieces {
         converter.push(piece, &mut out);
     }

@@ -24,11 +24,12 @@ const SERVICES: [Service; 4] = [
     Service::OnDemand,
 ];
 
-/// What came before, then bytes that are injected, and said again under TLS.
+/// The input chooses the commands before STARTTLS. Its rest is injected, and then sent again under TLS.
 pub fn starttls(data: &[u8]) {
     let mut choices = Choices::new(data);
     let first = usize::from(choices.byte());
-    let (before, service) = (BEFORE[first % BEFORE.len()], SERVICES[first >> 6]);
+    let before = BEFORE[first % BEFORE.len()];
+    let service = SERVICES[first >> 6];
     let bytes = choices.rest();
     if !bytes.is_empty() {
         in_the_same_read(service, before, bytes);
@@ -64,11 +65,12 @@ fn before_the_handshake(service: Service, before: &str, injected: &[u8]) {
     assert_eq!(server.diary.said.len(), said, "nothing is said in clear");
 }
 
-/// Under TLS a session is as one that was under TLS from its first byte.
+/// After STARTTLS, a session must behave like one that had TLS from its first byte.
 fn under_tls(service: Service, before: &str, stream: &[u8]) {
     let mut upgraded = upgraded(service, before);
     upgraded.take(b"STARTTLS\r\n");
-    let (events, said) = (upgraded.diary.events.len(), upgraded.diary.said.len());
+    let events = upgraded.diary.events.len();
+    let said = upgraded.diary.said.len();
     let mut fresh = server(service, true);
     fresh.go_on();
     let greeting = fresh.diary.said.len();
@@ -79,7 +81,7 @@ fn under_tls(service: Service, before: &str, stream: &[u8]) {
     let text = |said: &[u8]| String::from_utf8_lossy(said).into_owned();
     let here = text(&upgraded.diary.said[said..]);
     let there = text(&fresh.diary.said[greeting..]);
-    // Patience is per connection, so what was said before counts against it.
+    // The limits of errors apply to the connection, so commands before STARTTLS count too.
     if here.contains("\n421 ") || there.contains("\n421 ") {
         return;
     }
@@ -98,7 +100,6 @@ fn server(service: Service, secure: bool) -> Server {
     Server::with(options, [b'0'; 4])
 }
 
-/// About to be.
 fn upgraded(service: Service, before: &str) -> Server {
     let mut server = server(service, false);
     server.go_on();
