@@ -4,7 +4,7 @@ use std::io::{BufRead, BufReader};
 use std::process::Output;
 
 use crate::alone::{Alone, folder, free_port, holdfast, says, serve, text};
-use crate::session::no_names;
+use crate::sessions::no_names;
 
 const CONFIG: &str = r#"
 data_dir = "n1"

@@ -12,5 +12,5 @@ mod masks;
 mod mistakes;
 mod offline;
 mod package;
-mod session;
+mod sessions;
 mod traces;

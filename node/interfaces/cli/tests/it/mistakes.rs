@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::alone::{Alone, says, serve, text};
-use crate::session::no_names;
+use crate::sessions::no_names;
 
 const DAY_MS: u64 = 86_400_000;
 const LEVEL_5: &str = "sandbox_level = 5\n";
