@@ -49,7 +49,7 @@ mod tests {
     use super::*;
 
     /// The number of requests that the follower gets until the leader knows the end of its log. openraft searches in
-    /// this way (`progress/entry/mod.rs`).
+    /// this way (in its module progress::entry).
     fn requests(log: u64, applied: u64) -> u64 {
         let mut search = LogSearch::default();
         let mut matching = 0;
