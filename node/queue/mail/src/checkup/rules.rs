@@ -147,39 +147,54 @@ fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
     else {
         let unknown = theirs.iter().find_map(|mx| evidence.may_be_ours(&mx.host));
         if let Some(why) = unknown {
-            return found.push(Finding::warning(format!(
-                    "the DNS does not say whether an MX record of {domain} names one of our nodes: {why}"
-                ), LOOK_AGAIN));
+            return found.push(Finding::warning(
+                format!(
+                    "the DNS does not say whether an MX record of {domain} names one of our \
+                     nodes: {why}"
+                ),
+                LOOK_AGAIN,
+            ));
         }
         return found.push(no_node(domain));
     };
     let named = ours.len();
     let nodes = evidence.ours.len();
-    match first {
-        Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => found.push(Finding::warning(format!(
-                "{} is first: senders go there before us, even if its address now belongs to another customer",
-                first.host
-            ), "remove that record: mail is delivered to the address that the customer is \
-                 signed in from")),
+    let finding = match first {
+        Some(first) if evidence.leaves == Leaves::SignedIn && first.preference < our_best => {
+            Finding::warning(
+                format!(
+                    "{} is first: senders go there before us, even if its address now belongs to \
+                     another customer",
+                    first.host
+                ),
+                "remove that record: mail is delivered to the address that the customer is \
+                 signed in from",
+            )
+        }
         _ if evidence.is_first_mx => match first.filter(|it| it.preference <= our_best) {
-            Some(theirs) => found.push(Finding::warning(format!(
+            Some(theirs) => Finding::warning(
+                format!(
                     "our nodes are meant to be first, but senders also go to {} first",
                     theirs.host
-                ), format!(
-                    "remove that record, or give it a number above {our_best}"
-                ))),
-            None => found.push(Finding::good(format!(
-                    "{named} of our {nodes} nodes are first, and pass all mail on"
-                ))),
+                ),
+                format!("remove that record, or give it a number above {our_best}"),
+            ),
+            None => Finding::good(format!(
+                "{named} of our {nodes} nodes are first, and pass all mail on"
+            )),
         },
-        _ if evidence.has_no_server() => found.push(Finding::good(format!(
-                "the MX records of {domain} name {named} of our {nodes} nodes"
-            ))),
-        None => found.push(Finding::fault(format!("the MX records of {domain} name only our nodes: all mail comes here first"), match &evidence.primary {
+        _ if evidence.has_no_server() => Finding::good(format!(
+            "the MX records of {domain} name {named} of our {nodes} nodes"
+        )),
+        None => Finding::fault(
+            format!("the MX records of {domain} name only our nodes: all mail comes here first"),
+            match &evidence.primary {
                 Some(primary) => format!("add: {domain}. MX {PREFERENCE_OF_PRIMARY} {primary}."),
                 None => "add your own server, with a smaller number".to_owned(),
-            })),
-        Some(theirs) if our_best <= theirs.preference => found.push(Finding::fault(format!(
+            },
+        ),
+        Some(theirs) if our_best <= theirs.preference => Finding::fault(
+            format!(
                 "our {} has preference {our_best}, and {} has {}: mail comes here although the \
                  primary is up",
                 ours.iter()
@@ -187,23 +202,29 @@ fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
                     .map_or("node", |mx| mx.host.as_str()),
                 theirs.host,
                 theirs.preference
-            ), format!("give our nodes a number above {}", theirs.preference))),
+            ),
+            format!("give our nodes a number above {}", theirs.preference),
+        ),
         Some(first) => {
             let firsts = theirs.iter().filter(|mx| mx.preference == first.preference);
             let firsts: Vec<&str> = firsts.map(|mx| mx.host.as_str()).collect();
             is_the_primary(evidence, &firsts, found);
-            found.push(Finding::good(format!(
-                    "{} is first, and {named} of our {nodes} nodes come after it",
-                    first.host
-                )));
+            Finding::good(format!(
+                "{} is first, and {named} of our {nodes} nodes come after it",
+                first.host
+            ))
         }
-    }
+    };
+    found.push(finding);
     let wanted = evidence.hosts_wanted.min(nodes);
     if named < wanted {
-        found.push(Finding::warning(format!(
-                "only {named} of our nodes are MX hosts of {domain}, and {wanted} should be: when they are \
-                 down, no mail comes here"
-            ), "add the rest of the lines of `domain dns`"));
+        found.push(Finding::warning(
+            format!(
+                "only {named} of our nodes are MX hosts of {domain}, and {wanted} should be: \
+                 when they are down, no mail comes here"
+            ),
+            "add the rest of the lines of `domain dns`",
+        ));
     }
 }
 
@@ -251,9 +272,13 @@ fn is_the_primary(evidence: &Evidence, firsts: &[&str], found: &mut Vec<Finding>
             LOOK_AGAIN,
         ));
     } else {
-        found.push(Finding::fault(format!("the first MX is {firsts}, and queued mail goes to {primary}: another server"), format!(
-                "name {primary} in the first MX record, or have your operator change where queued mail goes"
-            )));
+        found.push(Finding::fault(
+            format!("the first MX is {firsts}, and queued mail goes to {primary}: another server"),
+            format!(
+                "name {primary} in the first MX record, or have your operator change where \
+                 queued mail goes"
+            ),
+        ));
     }
 }
 
@@ -269,9 +294,13 @@ fn host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
         return;
     };
     if let Some(real) = &host.alias_of {
-        found.push(Finding::fault(format!(
-                "the MX host {name} is an alias (CNAME) of {real}, which RFC 2181 section 10.3 forbids"
-            ), format!("name {real} in the MX record instead")));
+        found.push(Finding::fault(
+            format!(
+                "the MX host {name} is an alias (CNAME) of {real}, which RFC 2181 section 10.3 \
+                 forbids"
+            ),
+            format!("name {real} in the MX record instead"),
+        ));
     } else if let Some(why) = &host.unknown {
         found.push(Finding::warning(
             format!("the DNS did not answer all questions about the MX host {name}: {why}"),
@@ -298,11 +327,14 @@ fn mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
             ));
         }
         Sts::Unusable(why) => {
-            return found.push(Finding::warning(format!(
-                    "{domain} has a record _mta-sts, and no policy that senders could use: {why}"
-                ), format!(
-                    "serve the policy at https://mta-sts.{domain}/.well-known/mta-sts.txt, or remove the record (RFC 8461)"
-                )));
+            let what = format!(
+                "{domain} has a record _mta-sts, and no policy that senders could use: {why}"
+            );
+            let fix = format!(
+                "serve the policy at https://mta-sts.{domain}/.well-known/mta-sts.txt, or \
+                 remove the record (RFC 8461)"
+            );
+            return found.push(Finding::warning(what, fix));
         }
         Sts::Policy(policy) => policy,
     };
