@@ -4,10 +4,8 @@
 //! - [`history`] is the record of what was seen from outside, in order;
 //! - [`books`] has what the cluster itself says about its mail, as a part of that record;
 //! - [`invariants`] has the rules, one file each, which use only a history;
-//! - [`nemesis`] decides from a seed which node is killed, and for how long;
-//! - [`storm`] plans many overlapping faults from a seed;
+//! - [`faults`] plans kills, partitions and storms from a seed;
 //! - [`office`] has the operators and customers who change settings, make mistakes and read the books;
-//! - [`partition`] lists the ways to cut a network;
 //! - [`figures`] has the numbers of a run, for the report;
 //! - [`story`] has a mailbox, a sender and a browser for the customers' stories;
 //! - [`harness`] starts the `holdfast` binary, sends mail to it, and receives what it delivers.

@@ -3,6 +3,10 @@
 //!
 //! The tests read the sources as text, without comments, strings and unit tests. So nothing has to be built.
 
+mod folders;
+mod layers;
+mod sentences;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -37,17 +41,25 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
         &["node/interfaces/portal/src/web/routes.rs"],
         "a route declares its cost",
     ),
-    ("Message::read", DECODING, "a worker decodes messages"),
+    (
+        "Message::read",
+        DECODING,
+        "a decoder process reads messages",
+    ),
     (
         "holdfast_recipient_files::read",
         DECODING,
-        "a worker decodes lists",
+        "a decoder process reads lists",
     ),
-    ("Page::read", DECODING, "a worker decodes fetched lists"),
+    (
+        "Page::read",
+        DECODING,
+        "a decoder process reads fetched lists",
+    ),
     (
         "directory::read",
         DECODING,
-        "a worker decodes replies of directories",
+        "a decoder process reads replies of directories",
     ),
     ("Command::Accept", ACCEPTING, "the acceptor proposes mail"),
     ("Command::Submit", ACCEPTING, "the acceptor proposes mail"),
@@ -72,10 +84,15 @@ const DECODING: &[&str] = &[
     "node/queue/message",
     "node/service/recipient-files",
     "node/tests/fuzz",
-    "ops",
+    "node/interfaces/cli",
 ];
 
-const SOCKETS: &[&str] = &["node/queue/net", "ops", "cluster-tests"];
+const SOCKETS: &[&str] = &[
+    "node/queue/net",
+    "node/interfaces/cli",
+    "ops/bench",
+    "cluster-tests",
+];
 
 /// Crates whose results depend only on their arguments, and the crates that each may use.
 const PURE: &[(&str, &[&str])] = &[
@@ -123,21 +140,6 @@ const PURE: &[(&str, &[&str])] = &[
     ),
 ];
 
-/// What a crate must not depend on. The compiler then keeps the rest.
-const APART: &[(&str, &[&str])] = &[
-    ("proto", &["tonic"]),
-    ("node/queue/cluster", &["holdfast-admin-proto"]),
-    ("node/queue/context", DOORS),
-    ("node/service/operations", DOORS),
-    ("node/queue/inbound", DOORS),
-    ("node/queue/delivery", DOORS),
-    ("node/queue/inbound", &["holdfast-delivery"]),
-    ("node/queue/delivery", &["holdfast-inbound"]),
-    ("node/interfaces/portal", &["holdfast-delivery", "tonic"]),
-];
-
-const DOORS: &[&str] = &["holdfast-admin", "holdfast-admin-proto", "holdfast-portal"];
-
 /// Names that a pure crate must not use: tasks, clocks, randomness, and the machine.
 const WORLD: &[&str] = &[
     "tokio",
@@ -160,7 +162,7 @@ const WORLD: &[&str] = &[
 #[test]
 fn what_one_place_does_no_other_does() {
     let mut faults = Vec::new();
-    let sources = ["node", "ops", "cluster-tests", "proto"]
+    let sources = ["node", "node/tests/fuzz", "ops", "cluster-tests", "proto"]
         .iter()
         .flat_map(|root| sources(root));
     for (path, text) in sources {
@@ -184,7 +186,7 @@ fn the_pure_crates_name_no_clock_task_chance_or_machine() {
                 faults.push(format!("{path} names {name}"));
             }
         }
-        for dependency in dependencies(&read(&repository().join(root).join("Cargo.toml"))) {
+        for dependency in dependencies(&read(&format!("{root}/Cargo.toml"))) {
             if !allowed.contains(&dependency.as_str()) {
                 faults.push(format!("{root} depends on {dependency}"));
             }
@@ -194,28 +196,8 @@ fn the_pure_crates_name_no_clock_task_chance_or_machine() {
 }
 
 #[test]
-fn no_manifest_joins_what_the_layers_keep_apart() {
-    for (root, others) in APART {
-        let manifest = read(&repository().join(root).join("Cargo.toml"));
-        let mut joined = dependencies(&manifest);
-        joined.retain(|name| others.contains(&name.as_str()));
-        assert!(joined.is_empty(), "{root} depends on {joined:?}");
-    }
-}
-
-#[test]
-fn the_cluster_tests_do_not_link_the_product() {
-    let manifest = read(&repository().join("cluster-tests/Cargo.toml"));
-    let linked: Vec<_> = dependencies(&manifest)
-        .into_iter()
-        .filter(|name| name.starts_with("holdfast"))
-        .collect();
-    assert!(linked.is_empty(), "{linked:?}");
-}
-
-#[test]
 fn a_story_with_a_browser_has_its_weight() {
-    let weights = read(&repository().join(".config/nextest.toml"));
+    let weights = read(".config/nextest.toml");
     let stories = sources("cluster-tests/tests/stories");
     let heavy: Vec<_> = stories
         .iter()
@@ -323,38 +305,35 @@ fn dependencies(manifest: &str) -> Vec<String> {
         .collect()
 }
 
-/// The code and the path of every Rust file below a folder of the repository.
+/// The path and the code of every Rust file below a folder of the repository, without tests.
 fn sources(root: &str) -> Vec<(String, String)> {
-    let repository = repository();
-    let mut folders = vec![repository.join(root)];
-    let mut sources = Vec::new();
-    while let Some(folder) = folders.pop() {
-        let Ok(entries) = fs::read_dir(&folder) else {
-            continue;
-        };
-        for path in entries.flatten().map(|entry| entry.path()) {
-            let name = path
-                .file_name()
-                .unwrap_or_default()
-                .to_string_lossy()
-                .into_owned();
-            if path.is_dir() {
-                // Tests may use everything.
-                if !["tests", "target", "benches"].contains(&name.as_str()) {
-                    folders.push(path);
-                }
-            } else if name.ends_with(".rs") && name != "tests.rs" && name != "build.rs" {
-                let shown = path
-                    .strip_prefix(&repository)
-                    .unwrap_or(&path)
-                    .to_string_lossy()
-                    .into_owned();
-                sources.push((shown, code(&read(&path))));
-            }
+    let paths = files(root)
+        .into_iter()
+        .filter(|path| is_source(&path[root.len()..]));
+    paths
+        .map(|path| (path.clone(), code(&read(&path))))
+        .collect()
+}
+
+fn is_source(path: &str) -> bool {
+    let others = ["tests", "benches", "examples", "tests.rs", "build.rs"];
+    path.ends_with(".rs") && !path.split('/').any(|name| others.contains(&name))
+}
+
+/// The paths of all files below a folder of the repository.
+fn files(root: &str) -> Vec<String> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(repository().join(root)).expect(root) {
+        let entry = entry.expect(root);
+        let path = format!("{root}/{}", entry.file_name().display());
+        if !entry.path().is_dir() {
+            found.push(path);
+        } else if entry.file_name() != "target" {
+            found.extend(files(&path));
         }
     }
-    sources.sort();
-    sources
+    found.sort();
+    found
 }
 
 fn repository() -> PathBuf {
@@ -364,16 +343,19 @@ fn repository() -> PathBuf {
         .expect("the repository")
 }
 
-fn read(path: &Path) -> String {
-    fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
+fn read(path: &str) -> String {
+    fs::read_to_string(repository().join(path)).expect(path)
+}
+
+fn without_unit_tests(text: &str) -> &str {
+    text.split("#[cfg(test)]\nmod tests {")
+        .next()
+        .unwrap_or_default()
 }
 
 /// `text` without comments, strings and the unit tests at its end.
 fn code(text: &str) -> String {
-    let text = text
-        .split("#[cfg(test)]\nmod tests {")
-        .next()
-        .unwrap_or_default();
+    let text = without_unit_tests(text);
     let mut code = String::with_capacity(text.len());
     let mut rest = text;
     while let Some(letter) = rest.chars().next() {

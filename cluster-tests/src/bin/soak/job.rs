@@ -157,7 +157,8 @@ impl Trial {
         let mut command = Command::new(match self.job {
             Job::Test(_) => folder.join("tests"),
             Job::Simulation | Job::SimulatedLinks(_) => folder.join("simulation"),
-            Job::SimulatedDelivery | Job::SimulatedHalfWell => folder.join("simulated-delivery"),
+            Job::SimulatedDelivery => folder.join("simulated-delivery"),
+            Job::SimulatedHalfWell => folder.join("simulated-half-well"),
             Job::Fuzz => folder.join("fuzz"),
             Job::Once(_) => "cargo".into(),
             Job::Mutant(_) => "ops/dev/mutants".into(),

@@ -136,15 +136,15 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         sign_in(&admin, &portal(&sandbox, "n1"));
         admin.expect("Your server is down");
         admin.follow("Give people their inboxes");
-        admin.expect("Reading is off");
+        admin.expect("Inboxes are off");
         look(&admin, "inbox-1-off");
-        admin.press("Turn on reading");
-        admin.expect("Reading is on");
+        admin.press("Turn on inboxes");
+        admin.expect("Inboxes are on");
         admin.follow("Fill in the mailboxes");
         wait_for("the mailboxes", || {
             admin.url().contains("fill=true").then_some(())
         });
-        admin.expect("Reading is on");
+        admin.expect("Inboxes are on");
         admin.press("Make links");
         admin.expect(KIM);
         look(&admin, "inbox-2-sheet");
@@ -380,7 +380,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             (pages, calls)
         };
 
-        assert_eq!(by_account(&own), ([404; 3], [409; 3]), "reading is off");
+        assert_eq!(by_account(&own), ([404; 3], [409; 3]), "inboxes are off");
         assert_eq!(
             fill_in(
                 &admin,

@@ -137,7 +137,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         );
         admin.go(&format!("{n1}/d/{DOMAIN}/inboxes"));
         admin.expect("we keep a copy of delivered mail for three days");
-        admin.press("Turn on reading");
+        admin.press("Turn on inboxes");
         admin.follow("Add private addresses");
         let file = sandbox.folder().expect("a folder").join("people.ldif");
         std::fs::write(&file, directory()).expect("a file");
@@ -168,7 +168,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             second.press("Mail me a link");
             second.expect("a link is on its way there");
         }
-        look(&second, "04-entrance");
+        look(&second, "04-sign-in");
         open(
             &second,
             &n1,
@@ -292,11 +292,11 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         assert_eq!(links_for(&world, "nobody"), [""; 0]);
         sign_in(&admin, &n1);
         admin.go(&format!("{n1}/d/{DOMAIN}/inboxes"));
-        admin.press("Turn off reading…");
+        admin.press("Turn off inboxes…");
         admin.expect("links");
         look(&admin, "11-turn-off");
-        admin.press("End all links, and turn off reading");
-        admin.expect("Reading is off, and all links have ended");
+        admin.press("End all links, and turn off inboxes");
+        admin.expect("Inboxes are off, and all links have ended");
         first.go(&format!("{n1}/inbox"));
         first.expect("Your link has ended");
         assert_eq!(web(&sandbox, "n1").get("/inbox").code, 303);

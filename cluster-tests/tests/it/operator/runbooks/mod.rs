@@ -100,7 +100,7 @@ const PAGES: [Page; 35] = [
         before: &[("holdfast mail deliver", acts::exempt)],
         end: acts::all_is_delivered,
     },
-    // This sandbox has no DNS. `stories/protection.rs` loses and regains the protection.
+    // This sandbox has no DNS. `stories/customer/protection.rs` loses and regains the protection.
     Page {
         name: "HoldfastDomainsUnprotected",
         begin: acts::nothing,
