@@ -4,43 +4,53 @@ use std::time::Duration;
 
 use holdfast_recipient_files::FILE_OCTETS_MAX;
 
-use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
+use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
 
-/// Far more than people need. Programs poll.
+/// This is far more than people need, because programs poll.
 const VIEWS: Rate = Rate {
     name: "views",
     person: 6_000,
     customer: 30_000,
 };
 
-/// Each is an entry in the log and in the audit. A program that copies lists needs more than a person.
+/// Each change is an entry in the Raft log and in the audit. The rate is enough for a program that synchronises lists.
 const CHANGES: Rate = Rate {
     name: "changes",
     person: 60,
     customer: 300,
 };
 
-/// The time for the request of a known client. It is enough for the longest list over a slow line.
+/// How long an authenticated client may take to send a body. The longest list fits over a slow line.
 const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// A page about one thing.
+/// The usual limits for a body of up to `octets`.
+const fn body(octets: usize) -> Size {
+    Size {
+        octets,
+        time: BODY_TIME_MAX,
+        copies: 3,
+        too_large: "",
+    }
+}
+
+/// A page that reads a bounded number of rows.
 pub(crate) const PAGE: Cost = Cost {
     payer: Payer::Account,
     rate: VIEWS,
-    remedies: Remedies::None,
+    revocations: Revocations::None,
     input: Input::None,
     memory: 1 << 20,
     answer: 4 << 20,
 };
 
-/// A page that reads all of something, or searches it.
+/// A page that reads or searches a whole list.
 pub(crate) const LIST: Cost = Cost {
     memory: 8 << 20,
     answer: 32 << 20,
     ..PAGE
 };
 
-/// Each makes all nodes read their history.
+/// The history of who has read what. Each request makes all nodes search their history files.
 pub(crate) const HISTORY: Cost = Cost {
     rate: Rate {
         name: "histories",
@@ -50,7 +60,7 @@ pub(crate) const HISTORY: Cost = Cost {
     ..LIST
 };
 
-/// A message or a part of it. Each is an entry in the history.
+/// A message or a part of it. Each request adds an entry to the node's history.
 pub(crate) const READING: Cost = Cost {
     rate: Rate {
         name: "readings",
@@ -61,16 +71,11 @@ pub(crate) const READING: Cost = Cost {
     ..PAGE
 };
 
-/// The largest one is a page of mail with all its rows ticked.
+/// An ordinary form. The largest is a list of mail with all its rows ticked.
 pub(crate) const FORM: Cost = Cost {
     rate: CHANGES,
     input: Input::Form(
-        Size {
-            octets: 1 << 20,
-            time: BODY_TIME_MAX,
-            copies: 3,
-            too_large: "",
-        },
+        body(1 << 20),
         FieldSizes {
             each: 16 << 10,
             except: &[],
@@ -81,8 +86,8 @@ pub(crate) const FORM: Cost = Cost {
 };
 
 /// A form that only takes rights away.
-pub(crate) const REMEDY: Cost = Cost {
-    remedies: Remedies::All,
+pub(crate) const REVOCATION: Cost = Cost {
+    revocations: Revocations::All,
     ..FORM
 };
 
@@ -92,15 +97,10 @@ pub(crate) const INBOXES: Cost = Cost {
     ..LIST
 };
 
-/// Rows of a table for 10,000 people fit.
+/// The form that makes links to inboxes. A pasted table of 10,000 people fits.
 pub(crate) const INBOXES_FORM: Cost = Cost {
     input: Input::Form(
-        Size {
-            octets: 4 << 20,
-            time: BODY_TIME_MAX,
-            copies: 3,
-            too_large: "",
-        },
+        body(4 << 20),
         FieldSizes {
             each: 1 << 10,
             except: &[("names", 2 << 20), ("aliases", 64 << 10)],
@@ -129,7 +129,7 @@ pub(crate) const PEOPLE_FORM: Cost = Cost {
 /// The longest list of recipients with the longest names fits.
 const NAMES_OCTETS_MAX: usize = 8 << 20;
 
-/// The old list, the new one and their difference.
+/// Memory for the old list of recipients, the new list and their difference.
 const NAMES_MEMORY: u64 = 40 << 20;
 
 pub(crate) const RECIPIENTS_FORM: Cost = Cost {
@@ -149,32 +149,24 @@ pub(crate) const RECIPIENTS_FORM: Cost = Cost {
     ..FORM
 };
 
-/// A page or a file for a client that is not signed in. All the people of a company may have one address.
+/// A page or file for a client that is not signed in. The rate is high, since a whole company may share one IP address.
 pub(crate) const PUBLIC: Cost = Cost {
     payer: Payer::Anyone,
-    rate: Rate {
-        name: "public",
-        person: 6_000,
-        customer: u32::MAX,
-    },
+    rate: Rate::per_person("public", 6_000),
     memory: 0,
     answer: 1 << 20,
     ..PAGE
 };
 
-/// Each request has its own copy.
+/// Each request reads its own copy of the logo.
 pub(crate) const LOGO: Cost = Cost {
     memory: 256 << 10,
     ..PUBLIC
 };
 
-/// A name, a password and a code.
+/// A sign-in form, or another one of that size.
 pub(crate) const PUBLIC_FORM: Cost = Cost {
-    rate: Rate {
-        name: "public forms",
-        person: 1_200,
-        customer: u32::MAX,
-    },
+    rate: Rate::per_person("public forms", 1_200),
     input: Input::Form(
         Size {
             octets: 8 << 10,
@@ -191,10 +183,8 @@ pub(crate) const PUBLIC_FORM: Cost = Cost {
 };
 
 const JSON: Input = Input::Json(Size {
-    octets: 64 << 10,
-    time: BODY_TIME_MAX,
     copies: 32,
-    too_large: "",
+    ..body(64 << 10)
 });
 
 pub(crate) const API_READ: Cost = PAGE.by(Payer::Token);
@@ -205,45 +195,32 @@ pub(crate) const API_CHANGE: Cost = Cost {
     input: JSON,
     ..API_READ
 };
-pub(crate) const API_REMEDY: Cost = Cost {
-    remedies: Remedies::All,
+pub(crate) const API_REVOCATION: Cost = Cost {
+    revocations: Revocations::All,
     ..API_CHANGE
 };
 
-/// A request that is in no audit, and has a limit of its own for each domain.
-pub(crate) const API_PROMPT: Cost = Cost {
+/// A POST that only triggers work. It is not audited, and its handler has a rate limit for each domain.
+pub(crate) const API_TRIGGER: Cost = Cost {
     input: JSON,
     ..API_READ
 };
 
 pub(crate) const API_RECIPIENTS: Cost = Cost {
-    input: Input::Json(Size {
-        octets: NAMES_OCTETS_MAX,
-        time: BODY_TIME_MAX,
-        copies: 3,
-        too_large: "",
-    }),
+    input: Input::Json(body(NAMES_OCTETS_MAX)),
     memory: NAMES_MEMORY,
     ..API_CHANGE
 };
 
 pub(crate) const PROVIDER_READ: Cost = Cost {
-    rate: Rate {
-        name: "provider's views",
-        person: 60_000,
-        customer: u32::MAX,
-    },
+    rate: Rate::per_person("provider's views", 60_000),
     memory: 4 << 20,
     ..LIST.by(Payer::Provider)
 };
 
-/// That orders 5,000 customers in ten minutes.
+/// The rate lets a billing system order 5,000 customers in ten minutes.
 pub(crate) const PROVIDER_CHANGE: Cost = Cost {
-    rate: Rate {
-        name: "provider's changes",
-        person: 1_200,
-        customer: u32::MAX,
-    },
+    rate: Rate::per_person("provider's changes", 1_200),
     input: JSON,
     ..PAGE.by(Payer::Provider)
 };
@@ -259,10 +236,10 @@ impl Cost {
         Self { payer, ..self }
     }
 
-    /// The forms whose field `do` is one of these only take rights away.
-    pub(crate) const fn with_remedies(self, acts: &'static [&'static str]) -> Self {
+    /// Declares that a form only takes rights away if its field `do` is one of `acts`.
+    pub(crate) const fn with_revocations(self, acts: &'static [&'static str]) -> Self {
         Self {
-            remedies: Remedies::Forms(acts),
+            revocations: Revocations::Forms(acts),
             ..self
         }
     }

@@ -1,21 +1,24 @@
-//! All that is served over HTTPS: the customers' portal, the HTTP API (`api/`, for billing systems `api/provider/`), and the
-//! operators' console (`console/`). `web/` has the server, the forms and the errors that they share.
+//! All that a node serves over HTTPS. `templates/` has the HTML, in folders with the same names.
+//!
+//! | site | for | its routes are in |
+//! |---|---|---|
+//! | `customer/` | a customer's account, which manages domains and their mail | `customer/mod.rs` |
+//! | `inbox/` | one person, who reads and answers mail during an outage | `inbox/mod.rs` |
+//! | `api/` | customers' programs, and billing systems | `api/mod.rs`, `api/provider/mod.rs` |
+//! | `console/` | operators, on a port of its own | `console/mod.rs` |
+//!
+//! | shared by sites | |
+//! |---|---|
+//! | `web/` | the HTTPS server, forms, errors, and the enforcement of limits |
+//! | `costs.rs` | the limits of each kind of route: rate, size and memory |
+//! | `page/` | frame, style and brand of the customers' pages and the inboxes |
+//! | `domain_status/` | the facts about a domain that pages and API show |
+//! | `search/` | finds messages |
+//! | `reading/` | decides who may read a message's content, and shows it |
+//! | `sandbox.rs` | sign-in without a password, for `holdfast dev --tour` |
 //!
 //! Every node serves the same pages. They show the replicated state, and change it through the log. The browser keeps
 //! the session, so that any node can continue it. Pages work without scripts.
-//!
-//! A form changes only what its user has changed, and an action only the recipients that its rows show. An act that
-//! cannot be undone asks first (`customer/question.rs`).
-//!
-//! | question | file |
-//! |---|---|
-//! | Whose mail does an inbox have? | `is_in_inbox` in `ledger/src/customers/inbox/queries.rs`, `STATES` in `inbox/mod.rs` |
-//! | Which inbox does a request mean, and how does a person get in? | `inbox/visitor.rs`, `entrance.rs` there |
-//! | How does a search stay quick in a long list? | `search/newest.rs`, `search/index.rs` there |
-//! | How does a reply enter the cluster, and only once? | `inbox/write.rs`, `inbound/src/written.rs` |
-//! | What does a customer read on the overview, and which first steps are left? | `customer/overview/headline.rs`, `customer/overview/settings_table.rs` and `customer/overview/first_steps.rs` there |
-//! | What may a request cost, and who is charged? | `costs.rs`, `web/cost.rs` |
-//! | Which fields of a form did its user change? | `web/form.rs` |
 
 mod api;
 pub mod console;
@@ -39,7 +42,7 @@ use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderValue, Request, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::get;
 use holdfast_context::Cluster;
 use holdfast_inbound as inbound;
 use holdfast_ledger::customers::allowance::mailing::{Mailbox, Purpose};
@@ -57,18 +60,13 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::web::cost::{Meter, Payer};
+use crate::web::cost::Meter;
 use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, with_headers};
 use api::failure;
-use costs::{FORM, LIST, LOGO, PAGE, PUBLIC, PUBLIC_FORM, RECIPIENTS_FORM, REMEDY};
-use customer::account::{join, sign_in, sign_in_link};
-use customer::overview::live;
-use customer::settings::{
-    delivery, dns, grace, notices, people, policy, recipients, setup, signing,
-};
-use customer::{
-    account, deliver_now, inbox_admin, log, mail, orders, outages, overview, receive, session,
-};
+use costs::{LOGO, PUBLIC};
+use customer::account::sign_in;
+use customer::session;
+use customer::settings::grace;
 use domain_status::cache::Cache;
 use domain_status::copies::Copies;
 use domain_status::replies;
@@ -79,13 +77,14 @@ use search::index;
 /// threads that carry mail. A connection has one request at a time.
 static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
 
-/// Uses of one invitation or link in a minute, where the route can count only by address. Also searches of one inbox.
-const ENTRIES_MAX: u32 = 60;
+/// The limit per minute for the uses of one invitation or link, whose public routes count only by IP address. It also
+/// limits the searches of one inbox.
+const USES_MAX: u32 = 60;
 
 /// How soon an open page ends when its node has fallen behind.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
-/// What all pages use.
+/// The state that all handlers of the customers' pages, the inboxes and the API share.
 struct Portal {
     cluster: Cluster,
     /// The portal's own address, for links.
@@ -95,21 +94,21 @@ struct Portal {
     release: Arc<PickupRequests>,
     copies: Copies,
     tallies: Cache<Domain, Tally>,
-    /// By domain, the beginning of the grace, and the queue lifetime.
+    /// Keyed by domain, start of the grace, and queue lifetime.
     graces: Cache<(Domain, u64, Option<Duration>), Option<grace::Grace>>,
     /// The settings in force for mail that arrives.
     inbound: Arc<ArcSwap<inbound::Options>>,
-    /// By the name of who enters.
-    entries: Mutex<RateLimit<String>>,
+    /// Counts for [`USES_MAX`], by account or inbox.
+    uses: Mutex<RateLimit<String>>,
     /// Checks of a domain's DNS.
     checks: Mutex<RateLimit<Domain>>,
-    /// Test messages to its server.
+    /// Test messages to a domain's primary.
     tests: Mutex<RateLimit<Domain>>,
     /// Links that this node has mailed while the ledger does not count them by address.
     mailed_links: Mutex<RateLimit<(Domain, Purpose, Mailbox)>>,
     replies: replies::Replies,
     index: Arc<index::Index>,
-    /// One domain at a time gets into the index before anybody searches it.
+    /// Lets one domain at a time be indexed in the background.
     preparing: Arc<Semaphore>,
     /// True while the node stops, is drained or is behind. Open pages then connect to another node.
     stopping: watch::Receiver<bool>,
@@ -133,7 +132,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let copies = Copies::default();
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
     let index = Arc::<index::Index>::default();
-    let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().keep_tidy()));
+    let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().expire_blocks()));
     let closing = cluster.closing(&stop);
     let (to_pages, stopping) = watch::channel(*closing.borrow());
     let ending = end_open_pages(cluster.clone(), closing, to_pages);
@@ -151,7 +150,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         tallies: Cache::new(),
         graces: Cache::new(),
         inbound: options.inbound,
-        entries: Mutex::default(),
+        uses: Mutex::default(),
         checks: Mutex::default(),
         tests: Mutex::default(),
         mailed_links: Mutex::default(),
@@ -174,7 +173,7 @@ async fn end_open_pages(
     loop {
         let is_now = *closing.borrow_and_update() || cluster.may_answer_people().is_err();
         stopping.send_if_modified(|was| std::mem::replace(was, is_now) != is_now);
-        if let Ok(Err(_)) = tokio::time::timeout(LOOK_EVERY, closing.changed()).await {
+        if let Ok(Err(_)) = tokio::time::timeout(CHECK_EVERY, closing.changed()).await {
             return;
         }
     }
@@ -186,17 +185,17 @@ async fn until_stopping(stop: &mut watch::Receiver<bool>) {
 }
 
 impl Portal {
-    fn may_enter(&self, who: &str) -> Result<(), Problem> {
+    fn count_use(&self, who: &str) -> Result<(), Problem> {
         let may = RateLimit::within(
-            &self.entries,
+            &self.uses,
             who.to_owned(),
             Duration::from_secs(60),
-            ENTRIES_MAX,
+            USES_MAX,
         );
         may.then_some(()).ok_or(Problem::TooOften)
     }
 
-    /// The key of the sessions. A node that has just joined does not have it yet.
+    /// The key that signs sessions. A node that has just joined does not have it yet.
     fn session_key(&self) -> Result<SessionKey, Problem> {
         let key = session_key(&self.cluster.view())?;
         key.ok_or_else(|| {
@@ -205,92 +204,21 @@ impl Portal {
     }
 }
 
-/// Derived each time, because the cluster can get another authority. The old authority's key may be on a disk that was
-/// thrown away, and must not be good for sessions any more.
+/// Derived for each request, because the cluster's certificate authority can be rotated. The old authority's key may be
+/// on a discarded disk, and must not sign sessions any more.
 fn session_key(view: &dyn KvRead) -> Result<Option<SessionKey>, KvError> {
     let known = query::cluster(view)?;
     Ok(known.map(|known| SessionKey::new(&known.ca_key)))
 }
 
 fn routes() -> Routes<Arc<Portal>> {
-    let of_domain = Routes::new()
-        .route("/", get(overview::show), PAGE)
-        .route("/live", get(live::stream), PAGE)
-        .route("/receive", post(receive::receive), FORM)
-        .route("/deliver", post(deliver_now::post), FORM)
-        .route("/delivery", get(delivery::show), PAGE)
-        .route(
-            "/delivery",
-            post(delivery::change),
-            FORM.with_remedies(&["cancel"]),
-        )
-        .route("/people", get(people::show), PAGE)
-        .route(
-            "/people",
-            post(people::change),
-            FORM.with_remedies(&["remove"]),
-        )
-        .route("/outages", get(outages::show), PAGE)
-        .route("/notices", get(notices::show), PAGE)
-        .route(
-            "/notices",
-            post(notices::change),
-            FORM.with_remedies(&["remove"]),
-        )
-        .route("/mail", get(mail::list), LIST)
-        .route("/mail", post(mail::actions::post), FORM)
-        .nest("/mail/{id}", reading::routes(Payer::Account))
-        .merge(inbox_admin::routes())
-        .route("/grace", get(grace::ask), PAGE)
-        .route("/grace", post(grace::confirm), FORM)
-        .route("/recipients", get(recipients::show), PAGE)
-        .route("/recipients", post(recipients::change), RECIPIENTS_FORM)
-        .route("/recipients.txt", get(recipients::export), LIST)
-        .route("/settings", get(policy::show), PAGE)
-        .route("/settings", post(policy::change), FORM)
-        .route("/dns", get(dns::show), PAGE)
-        .route("/dns", post(dns::check), FORM)
-        .route("/signing", get(signing::show), PAGE)
-        .route(
-            "/signing",
-            post(signing::change),
-            FORM.with_remedies(&["ask", "stop"]),
-        )
-        .route("/setup", get(setup::show), PAGE)
-        .route("/setup", post(setup::test), FORM)
-        .route("/log", get(log::show), LIST);
-    Routes::new()
-        .route("/", get(overview::domains), LIST)
-        .route("/sign-in", get(sign_in::form), PUBLIC)
-        .route("/sign-in", post(sign_in::submit), PUBLIC_FORM)
-        .route("/sign-out", post(sign_in::out), REMEDY)
-        .route("/enter", get(sign_in_link::ask), PUBLIC)
-        .route("/enter", post(sign_in_link::enter), PUBLIC_FORM)
+    customer::routes()
+        .merge(inbox::routes())
         .route("/sandbox/{key}/{account}", get(sandbox::portal), PUBLIC)
         .route(
             "/sandbox/{key}/{account}/inbox",
             get(sandbox::inbox),
             PUBLIC,
-        )
-        .route("/join", get(join::ask), PUBLIC)
-        .route("/join", post(join::submit), PUBLIC_FORM)
-        .route("/notices", get(notices::ask), PUBLIC)
-        .route("/notices", post(notices::answer), PUBLIC_FORM)
-        .route("/orders/{domain}", get(orders::show), PAGE)
-        .route("/orders/{domain}", post(orders::check), FORM)
-        .nest("/d/{domain}", of_domain)
-        .merge(inbox::routes())
-        .route("/account", get(account::show), PAGE)
-        .route("/account/password", post(account::password), REMEDY)
-        .route(
-            "/account/codes",
-            post(account::codes),
-            FORM.with_remedies(&["offer", "on"]),
-        )
-        .route(
-            "/account/tokens",
-            post(account::tokens),
-            FORM.with_remedies(&["remove"]),
         )
         .nest("/api/v1", api::router())
         .route("/brand.css", get(brand::style), PUBLIC)
@@ -312,14 +240,14 @@ fn router(portal: Arc<Portal>) -> Router {
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
         .layer(from_fn_with_state(portal.clone(), brand::with_brand))
-        // Each route has its own.
+        // Each route's `Cost` limits its body.
         .layer(DefaultBodyLimit::disable())
         .layer(map_response(with_headers))
         .with_state(portal)
 }
 
-/// While the node stops, is drained or is behind, the client's next connection reaches another node. This comes before
-/// any look at a session or a token.
+/// Answers 503 and closes the connection while the node stops, is drained or is behind, so that the client reconnects
+/// to another node. This runs before any session or token is checked.
 async fn refuse_while_away(
     State(portal): State<Arc<Portal>>,
     request: Request<Body>,

@@ -14,9 +14,9 @@ use holdfast_operations::Person;
 
 use crate::Portal;
 use crate::customer::account::sign_in::begin_session;
-use crate::customer::inbox_admin::links::{self, Lasting};
+use crate::customer::inbox_admin::links::{self, LinkLifetime};
 use crate::inbox::code;
-use crate::inbox::sign_in::{self, Present};
+use crate::inbox::sign_in::{self, OpenInboxes};
 use crate::web::{Client, Problem};
 
 #[derive(serde::Deserialize)]
@@ -26,7 +26,7 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    /// The account that the link signs in, at a node with this key.
+    /// The account that the link signs in. `key` is the node's `sandbox_key`.
     pub(crate) fn account(
         &self,
         key: Option<&str>,
@@ -35,7 +35,7 @@ impl Link {
     ) -> Result<Account, Problem> {
         // Hashes compare in constant time.
         let fits = |key: &str| blake3::hash(key.as_bytes()) == blake3::hash(self.key.as_bytes());
-        // A socket unit can open an address that the node's file does not name.
+        // Check the client too: a systemd socket can listen on an address that the configuration does not name.
         if !key.is_some_and(fits) || !client.0.is_loopback() {
             return Err(Problem::NotFound);
         }
@@ -52,15 +52,15 @@ pub(super) async fn portal(
     begin_session(&portal, &account, "/")
 }
 
-/// Does what the account would do for the mailbox of its own name: turns reading on, makes a link, and uses it.
+/// Opens the inbox whose address is the account's name: turns inboxes on, makes a link, and uses it.
 pub(super) async fn inbox(
     State(portal): State<Arc<Portal>>,
     client: Client,
-    present: Present,
+    open_inboxes: OpenInboxes,
     Path(link): Path<Link>,
 ) -> Result<Response, Problem> {
     let account = link.account(portal.sandbox_key.as_deref(), &portal.cluster, client)?;
-    if let Some(inbox) = present.path_of(&account.name) {
+    if let Some(inbox) = open_inboxes.path_of(&account.name) {
         return Ok(Redirect::to(&inbox).into_response());
     }
     let address = Address::parse(&account.name, true).map_err(|_| Problem::NotFound)?;
@@ -74,13 +74,14 @@ pub(super) async fn inbox(
         on: true,
     };
     portal.change(&person, reading).await?;
-    let (names, lasting) = ([address.local().to_owned()], Lasting::of(&portal, 0).await?);
-    let made = links::make(&portal, &person, domain, &names, lasting).await?;
+    let names = [address.local().to_owned()];
+    let lifetime = LinkLifetime::of(&portal, 0).await?;
+    let made = links::make(&portal, &person, domain, &names, lifetime).await?;
     let link = made.first().ok_or(Problem::NotFound)?;
     let entered = sign_in::use_code(
         &portal,
         client,
-        &present,
+        &open_inboxes,
         &link.address,
         &link.code,
         &code::nonce()?,

@@ -3,16 +3,15 @@
 use std::sync::Arc;
 
 use aide::generate::GenContext;
-use aide::openapi::{OpenApi, Operation, ReferenceOr, SecurityScheme, Server};
+use aide::openapi::{OpenApi, Operation, PathItem, ReferenceOr, SecurityScheme, Server};
 use aide::operation::{ParamLocation, add_parameters, parameters_from_schema};
-use aide::transform::{TransformOpenApi, TransformOperation};
+use aide::transform::{TransformOpenApi, TransformOperation, TransformPathItem};
 use aide::{OperationInput, OperationOutput};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::Query;
 use axum::http::header;
 use axum::routing::get;
-use holdfast_ledger::customers::account::Scopes;
 use schemars::{JsonSchema, json_schema};
 
 use super::failure::{Error, Failure};
@@ -21,38 +20,32 @@ use crate::Portal;
 use crate::costs::PUBLIC;
 use crate::web::{ApiRoutes, Problem, Routes};
 
-/// The kinds of token.
-const CUSTOMER: &str = "customer";
+/// The names of the two security schemes, which also tag their routes.
+pub(super) const CUSTOMER: &str = "customer";
 pub(super) const OPERATOR: &str = "operator";
 
-/// The routes, and one more for their document. That one needs no token.
+/// Adds the route `/openapi.json`, which describes `routes` and needs no token.
 pub(super) fn described(routes: ApiRoutes<Arc<Portal>>) -> Routes<Arc<Portal>> {
     let (routes, document) = finish(routes);
     // All clients share the text.
     let text = serde_json::to_vec(&document).map(Bytes::from);
-    let text = text.map_err(|error| Problem::Unable(error.to_string()));
+    let text = text.map_err(Problem::unable);
     let answer = text.map(|text| ([(header::CONTENT_TYPE, "application/json")], text));
     routes.route("/openapi.json", get(async move || answer), PUBLIC)
 }
 
 fn finish(routes: ApiRoutes<Arc<Portal>>) -> (Routes<Arc<Portal>>, OpenApi) {
     let mut document = OpenApi::default();
-    let router = routes.finish(|it| {
-        it.with_path_items(super::may_be_unavailable)
+    let router = routes.finish(|router| {
+        router
+            .with_path_items(may_be_unavailable)
             .finish_api_with(&mut document, frame)
     });
     for (path, item) in document.paths.iter_mut().flat_map(|paths| &mut paths.paths) {
         let ReferenceOr::Item(item) = item else {
             continue;
         };
-        let operations = [
-            &mut item.get,
-            &mut item.post,
-            &mut item.put,
-            &mut item.patch,
-            &mut item.delete,
-        ];
-        for operation in operations.into_iter().flatten() {
+        for operation in operations(item) {
             for name in path
                 .split('/')
                 .filter_map(|part| part.strip_prefix('{')?.strip_suffix('}'))
@@ -93,26 +86,56 @@ fn frame(document: TransformOpenApi<'_>) -> TransformOpenApi<'_> {
         )
 }
 
-/// Describes a route for customers. `scopes` are those that its function asks for.
-pub(super) fn needs(
-    scopes: Scopes,
-    id: &'static str,
-    summary: &'static str,
-) -> impl FnOnce(TransformOperation<'_>) -> TransformOperation<'_> {
-    move |it| named(CUSTOMER, id, summary)(it).security_requirement_scopes(CUSTOMER, scopes.names())
+fn operations(path: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
+    let methods = [
+        &mut path.get,
+        &mut path.post,
+        &mut path.put,
+        &mut path.patch,
+        &mut path.delete,
+    ];
+    methods.into_iter().flatten()
 }
 
-pub(super) fn named(
-    tag: &'static str,
-    id: &'static str,
-    summary: &'static str,
-) -> impl FnOnce(TransformOperation<'_>) -> TransformOperation<'_> {
-    move |it| {
-        it.tag(tag)
-            .id(id)
-            .summary(summary)
-            .default_response::<Json<Error>>()
+/// Documents that each route can answer 503 before it checks the token.
+fn may_be_unavailable(mut route: TransformPathItem<'_>) -> TransformPathItem<'_> {
+    let about = "This node cannot answer now: for example, it is under maintenance, or is catching up with the others. \
+                 Repeat the request after the seconds in `Retry-After`, at any node.";
+    for operation in operations(route.inner_mut()) {
+        let _described = TransformOperation::new(operation)
+            .response_with::<503, Json<Error>, _>(|it| it.description(about));
     }
+    route
+}
+
+/// Makes [`ApiRoutes`] from a table. After the kind of token, each row has: method, path, handler, the cost from
+/// `costs.rs`, and the operation's id and summary for the document.
+///
+/// `needs` only documents the scopes of a customer's token: the handler must check the same ones. A provider's handler
+/// declares its scope in the type of its parameter.
+macro_rules! api_routes {
+    ($token:ident; $(
+        $method:ident $path:literal => $handler:path, $cost:ident $(needs $scopes:ident)?, $id:literal, $summary:literal;
+    )*) => {
+        $crate::web::ApiRoutes::new()$(.route(
+            $path,
+            $crate::api::description::method::$method($handler, |operation| {
+                let operation = operation.tag($token).id($id).summary($summary);
+                operation.default_response::<axum::Json<$crate::api::failure::Error>>()
+                    $(.security_requirement_scopes($token, $scopes.names()))?
+            }),
+            $crate::costs::$cost,
+        ))*
+    };
+}
+pub(super) use api_routes;
+
+/// The first column of [`api_routes`].
+pub(super) mod method {
+    pub(crate) use aide::axum::routing::{
+        delete_with as delete, get_with as get, patch_with as patch, post_with as post,
+        put_with as put,
+    };
 }
 
 impl<Q: JsonSchema> OperationInput for Bearer<Q> {
@@ -129,7 +152,7 @@ impl<T: JsonSchema> OperationInput for JsonBody<T> {
 
 impl OperationInput for NoBody {}
 
-impl OperationInput for crate::web::Room {}
+impl OperationInput for crate::web::Reservation {}
 
 impl OperationOutput for Failure {
     type Inner = ();

@@ -1,4 +1,4 @@
-//! A domain's state, and the acts on the whole domain.
+//! A domain's state and outages, and the actions on the whole domain.
 
 use std::sync::Arc;
 
@@ -153,7 +153,8 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer<Page>,
 ) -> Result<Json<DomainList>, Failure> {
-    let (account, page) = (account(&portal, &bearer.token, READ)?, &bearer.query);
+    let account = account(&portal, &bearer.token, READ)?;
+    let page = &bearer.query;
     let names = overview::names_after(&account.domains, page.after.as_deref(), page.limit());
     let mut list = Vec::new();
     for name in names {
@@ -179,7 +180,8 @@ pub(super) async fn show(
 
 fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Failure> {
     let summary = Summary::read(portal, record)?;
-    let (status, tally) = (&summary.status, &summary.status.tally);
+    let status = &summary.status;
+    let tally = &summary.status.tally;
     let server = status.reach.as_ref().map(|reach| Server {
         up: reach.down.is_none(),
         since: reach.since.into(),
@@ -194,11 +196,11 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
         messages: grace.messages,
         in_grace: grace.in_grace,
     });
-    let problems = status.state.problems.iter().map(|it| DomainProblem {
-        kind: it.kind.word().to_owned(),
-        since: time(it.since),
-        what: it.kind.what(status.now),
-        fix: it.kind.fix(&record.name, Audience::Customer),
+    let problems = status.state.problems.iter().map(|problem| DomainProblem {
+        kind: problem.kind.word().to_owned(),
+        since: time(problem.since),
+        what: problem.kind.what(status.now),
+        fix: problem.kind.fix(&record.name, Audience::Customer),
     });
     Ok(DomainStatus {
         name: record.name.to_string(),
@@ -248,10 +250,9 @@ pub(super) async fn deliver(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Delivery>, Failure> {
-    let (account, record) = bearer.domain(&portal, DELIVER, &name)?;
-    let person = bearer.person(account);
+    let (person, domain) = bearer.actor(&portal, DELIVER, &name)?;
     let (pending, outcome) =
-        match deliver_now::start(&portal, &person, bearer.client.0, &record.name).await {
+        match deliver_now::start(&portal, &person, bearer.client.0, &domain).await {
             Ok(started) => started,
             Err(why @ NotStarted::TooOften) => {
                 return Err(Failure::new(StatusCode::TOO_MANY_REQUESTS, why.to_string()));
@@ -259,7 +260,7 @@ pub(super) async fn deliver(
             Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string()).into()),
             Err(why) => return Err(Problem::Unable(why.to_string()).into()),
         };
-    let queued = query::pending(&portal.cluster.view(), &record.name)?;
+    let queued = query::pending(&portal.cluster.view(), &domain)?;
     let (messages, started) = match pending {
         Pending::Known(messages) => (Some(messages), None),
         Pending::Started | Pending::Uncounted => (None, Some("a moment ago")),
@@ -278,9 +279,8 @@ pub(super) async fn end_grace(
     Path(name): Path<String>,
     JsonBody(seen): JsonBody<Confirmation>,
 ) -> Result<Json<GraceEnded>, Failure> {
-    let (account, record) = bearer.domain(&portal, MAIL, &name)?;
-    let person = bearer.person(account);
-    let ended = grace::end(&portal, &person, &record.name, Timestamp(seen.id)).await?;
+    let (person, domain) = bearer.actor(&portal, MAIL, &name)?;
+    let ended = grace::end(&portal, &person, &domain, Timestamp(seen.id)).await?;
     Ok(Json(GraceEnded {
         messages: ended.messages,
         in_grace: ended.in_grace,
@@ -294,18 +294,18 @@ pub(super) async fn outages(
 ) -> Result<Json<OutageList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
     let all = query::outages(&portal.cluster.view(), &record.name)?;
-    let outages = all.into_iter().rev().map(|it| Outage {
-        id: it.id.0.to_string(),
-        since: it.since.into(),
-        until: time(it.until),
-        down_seconds: it.downtime(holdfast_cluster::now()).as_secs(),
-        returns: it.returns,
-        messages: it.messages(),
-        delivered: it.delivered,
-        bounced: it.bounced,
-        dropped: it.dropped,
-        waiting: it.waiting,
-        why: it.why,
+    let outages = all.into_iter().rev().map(|outage| Outage {
+        id: outage.id.0.to_string(),
+        since: outage.since.into(),
+        until: time(outage.until),
+        down_seconds: outage.downtime(holdfast_cluster::now()).as_secs(),
+        returns: outage.returns,
+        messages: outage.messages(),
+        delivered: outage.delivered,
+        bounced: outage.bounced,
+        dropped: outage.dropped,
+        waiting: outage.waiting,
+        why: outage.why,
     });
     Ok(Json(OutageList {
         outages: outages.collect(),

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::page::{Problem, with_retry};
 
-/// Octets of an error text of the web framework.
+/// The longest error text of axum that is passed on.
 const TEXT_OCTETS_MAX: usize = 4096;
 
 #[derive(Debug)]
@@ -58,17 +58,14 @@ pub(crate) struct Error {
 
 impl From<TokenError> for Failure {
     fn from(error: TokenError) -> Self {
-        Self {
-            status: match error {
-                TokenError::Unknown => StatusCode::UNAUTHORIZED,
-                TokenError::Scope | TokenError::OperatorScope(_) | TokenError::Network => {
-                    StatusCode::FORBIDDEN
-                }
-                TokenError::Unreadable => StatusCode::SERVICE_UNAVAILABLE,
-            },
-            text: error.to_string(),
-            reason: None,
-        }
+        let status = match error {
+            TokenError::Unknown => StatusCode::UNAUTHORIZED,
+            TokenError::Scope | TokenError::OperatorScope(_) | TokenError::Network => {
+                StatusCode::FORBIDDEN
+            }
+            TokenError::Unreadable => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Self::new(status, error.to_string())
     }
 }
 
@@ -95,7 +92,7 @@ impl IntoResponse for Failure {
     }
 }
 
-/// The fixed word for each status.
+/// The field `code` for each status.
 fn word(status: StatusCode) -> &'static str {
     match status {
         StatusCode::UNAUTHORIZED => "unauthorized",

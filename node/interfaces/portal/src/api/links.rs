@@ -1,5 +1,5 @@
 //! Links to inboxes, for a program that sends them by text message or chat. The token's account must have the right to
-//! read, and reading must be on.
+//! read mail, and the domain's inboxes must be on.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use serde::Serialize;
 use super::failure::Failure;
 use super::{Bearer, JsonBody, LINKS, NoBody, Time};
 use crate::Portal;
-use crate::customer::inbox_admin::links::{self, Lasting};
+use crate::customer::inbox_admin::links::{self, LinkLifetime};
 use crate::customer::inbox_admin::{change_links, mailboxes};
 use crate::page::Problem;
 
@@ -67,19 +67,19 @@ pub(super) async fn make(
         return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
     }
     let names = mailboxes::typed(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX)?;
-    let lasting = Lasting::of(&portal, new.hours.unwrap_or(0)).await?;
-    let made = links::make(&portal, &person, &domain, &names, lasting).await?;
+    let lifetime = LinkLifetime::of(&portal, new.hours.unwrap_or(0)).await?;
+    let made = links::make(&portal, &person, &domain, &names, lifetime).await?;
     Ok(Json(Links {
         links: made
             .into_iter()
-            .map(|it| Link {
-                address: it.address,
-                link: it.url,
-                code: it.code,
+            .map(|link| Link {
+                address: link.address,
+                link: link.url,
+                code: link.code,
             })
             .collect(),
-        valid_until: lasting.until.into(),
-        prolonged: lasting.is_prolonged,
+        valid_until: lifetime.until.into(),
+        prolonged: lifetime.is_prolonged,
     }))
 }
 

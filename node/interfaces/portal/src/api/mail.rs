@@ -210,7 +210,7 @@ fn kept(mail: &Finished) -> Kept {
     let (content, kept_until) = match mail.content {
         Content::Kept { until } => ("kept", Some(until)),
         Content::Removed => ("removed", None),
-        Content::GaveWay => ("gave_way", None),
+        Content::Evicted => ("gave_way", None),
     };
     Kept {
         recipients: mail.recipients.iter().map(fate).collect(),
@@ -329,7 +329,8 @@ mod tests {
 
     #[test]
     fn an_order_never_means_more_mail_than_it_names() {
-        let (id, since) = (MessageId(7).to_string(), "2027-01-15T08:00:00Z");
+        let id = MessageId(7).to_string();
+        let since = "2027-01-15T08:00:00Z";
         assert!(is_read(json!({"how": "delete", "ids": [id]})));
         assert!(is_read(
             json!({"how": "redeliver", "state": "delivered", "since": since})

@@ -1,4 +1,5 @@
-//! Reading one message. The token's account must have the right, and reading must be on.
+//! The content of one message. The token's account must have the right to read mail, and the domain's inboxes must be
+//! on.
 
 use std::sync::Arc;
 
@@ -20,7 +21,7 @@ use super::{Bearer, FETCH, Time, time};
 use crate::Portal;
 use crate::page::Problem;
 use crate::reading::{Opened, Reader};
-use crate::web::Room;
+use crate::web::Reservation;
 
 /// A stranger wrote all of this, apart from the verdict.
 #[derive(Serialize, JsonSchema)]
@@ -57,38 +58,41 @@ struct Attachment {
 
 const OCTETS: &str = "application/octet-stream";
 
-/// A file. Its type is in the message.
+/// An attachment or an original. It is always sent as [`OCTETS`]; [`Attachment`] has the real media type.
 pub(super) struct Download(Response);
 
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
-    room: Room,
+    memory: Reservation,
     Path((name, id)): Path<(String, String)>,
 ) -> Result<Json<MessageContent>, Failure> {
-    let opened = open(&portal, &bearer, (&name, &id), "the message")?;
+    let opened = open(&portal, &bearer, &name, &id, "the message")?;
     let shown = opened
-        .decode(&portal, &room, Show { with_html: true })
+        .decode(&portal, &memory, Show { with_html: true })
         .await?;
     let Done {
         answer: shown,
         output,
     } = shown.map_err(Problem::from)?;
-    let (verdict, header) = (verdict(&opened.envelope, &shown.header), shown.header);
+    let verdict = verdict(&opened.envelope, &shown.header);
+    let header = shown.header;
     let all = |all: Vec<holdfast_message::Mailbox>| {
         all.into_iter()
-            .map(|it| Mailbox {
-                name: it.name,
-                address: it.address,
+            .map(|mailbox| Mailbox {
+                name: mailbox.name,
+                address: mailbox.address,
             })
             .collect()
     };
-    let attachments = (1..).zip(shown.attachments).map(|(number, it)| Attachment {
-        number,
-        bytes: it.octets,
-        name: it.name,
-        media_type: it.media_type,
-    });
+    let attachments = (1..)
+        .zip(shown.attachments)
+        .map(|(number, file)| Attachment {
+            number,
+            bytes: file.octets,
+            name: file.name,
+            media_type: file.media_type,
+        });
     Ok(Json(MessageContent {
         from: all(header.from),
         to: all(header.to),
@@ -112,17 +116,18 @@ pub(super) async fn show(
 pub(super) async fn attachment(
     State(portal): State<Arc<Portal>>,
     bearer: Bearer,
-    room: Room,
+    memory: Reservation,
     Path((name, id, number)): Path<(String, String, String)>,
 ) -> Result<Download, Failure> {
     let number = number.parse().unwrap_or(0);
     let opened = open(
         &portal,
         &bearer,
-        (&name, &id),
+        &name,
+        &id,
         &format!("attachment {number}"),
     )?;
-    Ok(Download(opened.attachment(&portal, &room, number).await?))
+    Ok(Download(opened.attachment(&portal, &memory, number).await?))
 }
 
 pub(super) async fn source(
@@ -130,14 +135,15 @@ pub(super) async fn source(
     bearer: Bearer,
     Path((name, id)): Path<(String, String)>,
 ) -> Result<Download, Failure> {
-    let opened = open(&portal, &bearer, (&name, &id), "the original")?;
+    let opened = open(&portal, &bearer, &name, &id, "the original")?;
     Ok(Download(opened.source(&portal).await?))
 }
 
 fn open(
     portal: &Portal,
     bearer: &Bearer,
-    (name, id): (&str, &str),
+    name: &str,
+    id: &str,
     what: &str,
 ) -> Result<Opened, Failure> {
     let (account, record) = bearer.domain(portal, FETCH, name)?;

@@ -1,7 +1,8 @@
-//! The HTTP API: JSON, with a token. The routes for customers' programs are here, and those for billing systems in
-//! `provider/`. `description.rs` makes the OpenAPI document of their types. Errors are in `failure.rs`.
+//! The HTTP API: JSON, with a bearer token. The routes for customers' programs are here, and those for billing systems
+//! in `provider/`. `description.rs` makes the OpenAPI document, in which the doc comments of all `JsonSchema` types
+//! appear. Errors are in `failure.rs`.
 //!
-//! Fields and values of the first release stay. Newer ones stand beside them.
+//! Released fields and values stay. A better name is added as a second field.
 //!
 //! An unknown field or parameter is refused, never ignored: the request would do more than the program wants. So every
 //! type that is read from a request has `deny_unknown_fields`.
@@ -22,8 +23,6 @@ mod signing;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-use aide::axum::routing::{delete_with, get_with, post_with};
-use aide::transform::{TransformOperation, TransformPathItem};
 use axum::Json;
 use axum::body::Bytes;
 use axum::extract::{FromRequest, FromRequestParts, Query, Request};
@@ -32,21 +31,18 @@ use axum::http::{StatusCode, header};
 use holdfast_cluster::now;
 use holdfast_ledger::customers::account::{Account, Scopes};
 use holdfast_ledger::query::DomainRecord;
-use holdfast_mail::Timestamp;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::Person;
 use holdfast_operations::accounts::bearer;
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 
 use super::{Client, Portal};
-use crate::costs::{
-    API_CHANGE, API_LIST, API_PROMPT, API_READ, API_READING, API_RECIPIENTS, API_REMEDY,
-};
 use crate::customer::session::domain_of;
 use crate::page::Problem;
 use crate::web::{ApiRoutes, Routes};
-use description::needs;
-use failure::{Error, Failure};
+use description::{CUSTOMER, api_routes};
+use failure::Failure;
 pub(crate) use provider::provider_of;
 
 pub(super) fn router() -> Routes<Arc<Portal>> {
@@ -54,287 +50,59 @@ pub(super) fn router() -> Routes<Arc<Portal>> {
 }
 
 fn routes() -> ApiRoutes<Arc<Portal>> {
-    let of_domain = ApiRoutes::new()
-        .route(
-            "/",
-            get_with(
-                domains::show,
-                needs(READ, "get_domain", "The state of a domain"),
-            ),
-            API_READ,
-        )
-        .route(
-            "/deliver",
-            post_with(
-                domains::deliver,
-                needs(DELIVER, "deliver", "Start delivery, also of refused mail"),
-            ),
-            API_PROMPT,
-        )
-        .route(
-            "/pause",
-            get_with(
-                pause::show,
-                needs(READ, "get_pause", "The pause of delivery"),
-            ),
-            API_READ,
-        )
-        .route(
-            "/pause",
-            post_with(
-                pause::set,
-                needs(
-                    SETTINGS,
-                    "pause_delivery",
-                    "Pause delivery, or give the pause another end",
-                ),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/pause",
-            delete_with(pause::end, needs(SETTINGS, "end_pause", "End the pause")),
-            API_CHANGE,
-        )
-        .route(
-            "/grace/end",
-            post_with(
-                domains::end_grace,
-                needs(MAIL, "end_grace", "Apply the shorter queue lifetime now"),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/outages",
-            get_with(
-                domains::outages,
-                needs(READ, "list_outages", "The outages, the newest first"),
-            ),
-            API_READ,
-        )
-        .route(
-            "/notices",
-            get_with(
-                notices::sent,
-                needs(READ, "list_notices", "The last notices"),
-            ),
-            API_READ,
-        )
-        .route(
-            "/targets",
-            get_with(
-                notices::list,
-                needs(
-                    READ,
-                    "list_targets",
-                    "The mailboxes and webhooks that get notices",
-                ),
-            ),
-            API_READ,
-        )
-        .route(
-            "/targets",
-            post_with(
-                notices::add,
-                needs(SETTINGS, "add_target", "Add a mailbox or a webhook"),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/targets/{target}",
-            delete_with(
-                notices::remove,
-                needs(SETTINGS, "remove_target", "Remove a target"),
-            ),
-            API_REMEDY,
-        )
-        .route(
-            "/targets/{target}/confirm",
-            post_with(
-                notices::confirm,
-                needs(
-                    SETTINGS,
-                    "confirm_target",
-                    "Confirm a mailbox with its code",
-                ),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/targets/{target}/test",
-            post_with(notices::test, needs(SETTINGS, "test_target", "Send a test")),
-            API_CHANGE,
-        )
-        .route(
-            "/signing",
-            get_with(
-                signing::show,
-                needs(
-                    READ,
-                    "get_signing",
-                    "The keys for DKIM, with their DNS records",
-                ),
-            ),
-            API_READ,
-        )
-        .route(
-            "/signing",
-            delete_with(
-                signing::stop,
-                needs(SETTINGS, "stop_signing", "Delete the private keys"),
-            ),
-            API_REMEDY,
-        )
-        .route(
-            "/signing/keys",
-            post_with(
-                signing::make_key,
-                needs(
-                    SETTINGS,
-                    "make_signing_key",
-                    "Make the first key, or the next one",
-                ),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/signing/check",
-            post_with(
-                signing::check,
-                needs(READ, "check_signing", "Whether replies will pass DMARC"),
-            ),
-            API_PROMPT,
-        )
-        .route(
-            "/mail",
-            get_with(
-                mail::list,
-                needs(READ, "list_mail", "Open or finished mail"),
-            ),
-            API_LIST,
-        )
-        .route(
-            "/mail",
-            post_with(
-                mail::change,
-                needs(MAIL, "change_mail", "An action on mail"),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/mail/{id}",
-            get_with(
-                message::show,
-                needs(FETCH, "read_message", "The content of a message"),
-            ),
-            API_READING,
-        )
-        .route(
-            "/mail/{id}/attachments/{number}",
-            get_with(
-                message::attachment,
-                needs(FETCH, "get_attachment", "An attachment"),
-            ),
-            API_READING,
-        )
-        .route(
-            "/mail/{id}/message.eml",
-            get_with(
-                message::source,
-                needs(FETCH, "get_original", "A message as it is stored"),
-            ),
-            API_READING,
-        )
-        .route(
-            "/links",
-            post_with(
-                links::make,
-                needs(LINKS, "make_links", "Make links to inboxes"),
-            ),
-            API_CHANGE,
-        )
-        .route(
-            "/links/{mailbox}",
-            delete_with(
-                links::revoke,
-                needs(LINKS, "revoke_links", "End the links to an inbox"),
-            ),
-            API_REMEDY,
-        )
-        .route(
-            "/recipients",
-            get_with(
-                recipients::list,
-                needs(READ, "list_recipients", "The list of recipients"),
-            ),
-            API_LIST,
-        )
-        .route(
-            "/recipients",
-            post_with(
-                recipients::change,
-                needs(SETTINGS, "change_recipients", "Change the list"),
-            ),
-            API_RECIPIENTS,
-        )
-        .route(
-            "/recipients/lost",
-            get_with(
-                recipients::lost,
-                needs(
-                    READ,
-                    "list_lost_recipients",
-                    "The names that the list has lost",
-                ),
-            ),
-            API_LIST,
-        )
-        .route(
-            "/recipients/confirm",
-            post_with(
-                recipients::confirm,
-                needs(SETTINGS, "confirm_lost_recipients", "Reject the lost names"),
-            ),
-            API_CHANGE,
-        );
-    ApiRoutes::new()
-        .route(
-            "/addresses",
-            get_with(
-                addresses::show,
-                needs(NONE, "get_addresses", "The addresses of the nodes"),
-            ),
-            API_READ,
-        )
-        .route(
-            "/domains",
-            get_with(
-                domains::list,
-                needs(READ, "list_domains", "The domains of the account"),
-            ),
-            API_LIST,
-        )
+    let of_domain = api_routes! {
+        CUSTOMER;
+        get "/" => domains::show, API_READ needs READ, "get_domain", "The state of a domain";
+        post "/deliver" => domains::deliver, API_TRIGGER needs DELIVER, "deliver",
+            "Start delivery, also of refused mail";
+        get "/pause" => pause::show, API_READ needs READ, "get_pause", "The pause of delivery";
+        post "/pause" => pause::set, API_CHANGE needs SETTINGS, "pause_delivery",
+            "Pause delivery, or give the pause another end";
+        delete "/pause" => pause::end, API_CHANGE needs SETTINGS, "end_pause", "End the pause";
+        post "/grace/end" => domains::end_grace, API_CHANGE needs MAIL, "end_grace",
+            "Apply the shorter queue lifetime now";
+        get "/outages" => domains::outages, API_READ needs READ, "list_outages", "The outages, the newest first";
+        get "/notices" => notices::sent, API_READ needs READ, "list_notices", "The last notices";
+        get "/targets" => notices::list, API_READ needs READ, "list_targets",
+            "The mailboxes and webhooks that get notices";
+        post "/targets" => notices::add, API_CHANGE needs SETTINGS, "add_target", "Add a mailbox or a webhook";
+        delete "/targets/{target}" => notices::remove, API_REVOCATION needs SETTINGS, "remove_target",
+            "Remove a target";
+        post "/targets/{target}/confirm" => notices::confirm, API_CHANGE needs SETTINGS, "confirm_target",
+            "Confirm a mailbox with its code";
+        post "/targets/{target}/test" => notices::test, API_CHANGE needs SETTINGS, "test_target", "Send a test";
+        get "/signing" => signing::show, API_READ needs READ, "get_signing",
+            "The keys for DKIM, with their DNS records";
+        delete "/signing" => signing::stop, API_REVOCATION needs SETTINGS, "stop_signing", "Delete the private keys";
+        post "/signing/keys" => signing::make_key, API_CHANGE needs SETTINGS, "make_signing_key",
+            "Make the first key, or the next one";
+        post "/signing/check" => signing::check, API_TRIGGER needs READ, "check_signing",
+            "Whether replies will pass DMARC";
+        get "/mail" => mail::list, API_LIST needs READ, "list_mail", "Open or finished mail";
+        post "/mail" => mail::change, API_CHANGE needs MAIL, "change_mail", "An action on mail";
+        get "/mail/{id}" => message::show, API_READING needs FETCH, "read_message", "The content of a message";
+        get "/mail/{id}/attachments/{number}" => message::attachment, API_READING needs FETCH, "get_attachment",
+            "An attachment";
+        get "/mail/{id}/message.eml" => message::source, API_READING needs FETCH, "get_original",
+            "A message as it is stored";
+        post "/links" => links::make, API_CHANGE needs LINKS, "make_links", "Make links to inboxes";
+        delete "/links/{mailbox}" => links::revoke, API_REVOCATION needs LINKS, "revoke_links",
+            "End the links to an inbox";
+        get "/recipients" => recipients::list, API_LIST needs READ, "list_recipients", "The list of recipients";
+        post "/recipients" => recipients::change, API_RECIPIENTS needs SETTINGS, "change_recipients", "Change the list";
+        get "/recipients/lost" => recipients::lost, API_LIST needs READ, "list_lost_recipients",
+            "The names that the list has lost";
+        post "/recipients/confirm" => recipients::confirm, API_CHANGE needs SETTINGS, "confirm_lost_recipients",
+            "Reject the lost names";
+    };
+    let general = api_routes! {
+        CUSTOMER;
+        get "/addresses" => addresses::show, API_READ needs NONE, "get_addresses", "The addresses of the nodes";
+        get "/domains" => domains::list, API_LIST needs READ, "list_domains", "The domains of the account";
+    };
+    general
         .nest("/domains/{domain}", of_domain)
         .nest("/operator", provider::routes())
-}
-
-/// Every route can answer 503, before it looks at the token.
-fn may_be_unavailable(mut route: TransformPathItem<'_>) -> TransformPathItem<'_> {
-    let about = "This node cannot answer now: for example, it is under maintenance, or is catching up with the others. \
-                 Repeat the request after the seconds in `Retry-After`, at any node.";
-    let it = route.inner_mut();
-    let methods = [
-        &mut it.get,
-        &mut it.post,
-        &mut it.put,
-        &mut it.patch,
-        &mut it.delete,
-    ];
-    for operation in methods.into_iter().flatten() {
-        let _described = TransformOperation::new(operation)
-            .response_with::<503, Json<Error>, _>(|it| it.description(about));
-    }
-    route
 }
 
 /// The token in the header (RFC 6750 section 2.1).
@@ -359,7 +127,7 @@ fn parameters<Q: DeserializeOwned>(parts: &Parts) -> Result<Q, Problem> {
     query.map(|Query(query)| query)
 }
 
-/// Without the words with which axum's texts begin.
+/// Replaces the technical prefixes of axum's error texts.
 fn in_plain_words(text: &str) -> String {
     let beginnings = [
         (
@@ -382,7 +150,7 @@ fn in_plain_words(text: &str) -> String {
         })
 }
 
-/// The token of a request, the client's address, and the parameters. A route that names none allows none.
+/// A request with a valid token of a customer. `Q` is its query string; the default allows no parameters.
 struct Bearer<Q = Nothing> {
     token: String,
     client: Client,
@@ -417,7 +185,7 @@ impl<Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal>> for Bearer<Q> {
     }
 }
 
-/// The JSON body of a request.
+/// Like axum's [`Json`], but its errors have the form of this API.
 struct JsonBody<T>(T);
 
 impl<T: DeserializeOwned> FromRequest<Arc<Portal>> for JsonBody<T> {
@@ -467,6 +235,7 @@ impl<Q> Bearer<Q> {
         }
     }
 
+    /// Fails unless the token has the `wanted` scopes, and its account has the domain.
     fn domain(
         &self,
         portal: &Portal,
@@ -476,6 +245,17 @@ impl<Q> Bearer<Q> {
         let account = account(portal, &self.token, wanted)?;
         let record = domain_of(portal, &account.domains, name)?;
         Ok((account, record))
+    }
+
+    /// Like [`Self::domain`], for a change: returns who makes it, and the domain's name.
+    fn actor(
+        &self,
+        portal: &Portal,
+        wanted: Scopes,
+        name: &str,
+    ) -> Result<(Person, Domain), Failure> {
+        let (account, record) = self.domain(portal, wanted, name)?;
+        Ok((self.person(account), record.name))
     }
 }
 

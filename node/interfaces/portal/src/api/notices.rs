@@ -7,7 +7,6 @@ use axum::extract::{Path, State};
 use holdfast_ledger::customers::notice::{Target, TargetKind, shown_address};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_operations::Person;
 use holdfast_operations::notices::targets::{self, Line, NewTarget};
 use schemars::JsonSchema;
 use serde::Serialize;
@@ -103,7 +102,7 @@ pub(super) async fn add(
     Path(name): Path<String>,
     JsonBody(new): JsonBody<New>,
 ) -> Result<Json<ShownTarget>, Failure> {
-    let (person, domain) = changer(&portal, &bearer, &name)?;
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
     let added = portal.targets(&person, &domain).add(&new.target()).await;
     Ok(Json(with_secret(added.map_err(Problem::from)?)))
 }
@@ -132,7 +131,7 @@ pub(super) async fn confirm(
     Path((name, target)): Path<(String, String)>,
     JsonBody(Code { code }): JsonBody<Code>,
 ) -> Result<Json<ShownTarget>, Failure> {
-    let (person, domain) = changer(&portal, &bearer, &name)?;
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
     let confirmed = portal
         .targets(&person, &domain)
         .confirm(&target, &code)
@@ -146,7 +145,7 @@ pub(super) async fn test(
     Path((name, target)): Path<(String, String)>,
     _: NoBody,
 ) -> Result<Json<Notice>, Failure> {
-    let (person, domain) = changer(&portal, &bearer, &name)?;
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
     let sent = portal.targets(&person, &domain).test(&target).await;
     Ok(Json(notice(sent.map_err(Problem::from)?)))
 }
@@ -157,14 +156,9 @@ pub(super) async fn remove(
     Path((name, target)): Path<(String, String)>,
     _: NoBody,
 ) -> Result<Json<ShownTarget>, Failure> {
-    let (person, domain) = changer(&portal, &bearer, &name)?;
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
     let removed = portal.targets(&person, &domain).remove(&target).await;
     Ok(Json(shown(&removed.map_err(Problem::from)?)))
-}
-
-fn changer(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
-    let (account, record) = bearer.domain(portal, SETTINGS, name)?;
-    Ok((bearer.person(account), record.name))
 }
 
 fn shown(target: &Target) -> ShownTarget {

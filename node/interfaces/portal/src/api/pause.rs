@@ -45,13 +45,12 @@ pub(super) async fn set(
     Path(name): Path<String>,
     JsonBody(new): JsonBody<NewPause>,
 ) -> Result<Json<Pause>, Failure> {
-    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(account);
-    let act = Act::new(&portal.cluster, &person, &record.name);
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
+    let act = Act::new(&portal.cluster, &person, &domain);
     act.pause(Duration::from_secs(new.seconds))
         .await
         .map_err(Problem::from)?;
-    shown(&portal, &record.name)
+    shown(&portal, &domain)
 }
 
 pub(super) async fn end(
@@ -60,11 +59,10 @@ pub(super) async fn end(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Pause>, Failure> {
-    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(account);
-    let act = Act::new(&portal.cluster, &person, &record.name);
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
+    let act = Act::new(&portal.cluster, &person, &domain);
     act.end_pause().await.map_err(Problem::from)?;
-    shown(&portal, &record.name)
+    shown(&portal, &domain)
 }
 
 fn shown(portal: &Portal, domain: &Domain) -> Result<Json<Pause>, Failure> {

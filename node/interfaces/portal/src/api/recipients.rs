@@ -1,4 +1,5 @@
-//! The list of a domain's recipients, and the names that it has lost.
+//! A domain's list of recipients. Names that a mass removal has taken from it are *lost*: they still get mail until a
+//! person confirms the removal.
 
 use std::fmt;
 use std::sync::Arc;
@@ -74,7 +75,8 @@ pub(super) async fn list(
     Path(name): Path<String>,
 ) -> Result<Json<RecipientList>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
-    let (view, page) = (portal.cluster.view(), &bearer.query);
+    let view = portal.cluster.view();
+    let page = &bearer.query;
     let names = query::recipients(&view, &record.name, page.after.as_deref(), page.limit())?;
     let mode = Mode::of(&query::policy(&view, &record.name)?).name();
     let after = page.next(names.len(), names.last().map(String::as_str));
@@ -93,7 +95,8 @@ pub(super) async fn lost(
     Path(name): Path<String>,
 ) -> Result<Json<LostRecipients>, Failure> {
     let (_, record) = bearer.domain(&portal, READ, &name)?;
-    let (view, page) = (portal.cluster.view(), &bearer.query);
+    let view = portal.cluster.view();
+    let page = &bearer.query;
     let names = query::lost_names(&view, &record.name, page.after.as_deref(), page.limit())?;
     Ok(Json(LostRecipients {
         loss: query::loss(&view, &record.name)?
@@ -110,9 +113,8 @@ pub(super) async fn confirm(
     Path(name): Path<String>,
     JsonBody(seen): JsonBody<Confirmation>,
 ) -> Result<Json<Confirmed>, Failure> {
-    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(account);
-    let confirmed = confirm_loss(&portal, &person, &record.name, Timestamp(seen.id)).await?;
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
+    let confirmed = confirm_loss(&portal, &person, &domain, Timestamp(seen.id)).await?;
     Ok(Json(Confirmed { confirmed }))
 }
 
@@ -133,7 +135,7 @@ pub(super) struct ListChange {
     confirm_removal: bool,
 }
 
-/// Stops reading at more entries than any change needs. A short entry takes many times its length in memory.
+/// Reads at most [`ENTRIES_MAX`] names, because a short name takes many times its length in memory.
 fn names<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
     struct Names;
     impl<'de> Visitor<'de> for Names {

@@ -67,7 +67,7 @@ struct SigningFinding {
     fix: String,
 }
 
-/// These routes have two statuses of their own.
+/// Maps an error as the other routes do, but answers 409 if a new key waits already, and 429 at the rate limit.
 pub(super) fn failure(error: Error) -> Failure {
     let status = match (error.kind, error.reason) {
         (_, Some(Refusal::KeyWaits)) => StatusCode::CONFLICT,
@@ -105,12 +105,11 @@ pub(super) async fn make_key(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Signing>, Failure> {
-    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(account);
-    signing::make_key(&portal.cluster, &person, &record.name)
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
+    signing::make_key(&portal.cluster, &person, &domain)
         .await
         .map_err(failure)?;
-    shown(&portal, &record.name, None)
+    shown(&portal, &domain, None)
 }
 
 pub(super) async fn stop(
@@ -119,12 +118,11 @@ pub(super) async fn stop(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Signing>, Failure> {
-    let (account, record) = bearer.domain(&portal, SETTINGS, &name)?;
-    let person = bearer.person(account);
-    signing::stop(&portal.cluster, &person, &record.name)
+    let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
+    signing::stop(&portal.cluster, &person, &domain)
         .await
         .map_err(failure)?;
-    shown(&portal, &record.name, None)
+    shown(&portal, &domain, None)
 }
 
 pub(super) fn shown(

@@ -1,4 +1,4 @@
-//! "Deliver now": tries a domain's queued and refused mail, and tells what came of it.
+//! The button "Deliver now": retries a domain's queued and refused mail, and reports the outcome.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::page::{Problem, count, count_is};
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(4);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 
-/// The leader's clock, which dates what comes of a request, may be so far behind this node's.
+/// How far the leader's clock, which dates the outcomes, may be behind this node's clock.
 const SKEW_MS: u64 = 500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -104,7 +104,8 @@ pub(crate) async fn post(
     Path(name): Path<String>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let (record, who) = (posted.who.domain(&portal, &name)?, &posted.who);
+    let record = posted.who.domain(&portal, &name)?;
+    let who = &posted.who;
     let asked = portal.cluster.time();
     let done = match start(&portal, &who.person(), who.client.0, &record.name).await {
         Ok(_) => format!("tried={}", asked.0),
@@ -123,7 +124,8 @@ pub(crate) async fn start(
     domain: &Domain,
 ) -> Result<(Pending, Outcome), NotStarted> {
     let unable = |error: &dyn std::fmt::Display| NotStarted::Unable(error.to_string());
-    let (cluster, asked) = (&portal.cluster, portal.cluster.time());
+    let cluster = &portal.cluster;
+    let asked = portal.cluster.time();
     let mut pending = portal
         .release
         .order(cluster, client, domain.clone(), "portal")
@@ -134,7 +136,7 @@ pub(crate) async fn start(
         by: person.who.clone(),
         dry_run: false,
     };
-    // A request that follows another one at once starts nothing.
+    // The number is unknown if another request has just started delivery. Then refused mail is not requeued again.
     if let Pending::Known(messages) = &mut pending {
         let refused = Selection::Search(Wanted::default());
         let requeued = mail_action::run(cluster, person, &action, Some(domain), refused).await;

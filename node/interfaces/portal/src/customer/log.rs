@@ -1,4 +1,4 @@
-//! The log of a domain: changes, and sign-ins.
+//! The page "Log": the audit's entries about a domain, and the sign-ins of its accounts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,14 +8,13 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::customers::allowance::Allowance;
 use holdfast_ledger::query::{self, Audited, DomainRecord};
-use holdfast_ledger::{KvError, KvRead};
+use holdfast_ledger::{Act, Disposal, KvError, KvRead};
 use holdfast_operations::audit;
 
 use super::session::SignedIn;
 use crate::Portal;
 use crate::page::{Frame, Problem, count, render};
 
-/// The newest entries are shown.
 const SHOWN_MAX: usize = 200;
 
 struct Line {
@@ -53,8 +52,7 @@ pub(crate) async fn show(
     })
 }
 
-/// The newest entries first. Older entries than the domain's record are about a former customer with the same domain, and
-/// are private.
+/// The newest entries first. Entries older than the domain's record belong to a former owner, and stay hidden.
 fn lines(view: &dyn KvRead, record: &DomainRecord) -> Result<Vec<Line>, KvError> {
     let all = query::audit(view)?;
     // Whether an account that signed in has the domain now.
@@ -93,27 +91,27 @@ fn line(entry: &Audited) -> Line {
         at: entry.at.minute(),
         by: entry.by.clone(),
         from: entry.from.clone(),
-        what: match entry.messages.len() {
-            0 => entry.what.clone(),
-            number => disposal(&entry.what, number as u64),
+        what: match entry.act {
+            Act::Disposed(how) if !entry.messages.is_empty() => {
+                disposal(how, entry.messages.len() as u64)
+            }
+            _ => entry.what.clone(),
         },
     }
 }
 
-/// `what` is the ledger's word (`ledger/src/mail/queue/dispose.rs`).
-fn disposal(what: &str, messages: u64) -> String {
-    let done = match what {
-        "hold" => "put on hold",
-        "release" => "released",
-        "delete" => "deleted",
-        "undelete" => "restored",
-        "requeue" => "tried again",
-        "bounce" => "bounced",
-        "discard" => "removed for good",
-        "redeliver" => "queued again",
-        "dismiss" => "dismissed",
-        "purge" => "removed from the finished mail",
-        other => other,
+fn disposal(how: Disposal, messages: u64) -> String {
+    let done = match how {
+        Disposal::Hold => "put on hold",
+        Disposal::Release => "released",
+        Disposal::Delete => "deleted",
+        Disposal::Undelete => "restored",
+        Disposal::Requeue => "tried again",
+        Disposal::Bounce => "bounced",
+        Disposal::Discard => "removed for good",
+        Disposal::Redeliver => "queued again",
+        Disposal::Dismiss => "dismissed",
+        Disposal::Purge => "removed from the finished mail",
     };
     format!("{} {done}", count(messages, "message"))
 }

@@ -1,8 +1,8 @@
-//! The pages of a domain: a few main tabs, and below the last one all that is set up once.
+//! The tabs of a domain: a few main tabs, and a second level below "Settings".
 
 /// A link to a page of the domain.
 pub(crate) struct Tab {
-    /// The page's address below the domain's, and its `Frame::tab`.
+    /// The page's path below `/d/DOMAIN/`, which is also its `Frame::tab`.
     name: &'static str,
     pub(crate) title: &'static str,
 }
@@ -68,7 +68,7 @@ impl Tab {
         self.name == open
     }
 
-    /// Whether this main tab leads to the open page, or to its level.
+    /// Whether the open page is this main tab or lies below it.
     pub(crate) fn contains(&self, open: &str) -> bool {
         self.is(open) || self.name == SETTINGS && settings_tab(open).is_some()
     }

@@ -1,4 +1,4 @@
-//! The page of a domain that is ordered, and has not proven itself yet.
+//! The page of an ordered domain whose ownership is not yet proven by a TXT record.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(crate) async fn check(
     Ok(next_step(&order.name))
 }
 
-/// `None`: the account has no such order. It may have the domain.
+/// `None`: the account has no such order. The domain may be proven already.
 fn order(portal: &Portal, who: &SignedIn, name: &str) -> Result<Option<Order>, Problem> {
     let name = Domain::parse(name).map_err(|_| Problem::NotFound)?;
     let order = query::order(&portal.cluster.view(), &name)?;

@@ -33,7 +33,8 @@ pub(crate) async fn show(
     who: SignedIn,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    let (record, now) = (who.domain(&portal, &name)?, holdfast_cluster::now());
+    let record = who.domain(&portal, &name)?;
+    let now = holdfast_cluster::now();
     let outages = query::outages(&portal.cluster.view(), &record.name)?;
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "outages"),

@@ -1,4 +1,4 @@
-//! The page that asks before an act that cannot be undone.
+//! The page that asks for confirmation before an action that cannot be undone.
 
 use askama::Template;
 
@@ -9,16 +9,16 @@ use crate::page::Frame;
 pub(crate) struct Question {
     pub(crate) frame: Frame,
     pub(crate) title: String,
-    /// What a yes does.
+    /// The consequences of confirming.
     pub(crate) sentences: Vec<String>,
     /// The messages that the question is about, if the customer has selected some.
     pub(crate) messages: Vec<super::mail::Line>,
-    /// Where a yes is posted, below the domain's address.
+    /// The path to which the confirmation is posted, below `/d/DOMAIN/`.
     pub(crate) path: &'static str,
-    /// The form that a yes posts.
+    /// The hidden fields of the confirmation.
     pub(crate) fields: Vec<(String, String)>,
     /// The text of the button.
     pub(crate) yes: String,
-    /// Where a no leads, below the domain's address.
+    /// The path for cancelling, below `/d/DOMAIN/`.
     pub(crate) back: String,
 }

@@ -1,8 +1,9 @@
-//! Delivers mail to the machine from which the customer is signed in, for customers whose address changes. For customers
-//! behind a proxy or NAT, mail goes to the configured primary.
+//! Delivers mail to the machine from which the customer is signed in, for customers whose IP address changes. For
+//! customers behind a proxy or NAT (`at_host`), mail goes to the configured primary.
 //!
-//! The answer to this request is the session: a page that does not end, and shows how many messages are left. When the
-//! customer closes the page, or the connection breaks, new mail is queued again within seconds. The page needs no script.
+//! The receive session lasts as long as the response: a streamed page that shows how many messages are left. When the
+//! customer closes the page, or the connection breaks, new mail is queued again within seconds. The page needs no
+//! script.
 
 use std::convert::Infallible;
 use std::net::SocketAddr;
@@ -31,7 +32,7 @@ use crate::{Portal, until_stopping};
 /// How often the number of queued messages is checked.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// The end of a page's own part. The page stays open in front of it.
+/// The streamed lines are inserted before this tag.
 const PAGE_END: &str = "</main>";
 
 #[derive(Template)]
@@ -79,9 +80,10 @@ pub(crate) async fn receive(
         to,
         at_host,
     };
-    let head = head.render().map_err(|e| Problem::Unable(e.to_string()))?;
+    let head = head.render().map_err(Problem::unable)?;
     let (head, tail) = head.split_once(PAGE_END).unwrap_or((&head, ""));
-    let (head, tail) = (head.to_owned(), format!("{PAGE_END}{tail}"));
+    let head = head.to_owned();
+    let tail = format!("{PAGE_END}{tail}");
     let pieces = once(async move { head })
         .chain(lines(portal.clone(), session, posted.who, at_host))
         .chain(once(async move { tail }));
@@ -94,7 +96,6 @@ pub(crate) async fn receive(
     Ok((headers, body).into_response())
 }
 
-/// An open page.
 struct OpenPage {
     portal: Arc<Portal>,
     session: ReceiveSession,
@@ -127,7 +128,6 @@ impl OpenPage {
             .is_ok_and(|policy| policy.at_host == self.at_host)
     }
 
-    /// The number of queued messages.
     fn queued(&self) -> Option<u64> {
         let portal = &self.portal;
         let record = query::domain(&portal.cluster.view(), &self.session.domain).ok()??;
@@ -176,7 +176,7 @@ fn lines(
                     return Some((line(&format!("New mail is queued. {why}")), None));
                 }
                 page.renewed = Instant::now();
-                // The node notices by this that a connection is broken.
+                // Writing something is how the node notices a broken connection.
                 return Some(("\n".to_owned(), Some(page)));
             }
             if let Some(queued) = page.queued().filter(|queued| page.shown != Some(*queued)) {

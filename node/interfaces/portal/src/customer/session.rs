@@ -1,4 +1,4 @@
-//! Checks who sends a request: every page needs a session, and every form also the session's key.
+//! Authenticates an account's requests: every page needs a session, and every form also the session's CSRF token.
 
 use std::sync::Arc;
 
@@ -15,7 +15,7 @@ use holdfast_operations::audit::{commit, deadline};
 use crate::inbox::{Visitor, sessions};
 pub(crate) use crate::web::Fields;
 use crate::web::cost::{Party, Payer};
-use crate::web::{Client, Problem, STRANGERS, cookie};
+use crate::web::{ANONYMOUS, Client, Problem, cookie};
 use crate::{Portal, api};
 
 /// With the prefix `__Host-`, browsers accept the cookie only over TLS, and only for this host.
@@ -54,7 +54,7 @@ impl FromRequestParts<Arc<Portal>> for Posted {
     }
 }
 
-/// Who is charged for a request. `None`: it lacks what the payer is known by.
+/// Who is charged for a request. `None`: the request has no valid credential of the kind that `payer` names.
 pub(crate) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Party> {
     let (account, person) = match payer {
         Payer::Account => {
@@ -67,10 +67,10 @@ pub(crate) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Part
         }
         Payer::Link => {
             let Some(visitor) = Visitor::of_session(portal, parts).ok()? else {
-                // The form of a link that has ended is read, so that its writer gets the text back.
+                // A form is read even if the link has expired, so that the page can show the unsent text.
                 let person = format!("former {}", sessions(portal, parts).ok()?.first()?.address);
                 return Some(Party {
-                    customer: STRANGERS.to_owned(),
+                    customer: ANONYMOUS.to_owned(),
                     person,
                 });
             };
@@ -128,7 +128,7 @@ impl Portal {
         Ok(person.propose(&self.cluster, command).await?)
     }
 
-    /// Proposes a command that is in the history instead, because it comes too often for the audit.
+    /// Proposes a command that is too frequent for the audit. The caller records it in the node's history.
     pub(crate) async fn change_unaudited(&self, command: Command) -> Result<Reply, Problem> {
         Ok(commit(&self.cluster, command, deadline()).await?)
     }

@@ -1,16 +1,16 @@
-//! Remembers what takes long to count. A long list keeps a node busy, and an open page asks every second.
+//! Caches counts over long queues, because each open overview asks for them every second.
 
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::KvError;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
-/// A result is used for this many times as long as it took to count.
+/// A result stays valid for this multiple of the time that it took to count.
 const USED_FOR: u32 = 20;
 
-/// Results that took less are not remembered.
+/// A result that was counted faster than this is not cached.
 const QUICK: Duration = Duration::from_millis(5);
 
 /// Each result, and until when it is used.
@@ -27,14 +27,14 @@ impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
         count: impl FnOnce() -> Result<T, KvError>,
     ) -> Result<T, KvError> {
         let begun = Instant::now();
-        if let Some((until, found)) = self.known().get(key)
+        if let Some((until, found)) = self.0.lock().get(key)
             && begun < *until
         {
             return Ok(found.clone());
         }
         let found = count()?;
         let took = begun.elapsed();
-        let mut known = self.known();
+        let mut known = self.0.lock();
         known.retain(|_, (until, _)| begun < *until);
         if took > QUICK {
             known.insert(key.clone(), (begun + took * USED_FOR, found.clone()));
@@ -43,10 +43,6 @@ impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
     }
 
     pub(crate) fn forget(&self, key: &K) {
-        self.known().remove(key);
-    }
-
-    fn known(&self) -> MutexGuard<'_, HashMap<K, (Instant, T)>> {
-        self.0.lock()
+        self.0.lock().remove(key);
     }
 }

@@ -14,7 +14,6 @@ use holdfast_mail::{Domain, Timestamp};
 
 use crate::page::count;
 
-/// How often the nodes are asked.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
 /// The latest answers of the nodes.
@@ -64,7 +63,8 @@ impl Copies {
         }
     }
 
-    /// `3 nodes in 3 regions`: the nodes that have the message and have answered. At least a majority has it.
+    /// `3 servers in 3 regions`: the nodes that have answered and have the message. Never less than a majority, because
+    /// the message is committed.
     pub(crate) fn of(&self, seq: Seq) -> String {
         copies(&self.0.load(), seq)
     }

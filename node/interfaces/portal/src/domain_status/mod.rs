@@ -1,4 +1,4 @@
-//! What is known about a domain: the facts behind its pages and the API's answers.
+//! Collects the facts about a domain that its pages and the API show. `customer/overview/` turns them into sentences.
 
 pub(crate) mod cache;
 pub(crate) mod copies;
@@ -17,7 +17,7 @@ use crate::customer::settings::grace::Grace;
 use crate::page::{bytes, count, grouped};
 
 pub(super) struct DomainStatus {
-    /// It alone decides the colour, and what is a problem.
+    /// The only source of the domain's colour and problems.
     pub(super) state: DomainState,
     pub(super) policy: Policy,
     /// Where the mail goes, in words.
@@ -33,11 +33,11 @@ pub(super) struct DomainStatus {
     pub(super) used: Counts,
     /// The recipients that got a fate this month.
     pub(super) fates: FateCounts,
-    /// The cluster counts, and no mail of this month or the last has ended undelivered.
+    /// Usage is counted, and no mail of this month or the last has ended undelivered.
     pub(super) has_only_delivered: bool,
     pub(super) grace: Option<Grace>,
     pub(super) loss: Option<Loss>,
-    /// `None`: the cluster does not count it yet.
+    /// `None`: the cluster does not count usage yet.
     pub(super) bounced: Option<Bounced>,
     /// Whether the primary can be reached. `None`: it was not checked, or mail goes to another address.
     pub(super) reach: Option<Reach>,
@@ -55,11 +55,10 @@ pub(super) struct DomainStatus {
     pub(super) now: Timestamp,
 }
 
-/// Messages that were bounced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Bounced {
     pub(super) messages: u64,
-    /// The beginning of the month, or of the count.
+    /// The start of the month, or the later time at which the cluster began to count.
     pub(super) since: Timestamp,
 }
 
@@ -82,7 +81,7 @@ pub(super) fn tally(portal: &Portal, view: &dyn KvRead, domain: &Domain) -> Resu
     let counted = portal
         .tallies
         .get(domain, || mail_search::tally(view, domain))?;
-    // The ledger has these numbers.
+    // The ledger has counters for these states, so they are never taken from the cache.
     Ok(Tally {
         queued: query::pending(view, domain)?,
         finished: query::finished_counts(view, domain)?,
@@ -150,13 +149,13 @@ impl DomainStatus {
         })
     }
 
-    /// A server that answers, and only refuses the nodes, is not down for its owner.
+    /// Whether the primary is down. A primary that only refuses our nodes is up from its owner's point of view.
     pub(super) fn is_in_outage(&self) -> bool {
         let refuses_nodes = |kind: &Kind| matches!(kind, Kind::RefusesNodes { .. });
         self.state.down().is_some() && !self.state.has(refuses_nodes)
     }
 
-    /// Whether reading is on, or can be turned on.
+    /// Whether the domain's plan allows inboxes.
     pub(super) fn offers_reading(&self) -> bool {
         self.policy.reading != Reading::Forbidden
     }

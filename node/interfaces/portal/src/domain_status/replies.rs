@@ -1,5 +1,5 @@
-//! Whether other servers will take what a domain's people write. The first steps, the page of the inboxes and the form
-//! all show this one verdict. It comes from the DNS, so it is remembered for a moment.
+//! Caches whether mail written in a domain's inboxes will pass DMARC, because the check needs DNS look-ups. The first
+//! steps, the tab "Inboxes" and the form for a new message all show this verdict.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
-/// An older verdict is shown while the next one is found.
+/// After this time the check runs again. Meanwhile the old verdict is shown, up to the age [`KEPT`].
 const FRESH: Duration = Duration::from_secs(60);
 const KEPT: Duration = Duration::from_secs(3600);
 
@@ -24,13 +24,13 @@ pub(crate) struct Replies(Mutex<HashMap<Domain, Known>>);
 
 struct Known {
     asked_at: Instant,
-    /// A verdict from before the first key, or after the last one, says nothing.
+    /// Whether the domain had an active DKIM key. A change of that invalidates the verdict.
     is_signing: bool,
     check: watch::Sender<Option<Check>>,
 }
 
 impl Replies {
-    /// `None`: it is not known yet.
+    /// The cached verdict, without waiting. `None`: it is not known yet.
     pub(crate) fn known(
         &self,
         cluster: &Cluster,
@@ -51,7 +51,6 @@ impl Replies {
         Ok(check.borrow().clone())
     }
 
-    /// A person has just checked the domain.
     pub(crate) fn forget(&self, domain: &Domain) {
         self.0.lock().remove(domain);
     }
@@ -79,7 +78,8 @@ impl Replies {
                 check: check.clone(),
             },
         );
-        let (cluster, domain) = (cluster.clone(), domain.clone());
+        let cluster = cluster.clone();
+        let domain = domain.clone();
         tokio::spawn(
             async move { check.send_replace(signing::judge(&cluster, &domain).await.ok()) },
         );

@@ -1,21 +1,21 @@
-//! The code of a key to an inbox. It can be printed, typed, and read out over the telephone.
+//! The secret code in a link to an inbox. It can be printed, typed, and read out over the telephone.
 
 use crate::page::Problem;
 
 /// Crockford's base 32. It has no letters that look alike.
 const LETTERS: &[u8; 32] = b"0123456789ABCDEFGHJKMNPQRSTVWXYZ";
 
-/// 80 random bits, so a plain hash is enough, and so is no limit for attempts.
+/// This gives 80 random bits, so codes need neither a slow hash nor a limit on attempts.
 const LENGTH: usize = 16;
 
-/// In groups of four letters.
+/// A random code, in groups of four characters.
 pub(crate) fn new() -> Result<String, Problem> {
     let letters =
         random::<LENGTH>()?.map(|octet| char::from(LETTERS[usize::from(octet) % LETTERS.len()]));
     Ok(Vec::from_iter(letters.chunks(4).map(String::from_iter)).join("-"))
 }
 
-/// What the state has of a code, however it is typed.
+/// The hash that the ledger stores. Case, separators and look-alike characters do not change it.
 pub(crate) fn hash(typed: &str) -> [u8; 32] {
     let letters = typed.chars().filter(char::is_ascii_alphanumeric);
     let code = letters.map(|letter| match letter.to_ascii_uppercase() {
@@ -38,12 +38,12 @@ pub(crate) fn read_nonce(text: &str) -> Result<u128, Problem> {
     let nonce = u128::from_str_radix(text, 16)
         .ok()
         .filter(|_| text.len() == 32);
-    nonce.ok_or_else(|| Problem::Wrong("the form is incomplete or damaged".to_owned()))
+    nonce.ok_or_else(Problem::damaged_form)
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Problem> {
     let mut octets = [0; N];
-    getrandom::fill(&mut octets).map_err(|error| Problem::Unable(error.to_string()))?;
+    getrandom::fill(&mut octets).map_err(Problem::unable)?;
     Ok(octets)
 }
 

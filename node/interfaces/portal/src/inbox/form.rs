@@ -1,6 +1,6 @@
 //! The form for a reply, a forward or a new message.
 //!
-//! It has all that the message needs. So any node can send it, and a form that is sent twice makes one message.
+//! The form carries the whole draft. So any node can send it, and a form that is posted twice makes one message.
 
 use std::sync::Arc;
 
@@ -18,9 +18,9 @@ use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, render, with_parameter};
 use crate::reading::Reader;
-use crate::web::Room;
+use crate::web::Reservation;
 
-/// Of the writer's name and of the subject.
+/// The limit for the sender's name and for the subject.
 pub(super) const LINE_CHARACTERS_MAX: usize = 500;
 
 /// Files that a forward offers. Each takes two fields of the form.
@@ -44,18 +44,19 @@ struct Page {
     form: Form,
     senders: Vec<String>,
     problem: String,
-    /// Unless it is good.
+    /// The result of the DMARC check, if the message may fail it.
     verdict: Option<Check>,
 }
 
 #[derive(Default)]
 pub(super) struct Form {
     pub(super) nonce: String,
-    /// The hash of an attempt that may have been accepted. The next one counts as the same message, whatever it has.
+    /// The hash of an earlier attempt whose outcome is unknown. A retry reuses it, even after edits, so that the
+    /// message is not sent twice.
     pub(super) first_try: String,
-    /// The address that shows this form anew. The browser keeps the draft under it.
+    /// The URL that opened this form. The browser stores the draft under it.
     pub(super) origin: String,
-    /// Empty: the mailbox.
+    /// The sender's address. Empty: the inbox's own address.
     pub(super) from: String,
     pub(super) name: String,
     pub(super) to: String,
@@ -65,7 +66,7 @@ pub(super) struct Form {
     pub(super) text: String,
     /// Message ids, with blanks between them.
     pub(super) references: String,
-    /// The message that this one answers, and the one that goes along. Empty: none.
+    /// The ids of the answered message and of the forwarded one. Empty: none.
     pub(super) answered: String,
     pub(super) forwarded: String,
     pub(super) has_html: bool,
@@ -76,7 +77,7 @@ pub(super) struct Form {
 pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
-    room: Room,
+    memory: Reservation,
     Query(about): Query<About>,
 ) -> Result<Response, Problem> {
     let choices = [
@@ -84,7 +85,7 @@ pub(super) async fn show(
         (about.all, "all", Answer::ReplyAll),
         (about.forward, "forward", Answer::Forward),
     ];
-    let form = match choices
+    let mut form = match choices
         .into_iter()
         .find_map(|(id, word, how)| Some((id?, word, how)))
     {
@@ -93,7 +94,7 @@ pub(super) async fn show(
             ..prefilled(
                 &portal,
                 &visitor,
-                &room,
+                &memory,
                 id.parse().map_err(|_| Problem::NotFound)?,
                 how,
             )
@@ -101,19 +102,11 @@ pub(super) async fn show(
         },
         None => of_link(&about.mailto),
     };
-    page(
-        &portal,
-        &visitor,
-        Form {
-            nonce: code::nonce()?,
-            ..form
-        },
-        String::new(),
-    )
-    .await
+    form.nonce = code::nonce()?;
+    page(&portal, &visitor, form, String::new()).await
 }
 
-/// RFC 6068, as far as the recipients and the subject.
+/// Fills the form from a `mailto:` link (RFC 6068). Only the recipients and the subject are used.
 fn of_link(mailto: &str) -> Form {
     let mailto = String::from_iter(mailto.chars().take(LINE_CHARACTERS_MAX));
     let (to, rest) = mailto.split_once('?').unwrap_or((&mailto, ""));
@@ -122,7 +115,7 @@ fn of_link(mailto: &str) -> Form {
         .filter(|(name, _)| name.eq_ignore_ascii_case("subject"));
     Form {
         origin: with_parameter("/inbox/write", "mailto", &mailto),
-        // In a query, a plus has become a blank.
+        // Decoding the query string has turned each plus of an address into a space.
         to: to.replace(", ", ",").replace(' ', "+"),
         subject: subject.map_or("", |(_, subject)| subject).to_owned(),
         ..Form::default()
@@ -132,7 +125,7 @@ fn of_link(mailto: &str) -> Form {
 async fn prefilled(
     portal: &Portal,
     visitor: &Visitor,
-    room: &Room,
+    memory: &Reservation,
     id: MessageId,
     how: Answer,
 ) -> Result<Form, Problem> {
@@ -143,15 +136,15 @@ async fn prefilled(
         form,
         has_html,
         files,
-    } = opened.decode(portal, room, Fill(how)).await??.answer;
+    } = opened.decode(portal, memory, Fill(how)).await??.answer;
     let view = portal.cluster.view();
     let row = reader.rows(&view, id)?.swap_remove(0);
     let is_sent = Sent::of(&view, visitor, &row, holdfast_cluster::now())?.is_some();
-    // People answer under the address that was written to.
-    let was_used = |it: &Address| {
-        let is_it = |other: &Address| other.as_str().eq_ignore_ascii_case(it.as_str());
+    // A reply comes from the address to which the message was sent.
+    let was_used = |sender: &Address| {
+        let is_it = |other: &Address| other.as_str().eq_ignore_ascii_case(sender.as_str());
         if is_sent {
-            row.sender().eq_ignore_ascii_case(it.as_str())
+            row.sender().eq_ignore_ascii_case(sender.as_str())
         } else {
             opened
                 .envelope
@@ -223,7 +216,7 @@ pub(super) async fn page(
         .await?;
     render(&Page {
         frame: visitor.frame(),
-        // By the time that the form is sent, another inbox may be the browser's first.
+        // Always name the inbox: the browser's default inbox may change before the form is posted.
         action: with_parameter("/inbox/write", "as", &visitor.name()),
         form,
         senders: visitor
@@ -265,7 +258,7 @@ impl Form {
         }
     }
 
-    /// The indices of the attachments that go along. A form of an older version has one tick for all of them.
+    /// The indices of the attachments to forward. A form from an older node has one checkbox for all of them.
     pub(super) fn ticked(&self) -> Vec<usize> {
         let is_older = self.origin.is_empty();
         (0..OFFERED_MAX)

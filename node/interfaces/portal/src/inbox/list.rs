@@ -1,4 +1,4 @@
-//! The two lists of an inbox, and the search in them.
+//! An inbox's lists of received and sent mail, and the search in them.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use crate::reading::Reader;
 use crate::search::newest::Search;
 use crate::search::rows::{Found, Row};
 use crate::search::words::{Text, Words};
-use crate::web::Room;
+use crate::web::Reservation;
 
 /// A search that takes longer ends early, and the person can continue it.
 const TIME_MAX: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ const TIME_MAX: Duration = Duration::from_secs(3);
 pub(super) struct Asked {
     q: String,
     before: Option<u64>,
-    /// The form that was just sent.
+    /// The nonce of the form that was just sent, so that the browser deletes its draft.
     sent: String,
 }
 
@@ -50,9 +50,9 @@ struct Page {
     entries: Vec<Entry>,
     /// The position of the next page.
     next: Option<u64>,
-    /// About the company's server.
+    /// A sentence about the state of the primary.
     about: &'static str,
-    /// Empty: no sent message is late.
+    /// A warning about sent messages that are still queued. Empty: none is late.
     late: String,
     link_ends: String,
 }
@@ -62,7 +62,7 @@ struct Entry {
     link: String,
     is_unread: bool,
     is_answered: bool,
-    /// The alias that it came for. Empty: the mailbox itself.
+    /// The alias to which the message was sent. Empty: the mailbox itself.
     alias: String,
     sent: Option<Sent>,
 }
@@ -76,25 +76,25 @@ impl Page {
 pub(super) async fn received(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
-    room: Room,
+    memory: Reservation,
     Query(asked): Query<Asked>,
 ) -> Result<Response, Problem> {
-    show(&portal, &visitor, &room, asked, Folder::Received).await
+    show(&portal, &visitor, &memory, asked, Folder::Received).await
 }
 
 pub(super) async fn sent(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
-    room: Room,
+    memory: Reservation,
     Query(asked): Query<Asked>,
 ) -> Result<Response, Problem> {
-    show(&portal, &visitor, &room, asked, Folder::Sent).await
+    show(&portal, &visitor, &memory, asked, Folder::Sent).await
 }
 
 async fn show(
     portal: &Portal,
     visitor: &Visitor,
-    room: &Room,
+    memory: &Reservation,
     mut asked: Asked,
     folder: Folder,
 ) -> Result<Response, Problem> {
@@ -102,7 +102,7 @@ async fn show(
     let list = List {
         portal,
         visitor,
-        room,
+        memory,
         folder,
         typed: &asked.q,
         words: Words::of(&asked.q),
@@ -144,7 +144,7 @@ async fn show(
 struct List<'a> {
     portal: &'a Portal,
     visitor: &'a Visitor,
-    room: &'a Room,
+    memory: &'a Reservation,
     folder: Folder,
     typed: &'a str,
     words: Words,
@@ -153,7 +153,8 @@ struct List<'a> {
 impl List<'_> {
     /// The entries before a position, and the position of the next page.
     async fn page(&self, mut before: Option<Seq>) -> Result<(Vec<Entry>, Option<Seq>), Problem> {
-        let (until, mut entries) = (Instant::now() + TIME_MAX, Vec::new());
+        let until = Instant::now() + TIME_MAX;
+        let mut entries = Vec::new();
         let reader = Reader::of_visitor(self.visitor);
         let search = if self.words.is_empty() {
             None
@@ -177,12 +178,12 @@ impl List<'_> {
                     .as_ref()
                     .filter(|_| is_wanted && !self.has(summary, ""))
                 {
-                    is_wanted = self.has(summary, &search.text(self.room, row.id()).await?);
+                    is_wanted = self.has(summary, &search.text(self.memory, row.id()).await?);
                 }
                 if is_wanted {
-                    let (is_read, is_answered) =
-                        (marks.is_read(row.seq()), marks.is_answered(row.seq()));
-                    entries.push(self.entry((row, summary), sent, is_read, is_answered));
+                    let is_read = marks.is_read(row.seq());
+                    let is_answered = marks.is_answered(row.seq());
+                    entries.push(self.entry(row, summary, sent, is_read, is_answered));
                 }
                 if entries.len() == PAGE || Instant::now() >= until {
                     let is_last = found.next.is_none()
@@ -203,7 +204,7 @@ impl List<'_> {
     /// The next messages from all domains of the inbox, the newest first.
     async fn rows(&self, before: Option<Seq>) -> Result<Found, KvError> {
         let mut all = Found::default();
-        for (domain, inbox) in self.visitor.places() {
+        for (domain, inbox) in self.visitor.domains() {
             let search = Search {
                 domain,
                 states: &STATES,
@@ -215,7 +216,7 @@ impl List<'_> {
             all.mail.extend(found.mail);
             all.next = all.next.max(found.next);
         }
-        // Below that, not every domain was looked at.
+        // Older rows wait for the next page, because some domain has not been searched that far.
         all.mail.retain(|(row, _)| Some(row.seq()) >= all.next);
         all.mail.sort_by_key(|(row, _)| Reverse(row.seq()));
         all.mail.dedup_by_key(|(row, _)| row.id());
@@ -229,7 +230,8 @@ impl List<'_> {
 
     fn entry(
         &self,
-        (row, summary): (&Row, &Summary),
+        row: &Row,
+        summary: &Summary,
         sent: Option<Sent>,
         is_read: bool,
         is_answered: bool,
@@ -240,8 +242,9 @@ impl List<'_> {
                 .iter()
                 .filter_map(|it| holdfast_mail::Address::from_stored(it).ok()),
         );
-        let is_direct = to.iter().any(|it| {
-            it.as_str()
+        let is_direct = to.iter().any(|recipient| {
+            recipient
+                .as_str()
                 .eq_ignore_ascii_case(self.visitor.address.as_str())
         });
         let alias = to.iter().find(|it| !is_direct && self.visitor.is_named(it));

@@ -1,4 +1,4 @@
-//! What has become of a message that was written under one of an inbox's names.
+//! The delivery status of a message that was sent from one of an inbox's addresses.
 
 use holdfast_ledger::query::{self, Progress, SENT_LATE_AFTER};
 use holdfast_ledger::{KvError, KvRead};
@@ -9,12 +9,12 @@ use super::Visitor;
 use crate::page::for_customers;
 use crate::search::rows::Row;
 
-/// A domain's oldest messages that are looked at for those of one inbox.
+/// How many of a domain's oldest outgoing messages [`late`] examines.
 const WAITING_MAX: usize = 500;
 
 pub(crate) struct Sent {
     pub(crate) recipients: Vec<Recipient>,
-    /// The inbox has it as a recipient too, and not only as a copy.
+    /// The inbox is a real recipient, and has more than the sender's copy.
     pub(crate) is_received: bool,
 }
 
@@ -22,11 +22,11 @@ pub(crate) struct Recipient {
     pub(crate) address: String,
     pub(crate) state: State,
     pub(crate) says: String,
-    /// Of its server. May be empty.
+    /// The last reply of the recipient's server. May be empty.
     pub(crate) answer: String,
 }
 
-/// The gravest last.
+/// Ordered by severity.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum State {
     Delivered,
@@ -36,7 +36,7 @@ pub(crate) enum State {
 }
 
 impl State {
-    /// Also the class in `mail.css`.
+    /// The label on the page, which is also the class in `mail.css`.
     pub(crate) fn word(self) -> &'static str {
         match self {
             Self::Delivered => "Delivered",
@@ -47,7 +47,7 @@ impl State {
     }
 }
 
-/// The sender, if it has signed in and has one of the inbox's names. A From field proves nothing.
+/// The envelope's sender, if it was authenticated and is an address of the inbox. A From field proves nothing.
 fn own_sender<'e>(visitor: &Visitor, envelope: &'e Envelope) -> Option<&'e Address> {
     let ReversePath::Mailbox(sender) = &envelope.reverse_path else {
         return None;
@@ -88,14 +88,15 @@ impl Sent {
         {
             if to.address != *sender || to.notify != Some(Notify::default()) {
                 let is_colleague = visitor
-                    .places()
+                    .domains()
                     .any(|(domain, _)| to.address.domain() == Some(domain));
                 sent.is_received |= visitor.gets(view, &to.address)?;
                 sent.recipients.push(Recipient::of(
                     &to.address,
                     progress,
                     is_colleague,
-                    (envelope.received_at, now),
+                    envelope.received_at,
+                    now,
                 ));
             }
         }
@@ -120,7 +121,8 @@ impl Recipient {
         address: &Address,
         progress: Progress,
         is_colleague: bool,
-        (sent_at, now): (Timestamp, Timestamp),
+        sent_at: Timestamp,
+        now: Timestamp,
     ) -> Self {
         let since = format!("Queued since {}", sent_at.minute());
         let (state, says, answer) = match progress {
@@ -151,10 +153,10 @@ impl Recipient {
     }
 }
 
-/// The inbox's messages to the outside that are late.
+/// Counts the inbox's messages to external domains that are queued for longer than [`SENT_LATE_AFTER`].
 pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Result<u64, KvError> {
     let mut ids = Vec::new();
-    for (domain, _) in visitor.places() {
+    for (domain, _) in visitor.domains() {
         let waiting = query::waiting_outside(view, domain, WAITING_MAX)?
             .into_iter()
             .map(|it| it.envelope);

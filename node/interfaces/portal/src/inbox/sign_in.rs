@@ -1,4 +1,5 @@
-//! The way into an inbox, and out of it. A link, or an address with its code, counts once, and only a POST uses it up.
+//! Signs a person in to an inbox, and out of it. A link, or an address with its code, works once. Only a POST uses it
+//! up, because mail scanners open links.
 
 use std::sync::Arc;
 
@@ -18,18 +19,18 @@ use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::web::Client;
 
-/// The inboxes that the browser has already.
-pub(crate) struct Present(Vec<Visitor>);
+/// The inboxes to which the browser is signed in already.
+pub(crate) struct OpenInboxes(Vec<Visitor>);
 
-impl Present {
-    /// Where the browser opens this inbox, if it has it.
+impl OpenInboxes {
+    /// The path of the inbox for `address`, if the browser is signed in to it.
     pub(crate) fn path_of(&self, address: &str) -> Option<String> {
         let visitor = self.0.iter().find(|it| it.name() == address)?;
         Some(visitor.frame().link("/inbox"))
     }
 }
 
-impl FromRequestParts<Arc<Portal>> for Present {
+impl FromRequestParts<Arc<Portal>> for OpenInboxes {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Problem> {
@@ -52,54 +53,51 @@ pub(super) struct Link {
 struct Page {
     frame: Frame,
     link: Link,
-    /// Tells this browser from all others, so that it can send the form again.
+    /// A random id. The ledger accepts a used code again with the same id, so the browser can repeat the form.
     browser: String,
     problem: Option<Refusal>,
     has_inbox: bool,
 }
 
 pub(super) async fn ask(
-    Present(present): Present,
+    OpenInboxes(open_inboxes): OpenInboxes,
     Query(link): Query<Link>,
 ) -> Result<Response, Problem> {
-    // People come back by the link that they were sent.
-    let is_meant = |it: &&Visitor| match link.code.as_str() {
+    // People open a used link again to return to their inbox.
+    let is_meant = |visitor: &&Visitor| match link.code.as_str() {
         "" => link.address.is_empty() && !link.ended,
-        code => it.key.hash == code::hash(code),
+        code => visitor.key.hash == code::hash(code),
     };
-    if let Some(visitor) = present.iter().find(is_meant) {
+    if let Some(visitor) = open_inboxes.iter().find(is_meant) {
         return Ok(Redirect::to(&visitor.frame().link("/inbox")).into_response());
     }
-    page(link, code::nonce()?, None, &present)
+    page(link, code::nonce()?, None, &open_inboxes)
 }
 
 fn page(
     link: Link,
     browser: String,
     problem: Option<Refusal>,
-    present: &[Visitor],
+    open_inboxes: &[Visitor],
 ) -> Result<Response, Problem> {
-    let frame = Frame {
-        is_inbox: true,
-        ..Frame::anonymous()
-    };
+    let frame = Frame::of_inbox_sign_in();
     render(&Page {
         frame,
         link,
         browser,
         problem,
-        has_inbox: !present.is_empty(),
+        has_inbox: !open_inboxes.is_empty(),
     })
 }
 
 pub(super) async fn enter(
     State(portal): State<Arc<Portal>>,
     client: Client,
-    present: Present,
+    open_inboxes: OpenInboxes,
     fields: Fields,
 ) -> Result<Response, Problem> {
     let [address, code, browser] = ["address", "code", "browser"].map(|name| fields.get(name));
-    if let Some(entered) = use_code(&portal, client, &present, address, code, browser).await? {
+    if let Some(entered) = use_code(&portal, client, &open_inboxes, address, code, browser).await? {
         return Ok(entered);
     }
     let link = Link {
@@ -110,7 +108,7 @@ pub(super) async fn enter(
         link,
         browser.to_owned(),
         Some(Refusal::InboxKeyEnded),
-        &present.0,
+        &open_inboxes.0,
     )?;
     Ok((StatusCode::UNAUTHORIZED, page).into_response())
 }
@@ -119,16 +117,17 @@ pub(super) async fn enter(
 pub(crate) async fn use_code(
     portal: &Portal,
     client: Client,
-    present: &Present,
+    open_inboxes: &OpenInboxes,
     address: &str,
     code: &str,
     browser: &str,
 ) -> Result<Option<Response>, Problem> {
-    let (hash, browser) = (code::hash(code), code::read_nonce(browser)?.to_be_bytes());
+    let hash = code::hash(code);
+    let browser = code::read_nonce(browser)?.to_be_bytes();
     let Some(visitor) = Visitor::with_key(portal, address, &hash, client)? else {
         return Ok(None);
     };
-    portal.may_enter(&visitor.person().who)?;
+    portal.count_use(&visitor.person().who)?;
     let command = Command::UseInboxKey {
         domain: visitor.domain.clone(),
         name: visitor.inbox.name.clone(),
@@ -141,11 +140,11 @@ pub(crate) async fn use_code(
     };
     note(portal, &visitor, history::LINK_USED);
     visitor
-        .move_in(portal, present.0.first().cloned())
+        .sign_in(portal, open_inboxes.0.first().cloned())
         .map(Some)
 }
 
-/// The answer comes before any look at the address, so neither its words nor its time tell who exists.
+/// Mails a link in the background. Neither the response nor its timing reveals whether the address exists.
 pub(super) async fn request_link(
     State(portal): State<Arc<Portal>>,
     client: Client,
@@ -178,8 +177,8 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     let Some((domain, inbox, account)) = found else {
         return Ok(());
     };
-    // Requests that come at the same time all pass the look above.
-    portal.may_enter(&format!("link for {}@{domain}", inbox.name))?;
+    // Concurrent requests all pass the check above, so they need a rate limit too.
+    portal.count_use(&format!("link for {}@{domain}", inbox.name))?;
     mailing::mail_on_request(portal, &domain, &inbox, &account.name, client).await
 }
 
@@ -195,7 +194,7 @@ pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> 
     })
 }
 
-/// Ends the key, so that no copy of the session is left on a borrowed machine.
+/// Signs out and revokes the key, so that a cookie left on a borrowed machine is worthless.
 pub(super) async fn leave(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
@@ -209,7 +208,7 @@ pub(super) async fn leave(
     };
     portal.change_unaudited(revoke).await?;
     note(&portal, &visitor, history::LINK_REVOKED);
-    Ok(visitor.move_out())
+    Ok(visitor.sign_out())
 }
 
 fn note(portal: &Portal, visitor: &Visitor, kind: &str) {

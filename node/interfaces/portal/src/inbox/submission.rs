@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use bytes::Bytes;
+use axum::body::Bytes;
 use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;

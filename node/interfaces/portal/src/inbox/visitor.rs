@@ -1,7 +1,8 @@
-//! The person in an inbox.
+//! Authenticates the requests of an inbox. A *visitor* is a person who has signed in with a link.
 //!
-//! A browser has a session for each of its inboxes, which names the key. Each request asks the state whether that key is
-//! still valid. A request means the inbox in its parameter `as`, or else the first one. So two tabs never mix them up.
+//! One cookie has a session for each of the browser's inboxes. A session names the key of its link, and each request
+//! checks in the ledger that the key is still valid. The parameter `as` selects the inbox, so that two tabs can show
+//! different ones. Without it, a request means the first inbox.
 
 use std::sync::Arc;
 
@@ -26,14 +27,14 @@ use crate::web::{Client, cookie};
 
 const COOKIE: &str = "__Host-holdfast-inbox";
 
-/// No session has it.
-const BETWEEN: &str = ".";
+/// Separates the sessions in the cookie. No session contains this character.
+const SEPARATOR: &str = ".";
 
-/// A browser keeps 4,096 octets of a cookie. For one more inbox, the oldest goes.
+/// A browser stores at most 4,096 octets of a cookie. Beyond these limits the oldest session is dropped.
 const SESSIONS_MAX: usize = 12;
 const COOKIE_OCTETS_MAX: usize = 3_900;
 
-/// What the cookie says of one inbox. Its key may have ended.
+/// One inbox's part of the cookie. Its key may have expired or been revoked.
 pub(crate) struct Session {
     pub(crate) address: String,
     pub(super) hash: [u8; 32],
@@ -51,14 +52,14 @@ pub(crate) struct Visitor {
     pub(crate) maker: Account,
     pub(crate) client: Client,
     pub(super) key: Key,
-    /// Its aliases in the other domains that the maker may read.
+    /// The inbox's aliases in the other domains whose mail `maker` may read.
     elsewhere: Vec<(Domain, Inbox)>,
     form_key: String,
     /// The valid sessions of the browser, each with the address of its inbox.
-    beside: Vec<(String, String)>,
+    browser_sessions: Vec<(String, String)>,
 }
 
-/// The oldest first.
+/// The sessions in the request's cookie, the oldest first.
 pub(crate) fn sessions(portal: &Portal, parts: &Parts) -> Result<Vec<Session>, Problem> {
     let key = portal.session_key()?;
     let read = |sealed: &str| {
@@ -74,7 +75,7 @@ pub(crate) fn sessions(portal: &Portal, parts: &Parts) -> Result<Vec<Session>, P
     };
     let all = cookie(&parts.headers, COOKIE)
         .unwrap_or_default()
-        .split(BETWEEN);
+        .split(SEPARATOR);
     Ok(all.take(SESSIONS_MAX).filter_map(read).collect())
 }
 
@@ -90,7 +91,7 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
     type Rejection = Response;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Response> {
-        let entrance = || {
+        let to_sign_in = || {
             let former = sessions(portal, parts)?.into_iter().next();
             let path = if former.is_some() {
                 "/inbox/enter?ended=true"
@@ -104,7 +105,7 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
         };
         match Self::of_session(portal, parts) {
             Ok(Some(visitor)) => Ok(visitor),
-            Ok(None) => Err(entrance().into_response()),
+            Ok(None) => Err(to_sign_in().into_response()),
             Err(problem) => Err(problem.into_response()),
         }
     }
@@ -118,14 +119,15 @@ impl Visitor {
             .find(|it| wanted.as_ref().is_none_or(|name| *name == it.name())))
     }
 
-    /// The browser's inboxes.
+    /// A visitor for each valid session of the browser.
     pub(super) fn all(portal: &Portal, parts: &Parts) -> Result<Vec<Self>, Problem> {
-        let (mut all, mut beside) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut browser_sessions = Vec::new();
         for session in sessions(portal, parts)? {
             if let Some(visitor) =
                 Self::with_key(portal, &session.address, &session.hash, Client::of(parts)?)?
             {
-                beside.push((visitor.name(), session.sealed));
+                browser_sessions.push((visitor.name(), session.sealed));
                 all.push(Self {
                     form_key: session.form_key,
                     ..visitor
@@ -134,9 +136,9 @@ impl Visitor {
         }
         Ok(all
             .into_iter()
-            .map(|it| Self {
-                beside: beside.clone(),
-                ..it
+            .map(|visitor| Self {
+                browser_sessions: browser_sessions.clone(),
+                ..visitor
             })
             .collect())
     }
@@ -155,7 +157,7 @@ impl Visitor {
         let Some(key) = inbox.key(hash).cloned() else {
             return Ok(None);
         };
-        // Reading logs no entry, and the logged time can be behind in a quiet cluster. So either clock ends a key.
+        // Reading adds no log entry, so the ledger's time can lag in an idle cluster. A key expires by either clock.
         let now = portal.cluster.time().max(holdfast_cluster::now());
         let Some(maker) = query::key_maker(&view, &domain, &key, now)? else {
             return Ok(None);
@@ -175,7 +177,7 @@ impl Visitor {
             key,
             elsewhere,
             form_key: String::new(),
-            beside: Vec::new(),
+            browser_sessions: Vec::new(),
         }))
     }
 
@@ -191,7 +193,8 @@ impl Visitor {
     }
 
     pub(crate) fn frame(&self) -> Frame {
-        let (who, first) = (self.name(), self.beside.first().map(|(name, _)| name));
+        let who = self.name();
+        let first = self.browser_sessions.first().map(|(name, _)| name);
         let linked =
             |(name, _): &(String, String)| (name.clone(), with_parameter("/inbox", "as", name));
         Frame {
@@ -201,9 +204,9 @@ impl Visitor {
                 who.clone()
             },
             inboxes: self
-                .beside
+                .browser_sessions
                 .iter()
-                .filter(|_| self.beside.len() > 1)
+                .filter(|_| self.browser_sessions.len() > 1)
                 .map(linked)
                 .collect(),
             who,
@@ -213,7 +216,7 @@ impl Visitor {
         }
     }
 
-    /// The address of the form for a new message. What follows `mailto:` in a link comes last in it.
+    /// The URL of the form for a new message. `mailto` is its last parameter, so a caller can append to it.
     pub(crate) fn form_for(&self, mailto: &str) -> String {
         let form = self.frame().link("/inbox/write");
         let mailto = String::from_iter(url::form_urlencoded::byte_serialize(mailto.as_bytes()));
@@ -223,7 +226,7 @@ impl Visitor {
         )
     }
 
-    /// Who gets an answer to the message. The page and the form both ask here.
+    /// The recipients of a reply, for both the message's page and the form.
     pub(crate) fn reply_to(&self, view: &dyn KvRead, header: &Header, is_sent: bool) -> ReplyTo {
         // If the state cannot be read, the person sees one recipient too many in the form.
         let is_own = |text: &str| {
@@ -241,28 +244,29 @@ impl Visitor {
     }
 
     /// The domains in which the inbox has mail, each with its names there.
-    pub(crate) fn places(&self) -> impl Iterator<Item = (&Domain, &Inbox)> {
+    pub(crate) fn domains(&self) -> impl Iterator<Item = (&Domain, &Inbox)> {
         [(&self.domain, &self.inbox)]
             .into_iter()
             .chain(self.elsewhere.iter().map(|(domain, inbox)| (domain, inbox)))
     }
 
-    fn place_of(&self, address: &Address) -> Option<(&Domain, &Inbox)> {
+    fn domain_of(&self, address: &Address) -> Option<(&Domain, &Inbox)> {
         let domain = address.domain()?.own_name();
-        self.places().find(|(it, _)| it.own_name() == domain)
+        self.domains().find(|(it, _)| it.own_name() == domain)
     }
 
     /// Whether mail for this address comes into the inbox.
     pub(crate) fn gets(&self, view: &dyn KvRead, address: &Address) -> Result<bool, KvError> {
-        self.place_of(address).map_or(Ok(false), |(domain, inbox)| {
-            query::is_in_inbox(view, domain, inbox, address.local())
-        })
+        self.domain_of(address)
+            .map_or(Ok(false), |(domain, inbox)| {
+                query::is_in_inbox(view, domain, inbox, address.local())
+            })
     }
 
-    /// Whether this is the mailbox or an alias, and not only caught by one.
+    /// Whether `address` is the mailbox or a named alias. A match by catch-all does not count.
     pub(super) fn is_named(&self, address: &Address) -> bool {
         let name = address.local().to_lowercase();
-        self.place_of(address)
+        self.domain_of(address)
             .is_some_and(|(_, inbox)| inbox.names().any(|it| it == name))
     }
 
@@ -272,7 +276,7 @@ impl Visitor {
             let (name, domain) = alias
                 .split_once('@')
                 .unwrap_or((alias, self.domain.as_str()));
-            let (domain, _) = self.places().find(|(it, _)| it.as_str() == domain)?;
+            let (domain, _) = self.domains().find(|(it, _)| it.as_str() == domain)?;
             Address::parse(&format!("{name}@{}", domain.own_name()), true).ok()
         };
         let aliases = self
@@ -286,7 +290,8 @@ impl Visitor {
             .collect()
     }
 
-    /// Marks a message in these inboxes of the domain. Reading goes on without a quorum, and then leaves no mark.
+    /// Marks a message as read or answered in the inboxes `names`. Without a quorum the mark is skipped, and reading
+    /// still works.
     pub(crate) fn mark(
         &self,
         portal: &Portal,
@@ -294,7 +299,8 @@ impl Visitor {
         position: Seq,
         is_answered: bool,
     ) -> JoinHandle<()> {
-        let (cluster, domain) = (portal.cluster.clone(), self.domain.clone());
+        let cluster = portal.cluster.clone();
+        let domain = self.domain.clone();
         tokio::spawn(async move {
             if cluster.level() >= level::PEOPLE && cluster.has_quorum() {
                 let mark = Command::MarkMail {
@@ -310,42 +316,53 @@ impl Visitor {
         })
     }
 
-    /// Adds this inbox to the browser's, and opens it.
-    pub(super) fn move_in(
+    /// Adds this inbox's session to the cookie, and redirects to the inbox.
+    pub(super) fn sign_in(
         mut self,
         portal: &Portal,
         others: Option<Self>,
     ) -> Result<Response, Problem> {
         let text = format!("{}/{}", blake3::Hash::from(self.key.hash), self.address);
         let session = (self.name(), portal.session_key()?.begin_inbox(&text));
-        self.beside = others.map(|it| it.beside).unwrap_or_default();
-        match self.beside.iter_mut().find(|(name, _)| *name == session.0) {
+        self.browser_sessions = others.map(|it| it.browser_sessions).unwrap_or_default();
+        match self
+            .browser_sessions
+            .iter_mut()
+            .find(|(name, _)| *name == session.0)
+        {
             Some(former) => *former = session,
-            None => self.beside.push(session),
+            None => self.browser_sessions.push(session),
         }
         let octets =
             |all: &[(String, String)]| all.iter().map(|(_, it)| it.len() + 1).sum::<usize>();
-        while self.beside.len() > SESSIONS_MAX || octets(&self.beside) > COOKIE_OCTETS_MAX {
-            self.beside.remove(0);
+        while self.browser_sessions.len() > SESSIONS_MAX
+            || octets(&self.browser_sessions) > COOKIE_OCTETS_MAX
+        {
+            self.browser_sessions.remove(0);
         }
         Ok(self.with_cookie(&self.frame().link("/inbox")))
     }
 
-    /// Takes this inbox from the browser's.
-    pub(super) fn move_out(mut self) -> Response {
+    /// Removes this inbox's session from the cookie.
+    pub(super) fn sign_out(mut self) -> Response {
         let own = self.name();
-        self.beside.retain(|(name, _)| *name != own);
-        self.with_cookie(if self.beside.is_empty() {
+        self.browser_sessions.retain(|(name, _)| *name != own);
+        self.with_cookie(if self.browser_sessions.is_empty() {
             "/inbox/enter?ended=true"
         } else {
             "/inbox"
         })
     }
 
-    /// The state says when a key ends, so the cookie only has to last longer. A prolonged key may outlive its first month.
+    /// Redirects to `next`, and sets the cookie. The ledger decides when a key expires, so the cookie only has to
+    /// outlive the key, even a prolonged one.
     fn with_cookie(&self, next: &str) -> Response {
-        let sessions =
-            Vec::from_iter(self.beside.iter().map(|(_, sealed)| sealed.as_str())).join(BETWEEN);
+        let sessions = Vec::from_iter(
+            self.browser_sessions
+                .iter()
+                .map(|(_, sealed)| sealed.as_str()),
+        )
+        .join(SEPARATOR);
         let seconds = if sessions.is_empty() {
             0
         } else {
@@ -358,7 +375,7 @@ impl Visitor {
     }
 }
 
-/// The inbox of an address, as a person has typed that.
+/// Finds the inbox of an address that a person has typed.
 pub(super) fn inbox_of(
     view: &dyn KvRead,
     typed: &str,

@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_decoder::Done;
 use holdfast_decoder::messages::{Compose, File, Forward, Forwarded};
-use holdfast_inbound::written::{self, NotSent, Refused, Written};
+use holdfast_inbound::submission::Rejected;
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::Address;
@@ -18,18 +18,19 @@ use holdfast_message::{BadRecipients, Mailbox, RECIPIENTS_MAX};
 use tokio::task::JoinHandle;
 
 use super::form::{self, Form, LINE_CHARACTERS_MAX};
+use super::submission::{self, NotSent, Written};
 use super::{Visitor, code};
 use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
 use crate::reading::Reader;
-use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Remedies, Size};
-use crate::web::{CutFields, Room};
+use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
+use crate::web::{CutFields, Reservation};
 
-/// Of all attachments together. Encoded, that is about the 25 MB which most servers accept.
+/// The limit for all attachments together. In base64 that is about 25 MB, which most servers accept.
 const FILES_OCTETS_MAX: usize = 18_000_000;
 
-/// The longest text that is shown fits as a quotation.
+/// The longest text that a page shows fits as a quotation.
 const TEXT_OCTETS_MAX: usize = 4 << 20;
 
 pub(super) const COST: Cost = Cost {
@@ -39,11 +40,11 @@ pub(super) const COST: Cost = Cost {
         person: 60,
         customer: 3_000,
     },
-    remedies: Remedies::None,
+    revocations: Revocations::None,
     input: Input::Form(
         Size {
             octets: FILES_OCTETS_MAX + TEXT_OCTETS_MAX,
-            // A phone needs minutes.
+            // An upload from a phone can take minutes.
             time: Duration::from_secs(300),
             // The fields, and the encoded message.
             copies: 3,
@@ -67,16 +68,16 @@ pub(super) const COST: Cost = Cost {
     answer: 32 << 20,
 };
 
-/// Of each of To, Cc and Bcc.
+/// The limit for each of To, Cc and Bcc.
 const LIST_OCTETS_MAX: usize = 64 << 10;
 
 /// A reply has 20 ids of 900 octets at most.
 const REFERENCES_OCTETS_MAX: usize = 20 << 10;
 
-/// Of an address, a hash or the name of a file.
+/// The limit for other fields: an address, a hash or a file name.
 const FIELD_OCTETS_MAX: usize = 1 << 10;
 
-/// The next page shows the mark, unless that takes longer.
+/// How long the response waits for the mark "answered", so that the next page can show it.
 const MARK_TIME_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Template)]
@@ -89,24 +90,16 @@ struct Ended {
 pub(super) async fn send(
     State(portal): State<Arc<Portal>>,
     visitor: Result<Visitor, Response>,
-    room: Room,
+    memory: Reservation,
     fields: Result<CutFields, Problem>,
 ) -> Result<Response, Problem> {
     let (visitor, CutFields { fields, cut }) = match (visitor, fields) {
         (Ok(visitor), fields) => (visitor, fields?),
         (Err(away), Ok(CutFields { fields, .. })) if away.status().is_redirection() => {
-            let frame = Frame {
-                is_inbox: true,
-                ..Frame::anonymous()
-            };
-            return Ok((
-                StatusCode::UNAUTHORIZED,
-                render(&Ended {
-                    frame,
-                    form: Form::of(&fields),
-                })?,
-            )
-                .into_response());
+            let frame = Frame::of_inbox_sign_in();
+            let form = Form::of(&fields);
+            let page = render(&Ended { frame, form })?;
+            return Ok((StatusCode::UNAUTHORIZED, page).into_response());
         }
         (Err(away), _) => return Ok(away),
     };
@@ -116,7 +109,7 @@ pub(super) async fn send(
         if let Some(why) = cut.iter().find_map(|name| too_long(name)) {
             return Err(Problem::Wrong(why));
         }
-        submit(&portal, &visitor, &mut form, &fields, &room).await
+        submit(&portal, &visitor, &mut form, &fields, &memory).await
     };
     let Err(problem) = submitted.await else {
         let list = visitor
@@ -143,7 +136,7 @@ pub(super) async fn send(
         .into_response())
 }
 
-/// Why a field that was cut refuses the form. The name and the subject do not.
+/// The error for a field that was cut at its limit. `None`: the field may be cut silently.
 fn too_long(field: &str) -> Option<String> {
     let what = match field {
         "name" | "subject" | "forwarded_files" => return None,
@@ -161,7 +154,7 @@ async fn submit(
     visitor: &Visitor,
     form: &mut Form,
     fields: &Fields,
-    room: &Room,
+    memory: &Reservation,
 ) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
     let senders = visitor.senders();
@@ -173,7 +166,7 @@ async fn submit(
     let Done {
         answer: mut along,
         output,
-    } = forwarded(portal, visitor, form, room).await?;
+    } = forwarded(portal, visitor, form, memory).await?;
     let mut rest = &output[..];
     let mut contents = Vec::from_iter(
         along
@@ -182,7 +175,8 @@ async fn submit(
             .filter_map(|it| rest.split_off(..it.octets)),
     );
     for file in fields.files("file") {
-        let (name, media_type) = (file.name.clone(), file.media_type.clone());
+        let name = file.name.clone();
+        let media_type = file.media_type.clone();
         along.files.push(File {
             name,
             media_type,
@@ -224,7 +218,7 @@ async fn submit(
         references: form.references.clone(),
         along,
     };
-    let composed = holdfast_decoder::run(room.customer(), draft, &contents).await?;
+    let composed = holdfast_decoder::run(memory.customer(), draft, &contents).await?;
     let written = Written {
         account: visitor.maker.clone(),
         from: from.clone(),
@@ -233,12 +227,12 @@ async fn submit(
         form_hash,
         client: visitor.client.0,
     };
-    let sent = written::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
+    let sent = submission::submit(&portal.cluster, &portal.inbound.load_full(), written).await;
     if matches!(sent, Err(NotSent::Unknown(_))) {
         form.first_try = blake3::Hash::from(form_hash).to_string();
     }
     sent.map_err(not_sent)?;
-    // The next page shows the copy.
+    // Catch up, so that the next page shows the sender's copy.
     portal.cluster.read_barrier().await;
     // The message is sent, whatever becomes of the mark.
     if let Ok(Some(marking)) = mark_answered(portal, visitor, &form.answered, alias) {
@@ -247,7 +241,7 @@ async fn submit(
     Ok(())
 }
 
-/// All who share the address that has answered see that, so that nobody answers again.
+/// Marks the message as answered in every inbox that shares `alias`, so that no colleague answers it again.
 fn mark_answered(
     portal: &Portal,
     visitor: &Visitor,
@@ -271,14 +265,15 @@ fn mark_answered(
 }
 
 fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
-    let address = |it: &String| {
-        // `vera@example` is a slip that would bounce only later.
-        let has_dot = |it: &Address| {
-            it.domain()
+    let address = |typed: &String| {
+        // `vera@example` is a typing mistake, which would otherwise bounce later.
+        let has_dot = |address: &Address| {
+            address
+                .domain()
                 .is_some_and(|domain| domain.as_str().contains('.'))
         };
-        let address = Address::parse(it, true).ok().filter(has_dot);
-        address.ok_or_else(|| Problem::Wrong(format!("{it} is not a whole address")))
+        let address = Address::parse(typed, true).ok().filter(has_dot);
+        address.ok_or_else(|| Problem::Wrong(format!("{typed} is not a whole address")))
     };
     let all = all.iter().map(address).collect::<Result<Vec<_>, _>>()?;
     match all.len() {
@@ -292,7 +287,7 @@ async fn forwarded(
     portal: &Portal,
     visitor: &Visitor,
     form: &Form,
-    room: &Room,
+    memory: &Reservation,
 ) -> Result<Done<Forwarded>, Problem> {
     if form.forwarded.is_empty() {
         return Ok(Done {
@@ -319,7 +314,7 @@ async fn forwarded(
         }
     })?;
     Ok(opened
-        .decode(portal, room, Forward(form.ticked()))
+        .decode(portal, memory, Forward(form.ticked()))
         .await??)
 }
 
@@ -338,9 +333,9 @@ fn not_sent(why: NotSent) -> Problem {
         NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::FullForNow | Refusal::FullForGood)) => {
             Problem::Wrong("there is no room for it in your own queue, or in a recipient's; tell your administrator".to_owned())
         }
-        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchWaits)) => Problem::Wrong(Refused::TooMuchWaits.to_string()),
-        NotSent::Refused(Refused::Unreadable | Refused::Upgrading) => Problem::Unable(why.to_string()),
-        NotSent::Recipient { .. } | NotSent::Refused(_) => Problem::Wrong(why.to_string()),
+        NotSent::NotAccepted(NotAccepted::ByLedger(Refusal::TooMuchWaits)) => Problem::Wrong(Rejected::TooMuchWaits.to_string()),
+        NotSent::Rejected(Rejected::Unreadable | Rejected::Upgrading) => Problem::Unable(why.to_string()),
+        NotSent::Recipient { .. } | NotSent::Rejected(_) => Problem::Wrong(why.to_string()),
         NotSent::Unreadable(error) => error.into(),
         NotSent::NoRoom | NotSent::NotSigned(_) | NotSent::NotAccepted(_) | NotSent::Unknown(_) => Problem::Unable(why.to_string()),
     }

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::header;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use holdfast_operations::provider::brand::{self, Brand, Branding};
 
+use super::cached_file;
 use crate::Portal;
-use crate::web::{FOR_EVER, Problem};
+use crate::web::Problem;
 
 tokio::task_local! {
-    /// The page of an error has no other way to the state.
+    /// The brand for this request. Error pages are rendered without access to the replicated state.
     static BRAND: Brand;
 }
 
@@ -21,7 +21,7 @@ pub(crate) async fn with_brand(
     request: Request,
     next: Next,
 ) -> Response {
-    // If the state cannot be read, the page says so.
+    // The handler reports a state that cannot be read.
     let brand = holdfast_ledger::query::brand(&portal.cluster.view()).unwrap_or_default();
     BRAND.scope(brand, next.run(request)).await
 }
@@ -37,13 +37,7 @@ pub(crate) async fn style() -> impl IntoResponse {
              @media (prefers-color-scheme: dark) {{ :root {{ --brand: {dark}; --brand-ink: #000000; }} }}\n"
         )
     });
-    (
-        [
-            (header::CONTENT_TYPE, "text/css; charset=utf-8"),
-            (header::CACHE_CONTROL, FOR_EVER),
-        ],
-        text,
-    )
+    cached_file("text/css; charset=utf-8", text)
 }
 
 pub(crate) async fn logo(State(portal): State<Arc<Portal>>) -> Result<Response, Problem> {
@@ -51,9 +45,5 @@ pub(crate) async fn logo(State(portal): State<Arc<Portal>>) -> Result<Response, 
     if logo.is_empty() {
         return Err(Problem::NotFound);
     }
-    let fields = [
-        (header::CONTENT_TYPE, brand.logo_type.as_str()),
-        (header::CACHE_CONTROL, FOR_EVER),
-    ];
-    Ok((fields, logo).into_response())
+    Ok(cached_file(&brand.logo_type, logo))
 }

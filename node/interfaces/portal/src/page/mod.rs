@@ -1,4 +1,4 @@
-//! What all pages use: their frame, the page of an error, the style and the script.
+//! What the customers' pages and the inboxes share: the frame, the error page, the style and the script.
 
 pub(crate) mod brand;
 
@@ -11,9 +11,8 @@ use axum::middleware::Next;
 use axum::response::{Html, IntoResponse, Redirect, Response};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
-pub(super) use holdfast_mail::readable::{
-    bytes, count, count_is, for_customers, grouped, span_in_words,
-};
+pub(super) use holdfast_mail::readable::{bytes, count, count_is, grouped, span_in_words};
+pub(super) use holdfast_mail::released::for_customers;
 use holdfast_operations::provider::brand::{Brand, contact_link, name};
 
 use crate::customer::navigation::{self, Tab};
@@ -25,34 +24,35 @@ pub(super) use crate::web::{Problem, render, with_retry};
 const STYLE: &str = concat!(include_str!("style.css"), include_str!("../inbox/mail.css"));
 const SCRIPT: &str = concat!(include_str!("live.js"), include_str!("../inbox/mail.js"));
 
-/// The frame around a page.
+/// The header, navigation and footer around a page.
+#[derive(Default)]
 pub(super) struct Frame {
     /// The name of the account. Empty: the client is not signed in.
     pub(super) who: String,
     /// The page is for a person in an inbox, and `who` is the address.
     pub(super) is_inbox: bool,
-    /// The inboxes that the browser has, each with its link. Empty: it has one at most.
+    /// The address and link of each inbox to which the browser is signed in. Empty: there is at most one.
     pub(super) inboxes: Vec<(String, String)>,
-    /// Names the inbox in a link. Empty: it is the browser's first.
+    /// The parameter `as` for links. Empty: the inbox is the browser's first.
     pub(super) whose: String,
-    /// The session's key for forms.
+    /// The session's CSRF token, which each form posts.
     pub(super) key: String,
     /// The domain that the page is about. Empty: none.
     pub(super) domain: String,
     /// The name of the open tab, as in `customer/navigation.rs`.
     pub(super) tab: &'static str,
-    /// Changes with the style and the script.
+    /// A hash of style and script. It is part of their URLs, so browsers can cache them for ever.
     pub(super) version: String,
     pub(super) brand: Brand,
 }
 
 impl Frame {
-    /// The domain with its international letters.
+    /// The domain in Unicode.
     pub(super) fn domain_name(&self) -> Cow<'_, str> {
         to_unicode(&self.domain)
     }
 
-    /// The address of a page for the same person.
+    /// A link to `path` that stays in the same inbox.
     pub(super) fn link(&self, path: impl AsRef<str>) -> String {
         with_parameter(path.as_ref(), "as", &self.whose)
     }
@@ -88,22 +88,23 @@ impl Frame {
         }
     }
 
+    pub(crate) fn of_inbox_sign_in() -> Self {
+        Self {
+            is_inbox: true,
+            ..Self::anonymous()
+        }
+    }
+
     pub(super) fn anonymous() -> Self {
         Self {
-            who: String::new(),
-            is_inbox: false,
-            inboxes: Vec::new(),
-            whose: String::new(),
-            key: String::new(),
-            domain: String::new(),
-            tab: "",
             version: version(),
             brand: brand::current(),
+            ..Self::default()
         }
     }
 }
 
-/// An empty value adds nothing.
+/// Appends a query parameter, unless its value is empty.
 pub(super) fn with_parameter(path: &str, name: &str, value: &str) -> String {
     if value.is_empty() {
         return path.to_owned();
@@ -126,18 +127,17 @@ struct ProblemPage {
     frame: Frame,
     title: &'static str,
     text: String,
-    /// The address to go on at, and its name.
+    /// The path and text of the link that leads away from the error.
     onward: (String, String),
     /// A form has led here, and the browser still has what was typed.
     is_of_form: bool,
 }
 
-/// The page of a problem.
 pub(super) fn of_problem(problem: Problem) -> Response {
     of_problem_at(problem, "/", false)
 }
 
-/// A person with an inbox has no domains, and an account wants to stay in its domain.
+/// The link on an error page: back to the inbox, to the domain, or to the list of domains.
 fn onward(problem: &Problem, path: &str) -> (String, String) {
     let mut steps = path.split('/').skip(1);
     match (
@@ -178,10 +178,8 @@ fn of_problem_at(problem: Problem, path: &str, is_of_form: bool) -> Response {
 
 /// Turns the [`Problem`] that a handler has answered into its page. Headers that were added to it stay.
 pub(super) async fn show_problem(request: Request, next: Next) -> Response {
-    let (path, is_of_form) = (
-        request.uri().path().to_owned(),
-        request.method() == Method::POST,
-    );
+    let path = request.uri().path().to_owned();
+    let is_of_form = request.method() == Method::POST;
     let mut response = next.run(request).await;
     let Some(problem) = response.extensions_mut().remove::<Problem>() else {
         return response;
@@ -199,21 +197,17 @@ pub(super) async fn not_found() -> Problem {
 }
 
 pub(super) async fn style() -> impl IntoResponse {
-    (
-        [
-            (header::CONTENT_TYPE, "text/css; charset=utf-8"),
-            (header::CACHE_CONTROL, FOR_EVER),
-        ],
-        STYLE,
-    )
+    cached_file("text/css; charset=utf-8", STYLE)
 }
 
 pub(super) async fn script() -> impl IntoResponse {
-    (
-        [
-            (header::CONTENT_TYPE, "text/javascript; charset=utf-8"),
-            (header::CACHE_CONTROL, FOR_EVER),
-        ],
-        SCRIPT,
-    )
+    cached_file("text/javascript; charset=utf-8", SCRIPT)
+}
+
+fn cached_file(media_type: &str, content: impl IntoResponse) -> Response {
+    let headers = [
+        (header::CONTENT_TYPE, media_type),
+        (header::CACHE_CONTROL, FOR_EVER),
+    ];
+    (headers, content).into_response()
 }

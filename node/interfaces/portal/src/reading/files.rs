@@ -1,6 +1,6 @@
-//! The parts of a message that are no page of the portal: its HTML, its attachments, and the original.
+//! Serves a message's HTML, its attachments, and the original.
 //!
-//! A stranger wrote them. So a file is always a download, and the HTML runs nothing and loads nothing.
+//! This content is untrusted. So a file is always a download, and the HTML runs nothing and loads nothing.
 
 use std::io;
 use std::sync::Arc;
@@ -14,18 +14,18 @@ use holdfast_decoder::messages::{Attachment, File, Html};
 use holdfast_message::{content_disposition, without_blind_copies};
 use memchr::memmem;
 
-use super::{Asked, Opened, Room, not_read};
+use super::{Asked, Opened, Reservation, not_read};
 use crate::Portal;
 use crate::page::Problem;
 
-/// A link opens a normal window. The page around the frame may look into it, to give it its height. With scripts, that
-/// would undo the sandbox, so none are allowed.
+/// Links open outside the sandbox. `allow-same-origin` lets the surrounding page measure the frame's height. Together
+/// with scripts it would defeat the sandbox, so scripts must stay forbidden.
 const HTML_POLICY: &str = "sandbox allow-popups allow-popups-to-escape-sandbox allow-same-origin; default-src 'none'; \
     img-src data:; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'; frame-ancestors 'self'";
 
 const FILE_POLICY: &str = "sandbox allow-downloads; default-src 'none'";
 
-/// A phone opens a download by its type. All other types could be taken for a page or a script.
+/// The media types that a download keeps, so that a phone can open it. A browser might run any other type.
 const HARMLESS_TYPES: [&str; 6] = [
     "application/pdf",
     "image/png",
@@ -40,13 +40,13 @@ pub(super) async fn html(
     asked: Asked,
 ) -> Result<Response, Problem> {
     let opened = asked.open(&portal, "its HTML")?;
-    let html = opened.decode(&portal, &asked.room, Html).await??;
+    let html = opened.decode(&portal, &asked.memory, Html).await??;
     let document = html
         .answer
         .then_some(html.output)
         .ok_or(Problem::NotFound)?;
     let document = match &asked.reader.visitor {
-        // The person's mail program has no server now.
+        // `mailto:` links lead to the inbox's form, because the person's mail program has no server during an outage.
         Some(visitor) => {
             let form = format!(" href=\"{}", visitor.form_for("").replace('&', "&amp;"));
             String::from_utf8_lossy(&document)
@@ -71,7 +71,7 @@ pub(super) async fn attachment(
 ) -> Result<Response, Problem> {
     let number = asked.number.ok_or(Problem::NotFound)?;
     let opened = asked.open(&portal, &format!("attachment {number}"))?;
-    opened.attachment(&portal, &asked.room, number).await
+    opened.attachment(&portal, &asked.memory, number).await
 }
 
 pub(super) async fn source(
@@ -86,15 +86,15 @@ pub(super) async fn source(
 }
 
 impl Opened {
-    /// The first one has number 1.
+    /// Downloads an attachment. `number` counts from 1.
     pub(crate) async fn attachment(
         &self,
         portal: &Portal,
-        room: &Room,
+        memory: &Reservation,
         number: usize,
     ) -> Result<Response, Problem> {
         let at = number.checked_sub(1).ok_or(Problem::NotFound)?;
-        let file = self.decode(portal, room, Attachment(at)).await??;
+        let file = self.decode(portal, memory, Attachment(at)).await??;
         let File {
             name, media_type, ..
         } = file.answer.ok_or(Problem::NotFound)?;
@@ -108,12 +108,12 @@ impl Opened {
         ))
     }
 
-    /// Only the header is in memory.
+    /// Streams the original. For an inbox, the header is read first to remove blind copies.
     pub(crate) async fn source(&self, portal: &Portal) -> Result<Response, Problem> {
         let mut body = self.body(portal).await?;
         let mut header = Vec::new();
         let mut searched = 0;
-        // The node accepts no message with a long header.
+        // This loop is bounded, because a node rejects a message with a very long header.
         while self.is_personal && memmem::find(&header[searched..], b"\r\n\r\n").is_none() {
             searched = header.len().saturating_sub(3);
             match body.next().await.map_err(not_read)? {

@@ -1,7 +1,7 @@
 //! Reading one message, for an account, a person in an inbox, or a program. Reading changes nothing in the queue.
 //!
-//! [`Reader::open`] decides who gets a message, and every way to its content begins there. `page.rs` shows it, and
-//! `files.rs` sends its parts. A worker decodes it.
+//! [`Reader::open`] decides who may read a message, and every access to content begins there. `page.rs` shows the
+//! message, and `files.rs` sends its parts. A decoder process parses it.
 
 pub(crate) mod files;
 mod page;
@@ -29,19 +29,19 @@ use crate::inbox::Visitor;
 use crate::page::{Frame, Problem, with_parameter};
 use crate::search::rows::Row;
 use crate::web::cost::Payer;
-use crate::web::{Room, Routes};
+use crate::web::{Reservation, Routes};
 use crate::{Portal, search};
 
 /// A larger message can only be downloaded.
 const MESSAGE_OCTETS_MAX: u64 = 64 << 20;
 
-/// Of messages that are attached to each other.
+/// How deeply attached messages may be nested.
 const DEPTH_MAX: usize = 8;
 
 /// How long a body may take to come from another node.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The routes below the address of a message.
+/// The routes below a message's path.
 pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
     let cost = READING.by(payer);
     Routes::new()
@@ -56,7 +56,7 @@ pub(crate) struct Reader {
     domain: Domain,
     /// `None`: an account, which reads all mail of the domain.
     visitor: Option<Visitor>,
-    /// Why an account sees only what the list has.
+    /// Why the account may see only the message's line in the list, and not its content.
     pub(crate) refusal: Option<Refusal>,
     person: Person,
 }
@@ -111,13 +111,13 @@ impl Reader {
         }
     }
 
-    /// The reader's rows of the message. Another one's message is not found.
+    /// The rows of the message that the reader may see. Any other message gives [`Problem::NotFound`].
     pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
         let mut found = Vec::new();
         match &self.visitor {
             None => found = search::rows::rows(view, &self.domain, &[id])?,
             Some(visitor) => {
-                for (domain, inbox) in visitor.places() {
+                for (domain, inbox) in visitor.domains() {
                     let mut rows = search::rows::rows(view, domain, &[id])?;
                     rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
                     found.extend(search::rows::in_inbox(view, domain, inbox, rows)?);
@@ -131,7 +131,7 @@ impl Reader {
         }
     }
 
-    /// Gives access to the content, and enters that in the history. `what` is the part that is read.
+    /// Grants access to the content, and records that in the node's history. `what` names the part that is read.
     pub(crate) fn open(
         &self,
         portal: &Portal,
@@ -144,7 +144,7 @@ impl Reader {
     }
 
     pub(crate) fn search<'a>(&'a self, portal: &'a Portal) -> Result<ContentSearch<'a>, Problem> {
-        portal.may_enter(&format!("search of {}", self.person.who))?;
+        portal.count_use(&format!("search of {}", self.person.who))?;
         self.note(
             portal,
             "the texts of the inbox, in a search",
@@ -181,30 +181,36 @@ impl Reader {
 
 impl ContentSearch<'_> {
     /// The text of a message and the names of its files. Empty: it has no content, or can only be downloaded.
-    pub(crate) async fn text(&self, room: &Room, id: MessageId) -> Result<String, Problem> {
+    pub(crate) async fn text(
+        &self,
+        memory: &Reservation,
+        id: MessageId,
+    ) -> Result<String, Problem> {
         let opened = match self.reader.open_unnoted(self.portal, id) {
             Err(Problem::NotFound) => return Ok(String::new()),
             opened => opened?,
         };
-        let text = opened.decode(self.portal, &room.beside(), Searched).await?;
+        let text = opened
+            .decode(self.portal, &memory.separate(), Searched)
+            .await?;
         Ok(text.map(|it| it.answer).unwrap_or_default())
     }
 }
 
 impl Opened {
-    /// Has a worker take something from the message. The room grows by what is taken, and by a copy of it.
+    /// Extracts `what` from the message in a decoder process. The request keeps memory for the result and one copy.
     pub(crate) async fn decode<T: Take>(
         &self,
         portal: &Portal,
-        room: &Room,
+        memory: &Reservation,
         what: T,
     ) -> Result<Result<Done<T::Taken>, Unreadable>, Problem> {
         let len = self.envelope.body.len;
         if len > MESSAGE_OCTETS_MAX {
             return Ok(Err(Unreadable::Large));
         }
-        // All at once, so that the worker hardly ever waits for the room of its result.
-        room.grow(2 * len).await?;
+        // Reserve for input and result together, so that a decoder rarely has to wait for memory.
+        memory.grow(2 * len).await?;
         let mut body = self.body(portal).await?;
         let mut content = Vec::with_capacity(len as usize);
         while let Some(piece) = body.next().await.map_err(not_read)? {
@@ -214,13 +220,14 @@ impl Opened {
             inside: self.inside.clone(),
             what,
         };
-        let ready = match holdfast_decoder::begin(room.customer(), job, &[&content]).await {
+        let ready = match holdfast_decoder::begin(memory.customer(), job, &[&content]).await {
             Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
             ready => ready?,
         };
         drop(content);
-        room.give_back((2 * len).saturating_sub(2 * ready.octets()));
-        room.grow((2 * ready.octets()).saturating_sub(2 * len))
+        memory.release((2 * len).saturating_sub(2 * ready.octets()));
+        memory
+            .grow((2 * ready.octets()).saturating_sub(2 * len))
             .await?;
         let Done { answer, output } = ready.take().await?;
         Ok(answer
@@ -248,18 +255,18 @@ impl From<Unreadable> for Problem {
     }
 }
 
-/// A browser's request below the address of a message, in a domain's list or in an inbox.
+/// A browser's request for a message or a part of it, from a domain's list or from an inbox.
 pub(crate) struct Asked {
     reader: Reader,
     id: MessageId,
-    /// Of an attachment, from 1.
+    /// The number of the requested attachment, from 1.
     number: Option<usize>,
     /// The numbers of the attachments that lead to an attached message.
     inside: Vec<usize>,
     frame: Frame,
-    /// The address of the list.
+    /// The path of the list that shows the message.
     list: String,
-    room: Room,
+    memory: Reservation,
 }
 
 impl FromRequestParts<Arc<Portal>> for Asked {
@@ -291,7 +298,7 @@ impl FromRequestParts<Arc<Portal>> for Asked {
             reader,
             frame,
             list,
-            room: Room::from_request_parts(parts, portal)
+            memory: Reservation::from_request_parts(parts, portal)
                 .await
                 .map_err(IntoResponse::into_response)?,
         })
@@ -307,7 +314,7 @@ impl Asked {
         })
     }
 
-    /// The address of a part of the message, or of one that is attached as `inside` says.
+    /// The URL of `part` of the message, or of the attached message to which `inside` leads.
     fn link(&self, part: &str, inside: &[usize]) -> String {
         let mail = if self.reader.visitor.is_some() {
             "/mail"

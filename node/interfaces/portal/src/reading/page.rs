@@ -37,8 +37,8 @@ struct Page {
     links: Links,
     /// What the list shows of the message.
     line: Line,
-    /// What becomes of it: for an account, and for the person who has sent it.
-    places: Vec<Line>,
+    /// The delivery status for an account: a line for each state of the message's recipients.
+    deliveries: Vec<Line>,
     sent: Option<Sent>,
     content: Option<Content>,
     /// Why there is no content.
@@ -50,7 +50,7 @@ struct Page {
 }
 
 struct Links {
-    /// With its name.
+    /// The path and text of the link back.
     back: (String, &'static str),
     own: String,
     as_text: String,
@@ -63,7 +63,7 @@ struct Content {
     verdict: Verdict,
     /// `None`: an account reads the message.
     reply_to: Option<ReplyTo>,
-    /// Each piece with its link. That is empty for plain text.
+    /// The text in pieces, each with the URL to which it links. An empty URL means no link.
     text: Vec<(String, String)>,
     has_html: bool,
     has_remote_pictures: bool,
@@ -76,7 +76,7 @@ struct Attached {
     file: File,
     size: String,
     download: String,
-    /// Of an attached message.
+    /// The URL that shows the attachment, if it is a message.
     page: String,
 }
 
@@ -85,7 +85,8 @@ pub(super) async fn show(
     asked: Asked,
     Query(choice): Query<Choice>,
 ) -> Result<Response, Problem> {
-    let (reader, now) = (&asked.reader, holdfast_cluster::now());
+    let reader = &asked.reader;
+    let now = holdfast_cluster::now();
     let rows = reader.rows(&portal.cluster.view(), asked.id)?;
     let has_content = rows.iter().any(Row::has_content);
     let sent = match (&reader.visitor, rows.first()) {
@@ -100,14 +101,14 @@ pub(super) async fn show(
     };
     let policy = query::policy(&portal.cluster.view(), &reader.domain)?;
     let next_try = crate::customer::mail::next_try(&portal, &reader.domain, &policy, now);
-    let mut places = Vec::new();
+    let mut deliveries = Vec::new();
     for (row, summary) in search::rows::with_summaries(&portal, rows).await? {
-        places.push(match reader.visitor {
+        deliveries.push(match reader.visitor {
             Some(_) => Line::personal(&row, &summary, now),
             None => Line::of(&row, &summary, &next_try, now),
         });
     }
-    let line = places.first().ok_or(Problem::NotFound)?.clone();
+    let line = deliveries.first().ok_or(Problem::NotFound)?.clone();
     let (content, remark) = match reader.refusal {
         _ if !has_content && line.state == holdfast_ledger::State::Delivered => (
             None,
@@ -121,7 +122,7 @@ pub(super) async fn show(
         None => {
             let opened = asked.open(&portal, "the message")?;
             match opened
-                .decode(&portal, &asked.room, Show { with_html: false })
+                .decode(&portal, &asked.memory, Show { with_html: false })
                 .await?
             {
                 Ok(shown) => (
@@ -146,10 +147,10 @@ pub(super) async fn show(
             sent.as_ref().is_some_and(|it| !it.is_received),
         ),
         line,
-        places: if reader.visitor.is_some() || is_attached {
+        deliveries: if reader.visitor.is_some() || is_attached {
             Vec::new()
         } else {
-            places
+            deliveries
         },
         sent: sent.filter(|_| !is_attached),
         content,
@@ -164,30 +165,18 @@ pub(super) async fn show(
 
 impl Links {
     fn of(asked: &Asked, search: &str, is_sent: bool) -> Self {
-        let (inside, list) = (&asked.inside[..], |path: &str| {
-            asked.frame.link(with_parameter(path, "q", search))
-        });
+        let inside = &asked.inside[..];
+        let list = |path: &str| asked.frame.link(with_parameter(path, "q", search));
         let own = with_parameter(&asked.link("", inside), "q", search);
-        let (back, original) = match inside.split_last() {
-            Some((last, outside)) => (
-                (asked.link("", outside), "The message that has this one"),
-                asked.link(&format!("/attachments/{last}"), outside),
-            ),
-            None if is_sent => (
-                (list("/inbox/sent"), "Sent"),
-                asked.link("/message.eml", &[]),
-            ),
-            None => (
-                (
-                    list(&asked.list),
-                    if asked.frame.is_inbox {
-                        "Inbox"
-                    } else {
-                        "Mail"
-                    },
-                ),
-                asked.link("/message.eml", &[]),
-            ),
+        let back = match inside.split_last() {
+            Some((_, outside)) => (asked.link("", outside), "The message that has this one"),
+            None if is_sent => (list("/inbox/sent"), "Sent"),
+            None if asked.frame.is_inbox => (list(&asked.list), "Inbox"),
+            None => (list(&asked.list), "Mail"),
+        };
+        let original = match inside.split_last() {
+            Some((last, outside)) => asked.link(&format!("/attachments/{last}"), outside),
+            None => asked.link("/message.eml", &[]),
         };
         Self {
             back,
@@ -201,8 +190,10 @@ impl Links {
 
 impl Content {
     fn of(portal: &Portal, asked: &Asked, opened: &Opened, shown: Shown, is_sent: bool) -> Self {
-        let (visitor, inside) = (asked.reader.visitor.as_ref(), &asked.inside[..]);
-        let (mut text, mut at) = (Vec::new(), 0);
+        let visitor = asked.reader.visitor.as_ref();
+        let inside = &asked.inside[..];
+        let mut text = Vec::new();
+        let mut at = 0;
         for link in shown.links {
             let piece = |range: std::ops::Range<usize>| {
                 shown.text.get(range).unwrap_or_default().to_owned()
@@ -258,8 +249,8 @@ impl Content {
         }
     }
 
-    /// The fields of the header below the sender, each with its name.
-    fn addressed(&self) -> Vec<(&'static str, String)> {
+    /// The header lines below the sender: name, addresses, and whether a long line may be collapsed.
+    fn addressed(&self) -> Vec<(&'static str, String, bool)> {
         let Header {
             from,
             to,
@@ -273,22 +264,12 @@ impl Content {
             && replies
                 .iter()
                 .any(|it| from.iter().all(|from| from.address != it.address));
-        let fields = [
-            ("To", line(to)),
-            ("Cc", line(cc)),
-            (
-                "Replies go to",
-                if is_elsewhere {
-                    line(replies)
-                } else {
-                    String::new()
-                },
-            ),
-        ];
+        let mut fields = vec![("To", line(to), true), ("Cc", line(cc), true)];
+        if is_elsewhere {
+            fields.push(("Replies go to", line(replies), false));
+        }
+        fields.retain(|(_, line, _)| !line.is_empty());
         fields
-            .into_iter()
-            .filter(|(_, line)| !line.is_empty())
-            .collect()
     }
 
     fn photos(&self) -> Vec<&Attached> {
@@ -316,16 +297,17 @@ impl Content {
 
 /// `2027-01-14 10:00 to 2027-01-14 11:00 (Europe/Berlin)`
 fn when(invitation: &Invitation) -> String {
-    let text = |it: &When| match it {
-        When::Utc(at) => at.minute(),
-        When::Written(text) => text.clone(),
+    let begins = match (&invitation.begins, &invitation.ends) {
+        (Some(When::Written { time, zone }), Some(When::Written { zone: end_zone, .. }))
+            if zone == end_zone =>
+        {
+            Some(time.clone())
+        }
+        (begins, _) => begins.as_ref().map(When::to_string),
     };
-    let [begins, ends] =
-        [&invitation.begins, &invitation.ends].map(|it| it.as_ref().map(text).unwrap_or_default());
-    let zone = ends.find(" (").map_or("", |at| &ends[at..]);
-    let times = [begins.strip_suffix(zone).unwrap_or(&begins), &ends]
+    let times = begins
         .into_iter()
-        .filter(|it| !it.is_empty());
+        .chain(invitation.ends.as_ref().map(When::to_string));
     Vec::from_iter(times).join(" to ")
         + if invitation.is_repeated {
             ", and it repeats"

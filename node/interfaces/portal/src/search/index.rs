@@ -1,7 +1,7 @@
-//! The texts of a long list, in memory, so that a search need not read every envelope again.
+//! Caches the searchable texts of a long list of mail, so that a search need not read every envelope again.
 //!
-//! A block has the messages of one range of positions. New mail gets later positions, and a message's text never
-//! changes, so a block stays true. It only says which positions are worth a look: the state decides.
+//! A block has the messages of one range of queue positions. New mail gets later positions, and a message's text never
+//! changes, so a block is never invalidated. It only selects candidates, which the search then reads from the ledger.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -13,21 +13,22 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::words::Text;
 
-/// Messages of a block. Fewer than the second number are quickly read again.
+/// The most messages in a block.
 const BLOCK_MAX: usize = 2_048;
+/// A block with fewer messages is not cached, because reading it again is quick.
 const KEPT_MIN: usize = 256;
 
-/// All blocks together. That is enough for about 200,000 messages.
+/// The memory of all blocks together. It is enough for about 200,000 messages.
 const OCTETS_MAX: usize = 48 << 20;
 
-/// A domain's blocks go after this time, with the mail that has left since.
+/// A domain's blocks are dropped after this time, so the texts of removed mail do not stay in memory.
 const AGE_MAX: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Default)]
 pub(crate) struct Index(Mutex<HashMap<Domain, Blocks>>);
 
 struct Blocks {
-    /// By their last position.
+    /// Keyed by the last position of each block.
     all: BTreeMap<Seq, Arc<Block>>,
     octets: usize,
     made_at: Instant,
@@ -35,9 +36,9 @@ struct Blocks {
 }
 
 pub(crate) struct Block {
-    /// The beginning of its range.
+    /// The first position of the block's range.
     pub(crate) first: Seq,
-    /// By position.
+    /// Sorted by position.
     texts: Vec<(Seq, Text)>,
 }
 
@@ -70,7 +71,8 @@ impl Index {
         self.domains().contains_key(domain)
     }
 
-    /// Other domains make room, the longest unused first. A domain that fills the index keeps the blocks that it has.
+    /// Caches `block`, and evicts the least recently used other domains to make room. If this domain alone fills the
+    /// index, the block is not cached.
     fn keep(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
         let octets: usize = block
             .texts
@@ -104,7 +106,7 @@ impl Index {
     }
 
     /// Frees the blocks that are too old. Never returns.
-    pub(crate) async fn keep_tidy(self: Arc<Self>) {
+    pub(crate) async fn expire_blocks(self: Arc<Self>) {
         loop {
             tokio::time::sleep(AGE_MAX / 30).await;
             self.domains()
@@ -118,17 +120,15 @@ impl Index {
 }
 
 impl Block {
-    /// The messages from `last` down, as far as `lowest` or as one block has.
+    /// Reads the messages from `last` down to `lowest`, at most [`BLOCK_MAX`].
     fn read(view: &dyn KvRead, domain: &Domain, lowest: Seq, last: Seq) -> Result<Self, KvError> {
         let states = [State::OPEN, State::FINISHED].concat();
         let positions = query::positions(view, domain, &states, Seq(last.0 + 1), BLOCK_MAX)?;
         let first = positions
             .get(BLOCK_MAX - 1)
             .map_or(lowest, |it| lowest.max(*it));
-        let (after, rows) = (
-            first.0.checked_sub(1).map(Seq),
-            positions.iter().filter(|it| first <= **it).count(),
-        );
+        let after = first.0.checked_sub(1).map(Seq);
+        let rows = positions.iter().filter(|it| first <= **it).count();
 
         let mut messages = BTreeMap::new();
         for mail in query::finished(view, domain, after, rows)? {
@@ -156,13 +156,13 @@ impl Block {
         Ok(Self { first, texts })
     }
 
-    /// Whether the message at this position may be wanted.
+    /// Whether the message at `seq` is a candidate. A message that the block does not know is one.
     pub(crate) fn may_fit(&self, seq: Seq, fits: impl Fn(&Text) -> bool) -> bool {
         let found = self.texts.binary_search_by_key(&seq, |(seq, _)| *seq);
         found.ok().is_none_or(|at| fits(&self.texts[at].1))
     }
 
-    /// The position before which a search goes on, if it has looked at all from `before` on.
+    /// Skips the messages below `before` that do not fit, and returns the new exclusive upper bound of the search.
     pub(crate) fn skip(&self, before: Seq, fits: impl Fn(&Text) -> bool) -> Seq {
         let earlier = &self.texts[..self.texts.partition_point(|(seq, _)| *seq < before)];
         let next = earlier.iter().rfind(|(_, text)| fits(text));

@@ -65,7 +65,8 @@ impl Search<'_> {
         Ok(found)
     }
 
-    /// A limited part of the search. Its rows may lack the words, if the index does not know them.
+    /// Examines one batch of positions. The caller must still match the rows, because the index only selects
+    /// candidates.
     fn step(
         &self,
         view: &dyn KvRead,
@@ -77,7 +78,8 @@ impl Search<'_> {
         let Some(&newest) = positions.first() else {
             return Ok((Vec::new(), None));
         };
-        // The finished mail of a host comes in at old positions, which a block would skip.
+        // With a direct route, mail for the domain's hosts joins the finished list at old positions, which a cached
+        // block would skip.
         let is_selective = (!self.words.is_empty() || self.inbox.is_some())
             && !query::route(view, self.domain)?.direct;
         let block = is_selective
@@ -125,9 +127,9 @@ impl Search<'_> {
 
 /// Fills the index for a long list in the background, because the person who looks at it will search next.
 pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
-    /// A search through fewer messages is quick without it.
+    /// A search through fewer messages is quick without the index.
     const LONG: u64 = 5_000;
-    /// So many messages fit into the index.
+    /// About this many blocks fit into the index.
     const BLOCKS_MAX: usize = 100;
     if messages < LONG || portal.index.has(domain) {
         return;
@@ -135,9 +137,11 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
     let Ok(turn) = portal.preparing.clone().try_acquire_owned() else {
         return;
     };
-    let (portal, domain) = (portal.clone(), domain.clone());
+    let portal = portal.clone();
+    let domain = domain.clone();
     tokio::task::spawn_blocking(move || {
-        let (states, _turn) = ([State::OPEN, State::FINISHED].concat(), turn);
+        let states = [State::OPEN, State::FINISHED].concat();
+        let _turn = turn;
         let mut before = Seq(u64::MAX);
         for _ in 0..BLOCKS_MAX {
             let view = portal.cluster.view();
@@ -146,7 +150,7 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
             };
             before = portal.index.block(&view, &domain, newest)?.first;
         }
-        // A search reads the same rows, and reports an error.
+        // An error is dropped here: a search reads the same rows, and reports it.
         Ok::<_, KvError>(())
     });
 }
@@ -222,11 +226,9 @@ mod tests {
             must_exist: false,
         };
         enter(&mut kv, 1, vec![bootstrap, add]);
-        let (index, domain, all) = (
-            Index::default(),
-            domain(),
-            [State::OPEN, State::FINISHED].concat(),
-        );
+        let index = Index::default();
+        let domain = domain();
+        let all = [State::OPEN, State::FINISHED].concat();
         let inbox = Inbox::new("to7", vec!["to650".to_owned()]);
         for (from, to) in [(2, 100), (100, 4_500), (4_500, 4_510), (4_510, 5_000)] {
             accept(&mut kv, from..to);
@@ -238,7 +240,8 @@ mod tests {
                     words: Words::of(typed),
                     inbox,
                 };
-                let (mut found, mut next) = (Vec::new(), Some(Seq(u64::MAX)));
+                let mut found = Vec::new();
+                let mut next = Some(Seq(u64::MAX));
                 while let Some(before) = next {
                     let (rows, after) = search.step(&kv, &index, before, 50).unwrap();
                     found.extend(rows.iter().map(Row::bytes));

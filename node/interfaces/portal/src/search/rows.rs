@@ -1,5 +1,5 @@
-//! The rows of a domain's mail, open or finished, with their summaries. Programs search them in the order of acceptance
-//! here, and people in `newest.rs`.
+//! Reads the rows of a domain's mail, open or finished, with their summaries (From, To and Subject). [`find`] is the
+//! API's search, oldest first. The pages search with `newest.rs`.
 
 use std::time::Duration;
 
@@ -21,7 +21,7 @@ const SUBJECTS_TIME_MAX: Duration = Duration::from_secs(2);
 const SEARCHED_AT_ONCE: usize = 100;
 
 pub(crate) struct Search {
-    /// Its states are all open, or all finished.
+    /// The wanted states must be all open or all finished.
     pub(crate) wanted: Wanted,
     pub(crate) words: Words,
     pub(crate) after: Option<Seq>,
@@ -64,7 +64,7 @@ impl Row {
         }
     }
 
-    /// Empty: `<>`.
+    /// The envelope's sender. Empty: `<>`.
     pub(crate) fn sender(&self) -> &str {
         match self {
             Self::Open(it) => it.envelope.reverse_path.as_str(),
@@ -223,7 +223,7 @@ pub(crate) fn in_inbox(
             .iter()
             .filter_map(|to| Address::from_stored(to).ok())
         {
-            // Finished mail includes that of the domain's hosts.
+            // A domain's finished mail includes mail for the hosts below it, which belongs to no inbox.
             if to.domain().is_some_and(|it| it.own_name() == own)
                 && query::is_in_inbox(view, domain, inbox, to.local())?
             {
@@ -247,7 +247,7 @@ pub(crate) async fn with_summaries(
     Ok(found)
 }
 
-/// Mail from below feature level 6, and notifications, have theirs only in the body.
+/// The stored summary. Bounces, and mail accepted below feature level 6, have none, so their header is read.
 pub(crate) async fn summary(
     portal: &Portal,
     row: &Row,

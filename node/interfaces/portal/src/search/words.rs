@@ -14,7 +14,7 @@ const WORDS_MAX: usize = 12;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Words(Vec<String>);
 
-/// In lower case.
+/// The searchable text of a message, in lower case and without accents.
 pub(crate) struct Text {
     /// From, To and Subject. `None`: the message has no summary.
     header: Option<Box<str>>,
@@ -38,7 +38,7 @@ impl Words {
         self.0.is_empty()
     }
 
-    /// A message without a summary may have any words.
+    /// Whether `text` has all words. A message without a summary always matches, because its header is unknown.
     pub(crate) fn are_in(&self, text: &Text, with_envelope: bool) -> bool {
         let Some(header) = &text.header else {
             return true;
@@ -60,7 +60,7 @@ impl Text {
         }
     }
 
-    /// Of a message whose content is searched too.
+    /// The text of a message whose content is searched too.
     pub(crate) fn with_content(summary: &Summary, content: &str) -> Self {
         Self {
             header: Some(lines(summary.texts().into_iter().chain([content]))),
@@ -73,13 +73,13 @@ impl Text {
         name == CATCH_ALL || self.envelope.contains(&*without_accents(name))
     }
 
-    /// What it needs in memory.
+    /// The text's size in memory.
     pub(crate) fn octets(&self) -> usize {
         size_of::<Self>() + self.header.as_deref().map_or(0, str::len) + self.envelope.len()
     }
 }
 
-/// An international domain is there in both of its forms.
+/// Joins and normalises `texts`. An international domain is included both in Punycode and in Unicode.
 fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
     let mut all = String::new();
     for text in texts.into_iter().map(str::to_lowercase) {

@@ -1,4 +1,4 @@
-//! The memory of all requests of a site, until their answers are sent. No customer can take all of it.
+//! Limits the memory of a site's requests until their responses are sent. No customer can take all of it.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,20 +14,20 @@ use super::Problem;
 
 const OCTETS_MAX: u64 = 256 << 20;
 
-/// What a customer may have.
+/// The usual limit for all requests of one customer.
 const SHARE_OCTETS: u64 = 64 << 20;
 
-/// A request that needs no more than the first goes on beside the customer's large ones, up to the second.
+/// A request of up to `SMALL_OCTETS` may raise its customer's total to `WITH_SMALL_OCTETS`, so that pages still load
+/// beside large downloads.
 const SMALL_OCTETS: u64 = 8 << 20;
 const WITH_SMALL_OCTETS: u64 = 96 << 20;
 
-/// One request of a customer at a time goes beyond the share, up to this. So requests that grow never all wait for
-/// each other.
+/// One request at a time may raise its customer's total to this. Otherwise growing requests could deadlock.
 const WITH_LARGEST_OCTETS: u64 = 176 << 20;
 
-/// All clients that are not signed in count as one customer with this name, and have this much.
-pub(crate) const STRANGERS: &str = "";
-const STRANGERS_OCTETS: u64 = 16 << 20;
+/// All clients that are not signed in count as one customer with this name.
+pub(crate) const ANONYMOUS: &str = "";
+const ANONYMOUS_OCTETS: u64 = 16 << 20;
 
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
@@ -38,21 +38,21 @@ pub(super) struct Budget(Arc<Shared>);
 struct Shared {
     taken: Mutex<HashMap<String, Taken>>,
     freed: Notify,
-    rooms: AtomicU64,
+    next_number: AtomicU64,
 }
 
 #[derive(Clone, Copy, Default)]
 struct Taken {
     octets: u64,
-    /// The number of the room that may go beyond the share.
+    /// The number of the one reservation that may exceed the share.
     largest: Option<u64>,
 }
 
-/// The memory of one request. It is given back when the last clone is dropped.
+/// The memory reserved for one request. It is released when the last clone is dropped.
 #[derive(Clone)]
-pub(crate) struct Room(Arc<Held>);
+pub(crate) struct Reservation(Arc<Reserved>);
 
-struct Held {
+struct Reserved {
     budget: Budget,
     customer: String,
     number: u64,
@@ -61,24 +61,24 @@ struct Held {
 }
 
 impl Budget {
-    /// A room without octets.
-    pub(super) fn room(&self, customer: &str) -> Room {
-        Room(Arc::new(Held {
+    /// An empty reservation.
+    pub(super) fn reservation(&self, customer: &str) -> Reservation {
+        Reservation(Arc::new(Reserved {
             budget: self.clone(),
             customer: customer.to_owned(),
-            number: self.0.rooms.fetch_add(1, Ordering::Relaxed),
+            number: self.0.next_number.fetch_add(1, Ordering::Relaxed),
             octets: AtomicU64::new(0),
         }))
     }
 }
 
-impl Room {
+impl Reservation {
     /// Who is charged for the request.
     pub(crate) fn customer(&self) -> &str {
         &self.0.customer
     }
 
-    /// Adds so many octets. Waits for them for a while.
+    /// Reserves `octets` more, and waits at most [`WAIT_MAX`] for them.
     pub(crate) async fn grow(&self, octets: u64) -> Result<(), Problem> {
         let wait = async {
             loop {
@@ -94,22 +94,22 @@ impl Room {
         tokio::time::timeout(WAIT_MAX, wait).await.map_err(busy)
     }
 
-    /// For one step of the request, whose memory is free again after it.
-    pub(crate) fn beside(&self) -> Self {
-        self.0.budget.room(&self.0.customer)
+    /// A separate reservation for the same customer, for memory that only one step of the request needs.
+    pub(crate) fn separate(&self) -> Self {
+        self.0.budget.reservation(&self.0.customer)
     }
 
-    pub(crate) fn give_back(&self, octets: u64) {
+    pub(crate) fn release(&self, octets: u64) {
         self.0.set(self.0.octets().saturating_sub(octets));
     }
 
-    /// The request has no more than its answer, which is in memory already.
+    /// Sets the reservation to the size of the response. No limit applies, since the response is in memory already.
     pub(super) fn keep_for_answer(&self, octets: u64) {
         self.0.set(octets);
     }
 }
 
-impl Held {
+impl Reserved {
     fn octets(&self) -> u64 {
         self.octets.load(Ordering::Relaxed)
     }
@@ -124,7 +124,7 @@ impl Held {
             SHARE_OCTETS
         };
         let most = match own.largest {
-            _ if self.customer == STRANGERS => STRANGERS_OCTETS,
+            _ if self.customer == ANONYMOUS => ANONYMOUS_OCTETS,
             Some(largest) if largest != self.number => share,
             _ if own.octets <= share => share,
             _ => {
@@ -155,18 +155,18 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for Reserved {
     fn drop(&mut self) {
         self.set(0);
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for Room {
+impl<S: Sync> FromRequestParts<S> for Reservation {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        let room = parts.extensions.get().cloned();
-        room.ok_or_else(|| Problem::Unable("the route has no cost".to_owned()))
+        let memory = parts.extensions.get().cloned();
+        memory.ok_or_else(|| Problem::Unable("the route has no cost".to_owned()))
     }
 }
 
@@ -177,7 +177,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_customer_who_reads_much_waits_for_itself_and_holds_up_no_other() {
         let budget = Budget::default();
-        let [large, second, small, other] = ["a", "a", "a", "b"].map(|it| budget.room(it));
+        let [large, second, small, other] = ["a", "a", "a", "b"].map(|it| budget.reservation(it));
         large.grow(SHARE_OCTETS).await.unwrap();
         large.grow(SHARE_OCTETS / 4).await.unwrap();
         assert!(second.grow(SMALL_OCTETS + 1).await.is_err());
@@ -201,12 +201,12 @@ mod tests {
     async fn uploads_that_grow_side_by_side_all_come_to_an_end() {
         let budget = Budget::default();
         let upload = async |_| {
-            let room = budget.room("a");
+            let memory = budget.reservation("a");
             for _ in 0..18 {
-                room.grow(1 << 20).await?;
+                memory.grow(1 << 20).await?;
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
-            room.grow(54 << 20).await
+            memory.grow(54 << 20).await
         };
         let ends = futures::future::join_all((0..20).map(upload)).await;
         assert!(ends.iter().all(Result::is_ok));
@@ -214,12 +214,13 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn slow_readers_and_strangers_together_leave_room_for_another_customer() {
-        let (budget, mut slow) = (Budget::default(), Vec::new());
-        for (customer, octets) in [("a", 30 << 20), ("a", 1 << 20), (STRANGERS, 1 << 20)] {
-            for room in (0..200).map(|_| budget.room(customer)) {
-                slow.extend(room.grow(octets).await.ok().map(|()| room));
+        let budget = Budget::default();
+        let mut slow = Vec::new();
+        for (customer, octets) in [("a", 30 << 20), ("a", 1 << 20), (ANONYMOUS, 1 << 20)] {
+            for memory in (0..200).map(|_| budget.reservation(customer)) {
+                slow.extend(memory.grow(octets).await.ok().map(|()| memory));
             }
         }
-        budget.room("b").grow(SHARE_OCTETS).await.unwrap();
+        budget.reservation("b").grow(SHARE_OCTETS).await.unwrap();
     }
 }

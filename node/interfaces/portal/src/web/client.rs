@@ -8,7 +8,6 @@ use axum::http::{HeaderMap, header};
 
 use super::Problem;
 
-/// The address of the client.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Client(pub IpAddr);
 
@@ -27,7 +26,6 @@ impl<S: Sync> FromRequestParts<S> for Client {
     }
 }
 
-/// The value of the cookie with this name.
 pub(crate) fn cookie<'a>(headers: &'a HeaderMap, wanted: &str) -> Option<&'a str> {
     headers
         .get_all(header::COOKIE)

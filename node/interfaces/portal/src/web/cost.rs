@@ -1,7 +1,7 @@
-//! What a route may cost, and the one place that charges it.
+//! The limits of a route (rate, size of the body, memory), and the middleware that enforces them.
 //!
-//! Before a handler runs, the payer is known, the request is within its rate, its body has arrived, and the memory is
-//! there. The memory of the answer stays taken until the client has its last byte.
+//! Before a handler runs, [`charge`] identifies the customer, checks the rate, receives the body and reserves memory.
+//! The memory of the response stays reserved until its last byte is sent.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -14,49 +14,40 @@ use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
 use futures::StreamExt;
-use holdfast_mail::ip::network::circles;
+use holdfast_mail::ip::network::enclosing_networks;
 use holdfast_mail::readable::bytes as rounded;
 use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
-use super::budget::{Budget, Room, STRANGERS};
+use super::budget::{ANONYMOUS, Budget, Reservation};
 use super::{Client, Fields, Problem, WAIT_MAX};
 
 const PERIOD: Duration = Duration::from_secs(60);
 
-/// So much of a body needs no room. The number of connections bounds that.
+/// A body of up to this size needs no reservation. The limit on connections bounds their total.
 const FREE_OCTETS: usize = 32 << 10;
 
-/// For acts that only take rights away. They count by person and address, and for no customer, so that a thief cannot
-/// use them up.
-const REMEDIES: Rate = Rate {
-    name: "remedies",
-    person: 120,
-    customer: u32::MAX,
-};
+/// The rate of [`Revocations`]. It counts by person and IP address, so a thief of the account cannot use it up.
+const REVOCATIONS: Rate = Rate::per_person("revocations", 120);
 
-/// For a client that lacks what the route needs.
-const REFUSALS: Rate = Rate {
-    name: "refusals",
-    person: 6_000,
-    customer: u32::MAX,
-};
+/// The rate of requests without the credential that their route needs.
+const REFUSALS: Rate = Rate::per_person("refusals", 6_000);
 
 #[derive(Clone, Copy)]
 pub(crate) struct Cost {
     pub payer: Payer,
     pub rate: Rate,
-    pub remedies: Remedies,
+    pub revocations: Revocations,
     pub input: Input,
-    /// Octets that the handler needs beside its input. One that reads a message asks its [`Room`] for more. Zero: the
-    /// answer is tiny, or all clients share its octets.
+    /// The octets that the handler needs beside its input. A handler can grow its [`Reservation`] later. Zero: the
+    /// response is tiny, or shared by all clients.
     pub memory: u64,
-    /// The longest answer that is not streamed, octets.
+    /// The longest response that is not streamed, in octets.
     pub answer: u64,
 }
 
-/// How the customer is found who is charged.
+/// How a route identifies the customer whose limits apply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Payer {
     /// By the session of an account.
@@ -67,7 +58,7 @@ pub(crate) enum Payer {
     Link,
     /// By the token of a billing system.
     Provider,
-    /// All strangers together. Their rates count by address.
+    /// The client is not signed in. All such clients share one memory limit, and their rates count by IP address.
     Anyone,
 }
 
@@ -79,9 +70,21 @@ pub(crate) struct Rate {
     pub customer: u32,
 }
 
-/// The requests of a route that only take rights away. Neither the route's rate nor a lack of memory stops them.
+impl Rate {
+    /// A rate without a limit for the customer as a whole.
+    pub(crate) const fn per_person(name: &'static str, person: u32) -> Self {
+        Self {
+            name,
+            person,
+            customer: u32::MAX,
+        }
+    }
+}
+
+/// Which requests of a route only take rights away, such as signing out or removing a token. Neither the route's rate
+/// nor a lack of memory stops them, so a customer can always lock a thief out.
 #[derive(Clone, Copy)]
-pub(crate) enum Remedies {
+pub(crate) enum Revocations {
     None,
     All,
     /// The forms whose field `do` is one of these.
@@ -91,7 +94,7 @@ pub(crate) enum Remedies {
 #[derive(Clone, Copy)]
 pub(crate) enum Input {
     None,
-    /// No field is longer than the whole, and `api/` limits the number of entries in a list.
+    /// Only the whole body has a limit here. `api/` limits the number of entries in a list.
     Json(Size),
     /// The handler gets [`Fields`].
     Form(Size, FieldSizes),
@@ -100,15 +103,15 @@ pub(crate) enum Input {
 #[derive(Clone, Copy)]
 pub(crate) struct Size {
     pub octets: usize,
-    /// For the whole body. A slower client keeps a connection from others.
+    /// The time to receive the whole body. A slower client would block a connection slot.
     pub time: Duration,
-    /// How many more times the handler has the input in memory.
+    /// How many further copies of the input the handler makes.
     pub copies: u64,
-    /// What to say of a longer one. Empty: its limit.
+    /// The error for a longer body. Empty: a standard text with the limit.
     pub too_large: &'static str,
 }
 
-/// Octets of the fields of a form. Files have only the limit of the whole.
+/// The limits for a form's fields, in octets. Only the limit of the whole body applies to files.
 #[derive(Clone, Copy)]
 pub(crate) struct FieldSizes {
     pub each: usize,
@@ -123,11 +126,12 @@ pub(crate) struct Party {
 
 type Identify = dyn Fn(Payer, &Parts) -> Option<Party> + Send + Sync;
 
-/// The accounts of one site.
+/// The rate counters and the memory budget of one site.
 pub(crate) struct Meter {
     identify: Box<Identify>,
     budget: Budget,
-    /// By the name of the rate, and whether they are those of customers. A flood of keys in one spares the others.
+    /// Keyed by the rate's name, and by whether it counts customers or people. The tables are separate, so that a flood
+    /// of keys in one cannot affect the others.
     counts: Mutex<HashMap<(&'static str, bool), Counts>>,
 }
 
@@ -170,23 +174,23 @@ pub(super) async fn charge(
 ) -> Result<Response, Problem> {
     let (mut parts, body) = request.into_parts();
     let Client(client) = Client::of(&parts)?;
-    let address = circles(client)
+    let address = enclosing_networks(client)
         .next()
         .map_or_else(String::new, |(network, _)| network.to_string());
-    let stranger = || Party {
-        customer: STRANGERS.to_owned(),
+    let anonymous = || Party {
+        customer: ANONYMOUS.to_owned(),
         person: address.clone(),
     };
     let (party, cost) = match cost.payer {
-        Payer::Anyone => (stranger(), cost),
+        Payer::Anyone => (anonymous(), cost),
         payer => match (meter.identify)(payer, &parts) {
             Some(party) => (party, cost),
-            // The handler says what is missing.
+            // The body is not read. The handler rejects the request with the right error.
             None => (
-                stranger(),
+                anonymous(),
                 Cost {
                     rate: REFUSALS,
-                    remedies: Remedies::None,
+                    revocations: Revocations::None,
                     input: Input::None,
                     memory: 0,
                     ..cost
@@ -194,57 +198,58 @@ pub(super) async fn charge(
             ),
         },
     };
-    let room = meter.budget.room(&party.customer);
-    if matches!(cost.remedies, Remedies::None) {
+    let memory = meter.budget.reservation(&party.customer);
+    if matches!(cost.revocations, Revocations::None) {
         meter.count(cost.rate, &party)?;
     }
     let (mut input, copies) = match cost.input {
         Input::None => (Bytes::new(), 0),
         Input::Json(size) | Input::Form(size, _) => {
-            let input = receive(body, size, &room).await?;
+            let input = receive(body, size, &memory).await?;
             let copies = size.copies * input.len() as u64;
             (input, copies)
         }
     };
-    // Only a small form can be a remedy, so a large one gets its room before it is parsed.
+    // A revocation is always small, so a large form reserves its memory before it is parsed.
     let is_small = input.len() <= FREE_OCTETS;
     if !is_small {
-        room.grow(copies + cost.memory).await?;
+        memory.grow(copies + cost.memory).await?;
     }
     if let Input::Form(_, sizes) = cost.input {
         let fields = Fields::read(&parts.headers, &std::mem::take(&mut input), sizes)?;
         parts.extensions.insert(fields);
     }
     let act = parts.extensions.get::<Fields>().map(|it| it.get("do"));
-    let is_remedy = match cost.remedies {
-        Remedies::None => false,
-        Remedies::All => true,
-        Remedies::Forms(acts) => act.is_some_and(|act| acts.contains(&act)),
+    let is_revocation = match cost.revocations {
+        Revocations::None => false,
+        Revocations::All => true,
+        Revocations::Forms(acts) => act.is_some_and(|act| acts.contains(&act)),
     };
-    if is_remedy {
+    if is_revocation {
         meter.count(
-            REMEDIES,
+            REVOCATIONS,
             &Party {
                 person: format!("{} {address}", party.person),
                 ..party
             },
         )?;
     } else {
-        if !matches!(cost.remedies, Remedies::None) {
+        if !matches!(cost.revocations, Revocations::None) {
             meter.count(cost.rate, &party)?;
         }
-        room.grow(if is_small { copies + cost.memory } else { 0 })
+        memory
+            .grow(if is_small { copies + cost.memory } else { 0 })
             .await?;
     }
-    parts.extensions.insert(room.clone());
+    parts.extensions.insert(memory.clone());
     let response = next
         .run(Request::from_parts(parts, Body::from(input)))
         .await;
-    hold(response, &cost, room).await
+    reserve_until_sent(response, &cost, memory).await
 }
 
-/// Takes room for a body as it arrives. What a client only announces costs nothing.
-async fn receive(body: Body, size: Size, room: &Room) -> Result<Bytes, Problem> {
+/// Receives a body, and reserves memory as it arrives. A `Content-Length` alone reserves nothing.
+async fn receive(body: Body, size: Size, memory: &Reservation) -> Result<Bytes, Problem> {
     let too_large = || match size.too_large {
         "" => Problem::Wrong(format!(
             "the request is larger than {}",
@@ -262,7 +267,7 @@ async fn receive(body: Body, size: Size, room: &Room) -> Result<Bytes, Problem> 
                 return Err(too_large());
             }
             if all.len() + piece.len() > FREE_OCTETS {
-                room.grow(piece.len() as u64).await?;
+                memory.grow(piece.len() as u64).await?;
             }
             all.extend_from_slice(&piece);
         }
@@ -271,8 +276,8 @@ async fn receive(body: Body, size: Size, room: &Room) -> Result<Bytes, Problem> 
     let late = |_| Problem::Wrong("the request took too long to arrive".to_owned());
     let received = timeout(size.time, receiving).await.map_err(late)?;
     if received.is_err() {
-        room.keep_for_answer(0);
-        // A browser shows an answer only after it has sent the whole form.
+        memory.keep_for_answer(0);
+        // Discard the rest: a browser shows the response only after it has sent the whole form.
         let _is_slow = timeout(WAIT_MAX, async {
             while let Some(Ok(_)) = pieces.next().await {}
         })
@@ -281,13 +286,17 @@ async fn receive(body: Body, size: Size, room: &Room) -> Result<Bytes, Problem> 
     received
 }
 
-/// Makes the answer keep its room until the client has it.
-async fn hold(response: Response, cost: &Cost, room: Room) -> Result<Response, Problem> {
-    struct Held {
+/// Ties the reservation to the response's body, so that it is released when the body is sent.
+async fn reserve_until_sent(
+    response: Response,
+    cost: &Cost,
+    memory: Reservation,
+) -> Result<Response, Problem> {
+    struct ReservedBody {
         content: Bytes,
-        _room: Room,
+        _memory: Reservation,
     }
-    impl AsRef<[u8]> for Held {
+    impl AsRef<[u8]> for ReservedBody {
         fn as_ref(&self) -> &[u8] {
             &self.content
         }
@@ -310,12 +319,12 @@ async fn hold(response: Response, cost: &Cost, room: Room) -> Result<Response, P
     }
     let (parts, body) = response.into_parts();
     let content = to_bytes(body, usize::MAX).await.map_err(|_| too_long())?;
-    room.keep_for_answer(octets);
+    memory.keep_for_answer(octets);
     Ok(Response::from_parts(
         parts,
-        Body::from(Bytes::from_owner(Held {
+        Body::from(Bytes::from_owner(ReservedBody {
             content,
-            _room: room,
+            _memory: memory,
         })),
     ))
 }
@@ -344,7 +353,7 @@ mod tests {
             person: 20,
             customer: 30,
         },
-        remedies: Remedies::Forms(&["remove"]),
+        revocations: Revocations::Forms(&["remove"]),
         input: Input::Form(
             Size {
                 octets: 20 << 20,
@@ -393,7 +402,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn colleagues_share_a_rate_and_a_thief_does_not_stop_the_remedy() {
+    async fn colleagues_share_a_rate_and_a_thief_does_not_stop_a_revocation() {
         let site = site();
         let times_allowed = async |person| {
             let mut times = 0;
@@ -421,8 +430,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn forms_that_are_announced_and_never_come_take_no_room() {
-        let (site, begun) = (site(), Instant::now());
+    async fn forms_that_are_announced_and_never_come_take_no_memory() {
+        let site = site();
+        let begun = Instant::now();
         let idle = |_| {
             ask(
                 &site,
@@ -448,8 +458,9 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn answers_that_nobody_reads_keep_their_room_and_stop_only_their_customer() {
-        let (site, mut unread) = (site(), Vec::new());
+    async fn unread_answers_keep_their_memory_and_stop_only_their_customer() {
+        let site = site();
+        let mut unread = Vec::new();
         for _ in 0..5 {
             unread.push(ask(&site, "ann", "/large", "").await);
         }

@@ -1,4 +1,4 @@
-//! Reads forms. `cost.rs` has received them.
+//! Parses the forms that `cost.rs` has received.
 
 use std::sync::Arc;
 
@@ -11,8 +11,7 @@ use holdfast_message::form;
 use super::Problem;
 use super::cost::FieldSizes;
 
-/// Fields of a form: far more than a page of mail has. A field can be one octet long, and needs
-/// forty times that in memory.
+/// Far more fields than any page has. The limit is needed because a field of one octet takes forty in memory.
 const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
@@ -22,7 +21,7 @@ pub(crate) struct Fields(Arc<form::Form<Bytes>>, Cut);
 /// The names of the fields that were cut at their limits.
 type Cut = Vec<String>;
 
-/// For a page that shows the form again, also if a field was too long.
+/// Like [`Fields`], but a field that is too long is cut and not an error, so the page can show the form again.
 pub(crate) struct CutFields {
     pub fields: Fields,
     pub cut: Cut,
@@ -31,8 +30,7 @@ pub(crate) struct CutFields {
 impl Fields {
     /// The first field with this name, without blanks around it. Empty: there is none.
     pub(crate) fn get(&self, name: &str) -> &str {
-        let found = self.0.fields.iter().find(|(key, _)| key == name);
-        found.map_or("", |(_, value)| value.trim())
+        self.exact(name).trim()
     }
 
     /// Like [`Self::get`], but with all blanks.
@@ -47,7 +45,7 @@ impl Fields {
     }
 
     pub(crate) fn number(&self, name: &str) -> Result<u64, Problem> {
-        self.get(name).parse().map_err(|_| damaged())
+        self.get(name).parse().map_err(|_| Problem::damaged_form())
     }
 
     /// What the page showed in this field. Each form that shows settings has that in a hidden field, `was_NAME`.
@@ -58,7 +56,8 @@ impl Fields {
         found.map(|(_, value)| value.trim()).ok_or_else(old)
     }
 
-    /// The field's value, if the user has changed it. The settings of now do not matter: the page may be old.
+    /// The field's value, if it differs from what the page showed. The current setting is irrelevant: the page may be
+    /// stale.
     pub(crate) fn changed(&self, name: &str) -> Result<Option<&str>, Problem> {
         if self.all(name).next().is_none() {
             return Ok(None);
@@ -67,7 +66,7 @@ impl Fields {
         Ok((value != self.shown(name)?).then_some(value))
     }
 
-    /// The fields for a page that asks before it posts them again, with these added or replaced.
+    /// The hidden fields of a confirmation page: this form's, with those in `added` added or replaced.
     pub(crate) fn again(&self, added: &[(&str, String)]) -> Vec<(String, String)> {
         let stays = |name: &str| name != "key" && added.iter().all(|(new, _)| *new != name);
         let kept = self.0.fields.iter().filter(|(name, _)| stays(name));
@@ -75,11 +74,11 @@ impl Fields {
         kept.cloned().chain(added).collect()
     }
 
-    /// A form with these fields.
     #[cfg(test)]
     pub(crate) fn of(fields: &[(&str, &str)]) -> Self {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
-        let (fields, files) = (fields.iter().map(owned).collect(), Vec::new());
+        let fields = fields.iter().map(owned).collect();
+        let files = Vec::new();
         Self(Arc::new(form::Form { fields, files }), Cut::new())
     }
 
@@ -123,7 +122,7 @@ impl Fields {
             }),
             _ => None,
         };
-        let mut form = form.ok_or_else(damaged)?;
+        let mut form = form.ok_or_else(Problem::damaged_form)?;
         let mut cut = Cut::new();
         for (name, value) in &mut form.fields {
             let own = sizes.except.iter().find(|(long, _)| long == name);
@@ -137,15 +136,14 @@ impl Fields {
     }
 }
 
-fn damaged() -> Problem {
-    Problem::Wrong("the form is incomplete or damaged".to_owned())
-}
-
 impl<S: Sync> FromRequestParts<S> for CutFields {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
-        let mut fields: Fields = parts.extensions.remove().ok_or_else(damaged)?;
+        let mut fields: Fields = parts
+            .extensions
+            .remove()
+            .ok_or_else(Problem::damaged_form)?;
         Ok(Self {
             cut: std::mem::take(&mut fields.1),
             fields,
@@ -165,7 +163,7 @@ impl<S: Sync> FromRequestParts<S> for Fields {
     }
 }
 
-/// Newer browsers send a header if another site's page sent the form. For older browsers, the form's key protects.
+/// Newer browsers say whether another site's page sent the form. The form's CSRF token protects older browsers.
 fn is_from_another_site(headers: &HeaderMap) -> bool {
     headers
         .get("sec-fetch-site")

@@ -1,4 +1,4 @@
-//! What the customers' portal and the operators' console share: the HTTPS server, the costs of routes, forms, cookies and errors.
+//! What all sites share: the HTTPS server, the limits of routes, forms, cookies and errors.
 
 mod budget;
 mod client;
@@ -10,8 +10,7 @@ mod server;
 pub(crate) mod text;
 mod unread;
 
-pub(crate) use budget::Room;
-pub(crate) use budget::STRANGERS;
+pub(crate) use budget::{ANONYMOUS, Reservation};
 pub(crate) use client::{Client, cookie};
 pub(crate) use form::{CutFields, Fields};
 pub(crate) use problem::{Problem, render, with_retry};

@@ -1,4 +1,4 @@
-//! Why a request has no normal answer. Each site shows it in its own frame.
+//! The errors of requests. Each site shows them in its own frame.
 
 use askama::Template;
 use axum::Extension;
@@ -11,18 +11,17 @@ use holdfast_operations::accounts::NotSignedIn;
 use holdfast_operations::{Error, Fix, Kind};
 use holdfast_system::compute::Busy;
 
-/// Why a request has no normal answer.
 #[derive(Clone, Debug)]
 pub(crate) enum Problem {
     NotSignedIn,
     NotFound,
     /// The form is from another site, or from a session that has ended.
     ForeignForm,
-    /// The account makes too many changes.
+    /// A rate limit is reached.
     TooOften,
-    /// The request's address has an invalid value.
+    /// The request's URL has an invalid value.
     BadQuery(String),
-    /// The change is not possible.
+    /// The change is not possible. The text is shown after "Nothing was changed: ", so it should not repeat that.
     Wrong(String),
     /// The request is correct, but cannot be served now.
     Unable(String),
@@ -80,9 +79,15 @@ impl From<Error> for Problem {
     fn from(error: Error) -> Self {
         match (error.kind, error.reason) {
             (_, Some(Refusal::UnknownTarget | Refusal::UnknownAccount)) => Self::NotFound,
-            (Kind::Wrong | Kind::NotFound | Kind::Exists | Kind::Conflict | Kind::TooOften, _) => {
-                Self::Wrong(text_for_customers(error))
-            }
+            (
+                Kind::Wrong
+                | Kind::NotFound
+                | Kind::Exists
+                | Kind::Conflict
+                | Kind::NotFetched
+                | Kind::TooOften,
+                _,
+            ) => Self::Wrong(text_for_customers(&error)),
             (Kind::Unavailable | Kind::InDoubt | Kind::Unfinished | Kind::Broken, _) => {
                 Self::Unable(error.why)
             }
@@ -91,7 +96,7 @@ impl From<Error> for Problem {
     }
 }
 
-fn text_for_customers(error: Error) -> String {
+fn text_for_customers(error: &Error) -> String {
     let fix = match (&error.fix, error.reason) {
         (Some(Fix::KeepFinishedMail), _) => {
             return "finished mail is kept when your operator has finished the upgrade of this service".to_owned();
@@ -103,20 +108,29 @@ fn text_for_customers(error: Error) -> String {
         (_, Some(Refusal::TooManyRecipients)) => {
             "accept mail for all recipients instead, or have your server asked"
         }
-        _ => return error.why,
+        _ => return error.brief().to_owned(),
     };
-    format!("{}; {fix}", error.why)
+    format!("{}; {fix}", error.brief())
 }
 
 /// Plain text. A site finds the problem in the response's extensions, and shows it in its own frame instead.
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (status, text) = (self.status(), self.text());
+        let status = self.status();
+        let text = self.text();
         with_retry((status, Extension(self), text).into_response())
     }
 }
 
 impl Problem {
+    pub(crate) fn damaged_form() -> Self {
+        Self::Wrong("the form is incomplete or damaged".to_owned())
+    }
+
+    pub(crate) fn unable(error: impl std::fmt::Display) -> Self {
+        Self::Unable(error.to_string())
+    }
+
     pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::NotSignedIn => StatusCode::UNAUTHORIZED,
@@ -142,11 +156,7 @@ impl Problem {
                     .to_owned()
             }
             Self::BadQuery(why) => format!("{why}."),
-            // Refusals of the ledger also say that nothing was changed.
-            Self::Wrong(why) => {
-                let why = why.replacen("; nothing was changed", "", 1);
-                format!("Nothing was changed: {why}.")
-            }
+            Self::Wrong(why) => format!("Nothing was changed: {why}."),
             Self::Unable(why) => {
                 format!("This is not possible now: {why}. All mail is safe. Try again in a moment.")
             }
@@ -154,7 +164,7 @@ impl Problem {
     }
 }
 
-/// Adds when to try again.
+/// Adds `Retry-After` to a 429 or 503.
 pub(crate) fn with_retry(mut response: Response) -> Response {
     let seconds = match response.status() {
         StatusCode::TOO_MANY_REQUESTS => "60",
@@ -168,9 +178,7 @@ pub(crate) fn with_retry(mut response: Response) -> Response {
 }
 
 pub(crate) fn render(template: &impl Template) -> Result<Response, Problem> {
-    let text = template
-        .render()
-        .map_err(|error| Problem::Unable(error.to_string()))?;
+    let text = template.render().map_err(Problem::unable)?;
     Ok(Html(text).into_response())
 }
 
@@ -191,10 +199,8 @@ mod tests {
                 "Nothing was changed: there were too many requests. Wait a minute and try again.",
             ),
             (
-                Problem::Wrong(
-                    "there is no such plan; nothing was changed; see `plan list`".into(),
-                ),
-                "Nothing was changed: there is no such plan; see `plan list`.",
+                Problem::from(Error::from(Refusal::TooManyTargets)),
+                "Nothing was changed: the list of targets is full (10); remove one first.",
             ),
         ] {
             assert_eq!(problem.text(), text);

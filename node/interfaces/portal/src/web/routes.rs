@@ -1,4 +1,4 @@
-//! Routers in which no route is without its [`Cost`].
+//! Routers that require a [`Cost`] for each route.
 
 use aide::axum::ApiRouter;
 use aide::axum::routing::ApiMethodRouter;
@@ -8,7 +8,7 @@ use axum::routing::MethodRouter;
 
 use super::cost::{Cost, charge};
 
-/// Pages. A path is named once for each of its methods.
+/// The routes of pages. Each method of a path is added separately, with its own cost.
 pub(crate) struct Routes<S>(Router<S>);
 
 impl<S: Clone + Send + Sync + 'static> Routes<S> {
@@ -36,7 +36,7 @@ impl<S: Clone + Send + Sync + 'static> Routes<S> {
     }
 }
 
-/// The same for routes that describe themselves.
+/// The routes of the API, which also collect their OpenAPI descriptions.
 pub(crate) struct ApiRoutes<S>(ApiRouter<S>);
 
 impl<S: Clone + Send + Sync + 'static> ApiRoutes<S> {
@@ -53,6 +53,10 @@ impl<S: Clone + Send + Sync + 'static> ApiRoutes<S> {
 
     pub(crate) fn nest(self, path: &str, routes: Self) -> Self {
         Self(self.0.nest(path, routes.0))
+    }
+
+    pub(crate) fn merge(self, routes: Self) -> Self {
+        Self(self.0.merge(routes.0))
     }
 
     /// `describe` makes the document.

@@ -36,15 +36,15 @@ const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
 /// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// How long a browser may acknowledge nothing. A page that receives mail must end soon after its machine is gone. On a
-/// slow line, this is enough for three attempts.
+/// How long TCP waits for an acknowledgement. A receive session (`customer/receive.rs`) must end soon after its machine
+/// is gone. On a slow line, this is enough for three attempts.
 const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 /// Octets of a request's head, with its cookies. The node keeps them in memory for any client.
 const HEAD_OCTETS_MAX: usize = 32 * 1024;
 
-/// Headers of every answer. They allow only the site's own scripts, styles and forms, and no frame of another site.
-/// An answer with a stranger's content sets stricter ones.
+/// The headers of every response. They allow only the site's own scripts, styles and forms, and no framing. A response
+/// with untrusted content sets its own.
 const HEADERS: [(HeaderName, &str); 6] = [
     (
         header::CONTENT_SECURITY_POLICY,
@@ -88,7 +88,7 @@ pub(crate) async fn serve(
         connections: ConnectionCounter::default(),
     };
     let open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // Those that talk with us end by themselves: they saw `stop` too.
+    // The open connections watch `stop` too, and close after their current request.
     if accept::finish(open, WAIT_MAX).await > 0 {
         tracing::debug!("connections of browsers were closed before they had finished");
     }
@@ -124,7 +124,8 @@ impl ConnectionHandler for Port {
         let tls = self.tls.load_full();
         match tokio::time::timeout(WAIT_MAX, tls.accept(stream)).await {
             Ok(Ok(stream)) => {
-                let (site, stop) = (self.site.clone(), self.stop.clone());
+                let site = self.site.clone();
+                let stop = self.stop.clone();
                 converse(TokioIo::new(stream), site, client, stop).await;
             }
             Ok(Err(error)) => tracing::debug!(%client, "no TLS: {error}"),
@@ -231,7 +232,8 @@ mod tests {
     /// `later`.
     async fn answers(length: usize, later: &str) -> String {
         let (mut client, server) = tokio::io::duplex(HEAD_OCTETS_MAX);
-        let (address, stop) = (IpAddr::from([127, 0, 0, 1]), CancellationToken::new());
+        let address = IpAddr::from([127, 0, 0, 1]);
+        let stop = CancellationToken::new();
         let server = converse(TokioIo::new(server), site(Router::new()), address, stop);
         let client = async {
             let head = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
@@ -261,7 +263,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_client_does_not_take_all_places() {
+    async fn one_client_does_not_take_all_connection_slots() {
         let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
         let address = listener.address().unwrap();
         let identity = Identity::self_signed("mx.holdfast.example").unwrap();
@@ -278,7 +280,7 @@ mod tests {
             mine.push(connect().await);
         }
         let mut octet = [0];
-        // Without a word, for it has not shaken hands.
+        // The connection is closed without a response, because TLS has not begun.
         assert_eq!(connect().await.read(&mut octet).await.unwrap_or(0), 0);
         let last = mine.last_mut().unwrap();
         let heard = tokio::time::timeout(Duration::from_millis(50), last.read(&mut octet));

@@ -22,11 +22,11 @@ const OCTETS_MAX: usize = 16 * 1024;
 /// A client sends a small body right after the head.
 const TIME_MAX: Duration = Duration::from_secs(1);
 
-/// What the route has left of a body.
+/// The part of a body that the handler has not read.
 pub(super) struct Unread(oneshot::Receiver<Body>);
 
 impl Unread {
-    /// Also returns the body for the route.
+    /// Wraps `body` for the handler, so that its unread rest comes back here.
     pub(super) fn of(body: Body) -> (Body, Self) {
         let (rest, unread) = oneshot::channel();
         let rest = Some(rest);
@@ -50,7 +50,7 @@ impl Unread {
     }
 }
 
-/// Hands its body back if it is dropped before the end.
+/// Sends its body to [`Unread`] if it is dropped before the end.
 struct Watched {
     body: Body,
     /// `None`: the body has ended.

@@ -129,7 +129,7 @@ pub(super) async fn add(
     who: Operator<ACCOUNTS>,
     JsonBody(new): JsonBody<NewAccount>,
 ) -> Result<Json<Account>, Failure> {
-    // Only the domains tell a repetition from another customer with the same name.
+    // The domains are the only way to tell a repeated request from another customer with the same account name.
     if new.domains.is_empty() {
         return Err(Problem::Wrong("a new account needs a domain".to_owned()).into());
     }
@@ -164,12 +164,10 @@ pub(super) async fn change(
     JsonBody(change): JsonBody<AccountChange>,
 ) -> Result<Json<Account>, Failure> {
     let stored = customer(&portal, &name)?;
-    let (account, order) = (
-        Account::from(stored.clone()),
-        Owner {
-            reference: who.query.reference,
-        },
-    );
+    let account = Account::from(stored.clone());
+    let order = Owner {
+        reference: who.query.reference,
+    };
     let wanted = change
         .domains
         .iter()
@@ -179,9 +177,10 @@ pub(super) async fn change(
     wanted
         .difference(&account.domains)
         .try_for_each(|name| order.check(&portal, name))?;
-    // In a repetition, the new order is in the account already, and the earlier one may have left it.
+    // If the request is repeated, the account has the new order already, and may have lost the earlier order.
     let has_joined = order.reference.is_some() && !order.split(&portal, &stored)?.0.is_empty();
-    // An empty reference is what a form sends for none. It would fit each account with a domain that an operator has added.
+    // Forms send an empty reference to mean none. Taken literally, it would match every account with a domain that an
+    // operator has added.
     match who.query.account_reference.filter(|it| !it.is_empty()) {
         reference @ Some(_) if !has_joined => {
             Owner { reference }.check_account(&portal, &stored)?
@@ -270,7 +269,7 @@ fn customer(portal: &Portal, name: &str) -> Result<account::Account, Failure> {
         })
 }
 
-/// For the operation, an empty password means a new one that no person would learn.
+/// Rejects an empty password. The operation would generate a random one, which this API never shows.
 fn given(password: Option<String>) -> Result<Option<String>, Problem> {
     match password.as_deref() {
         Some("") => Err(Problem::Wrong("the password is empty".to_owned())),

@@ -78,11 +78,11 @@ impl From<TxtRecord> for Proof {
 
 impl From<Summary> for Domain {
     fn from(domain: Summary) -> Self {
-        let problems = domain.state.problems.iter().map(|it| DomainProblem {
-            kind: it.kind.word().to_owned(),
-            since: time(it.since),
-            what: it.kind.what(holdfast_cluster::now()),
-            fix: error::fix(&it.kind, &domain.name),
+        let problems = domain.state.problems.iter().map(|problem| DomainProblem {
+            kind: problem.kind.word().to_owned(),
+            since: time(problem.since),
+            what: problem.kind.what(holdfast_cluster::now()),
+            fix: error::fix(&problem.kind, &domain.name),
         });
         Self {
             problems: problems.collect(),
@@ -221,7 +221,8 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     who: Operator<READ, Search>,
 ) -> Result<Json<FoundDomains>, Failure> {
-    let (search, service) = (who.query, portal.cluster.service());
+    let search = who.query;
+    let service = portal.cluster.service();
     let limit = page_size(search.limit);
     let mut listing = Listing {
         state: search.state.unwrap_or_default(),
@@ -296,11 +297,9 @@ pub(super) async fn change(
         None => who.query.check(&portal, &name)?,
     }
     if let Some(primary) = &change.primary {
-        // On a route that allows private addresses, any name may lead to one.
-        let (view, record) = (
-            portal.cluster.view(),
-            current_record(&portal.cluster, &name).await.ok(),
-        );
+        // If the domain's route allows private addresses, any new host name may resolve to one.
+        let view = portal.cluster.view();
+        let record = current_record(&portal.cluster, &name).await.ok();
         let mut may_lead_there = false;
         if let Some(record) =
             record.filter(|it| !parse_primary(primary).is_ok_and(|new| new == it.primary))
@@ -360,20 +359,20 @@ pub(super) async fn zone(
             spf_include,
         }));
     };
-    let needed = advice.records.into_iter().map(|it| Record {
-        name: it.name,
-        r#type: it.kind,
-        preference: it.preference,
-        value: it.value,
+    let needed = advice.records.into_iter().map(|wanted| Record {
+        name: wanted.name,
+        r#type: wanted.kind,
+        preference: wanted.preference,
+        value: wanted.value,
     });
-    let in_the_way = advice.in_the_way.iter().map(|it| Record {
+    let in_the_way = advice.in_the_way.iter().map(|mx| Record {
         name: record.name.own_name().to_string(),
         r#type: "MX",
-        preference: Some(it.preference),
-        value: it.host.trim_end_matches('.').to_owned(),
+        preference: Some(mx.preference),
+        value: mx.host.trim_end_matches('.').to_owned(),
     });
     Ok(Json(Zone {
-        text: advice.text.replace("in `domain setup` and ", ""),
+        text: advice.text_without_commands,
         records: needed.collect(),
         remove: in_the_way.collect(),
         spf_include,
@@ -410,7 +409,8 @@ pub(super) async fn cancel(
     let reference = Some(who.query.reference);
     Owner { reference }.check(&portal, &name)?;
     removal(cancellation::begin(&portal.cluster, &who.person, &name).await).map(drop)?;
-    let (domain, view) = (parse(&portal.cluster, &name)?, portal.cluster.view());
+    let domain = parse(&portal.cluster, &name)?;
+    let view = portal.cluster.view();
     let is_complete = query::domain(&view, &domain)?.is_none();
     let open_messages = if is_complete {
         0

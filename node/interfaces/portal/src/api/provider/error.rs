@@ -48,7 +48,9 @@ impl From<Error> for Failure {
         let status = match error.kind {
             Kind::Wrong => StatusCode::UNPROCESSABLE_ENTITY,
             Kind::NotFound => StatusCode::NOT_FOUND,
-            Kind::Exists | Kind::Conflict | Kind::TooOften => StatusCode::CONFLICT,
+            Kind::Exists | Kind::Conflict | Kind::NotFetched | Kind::TooOften => {
+                StatusCode::CONFLICT
+            }
             Kind::Unavailable | Kind::InDoubt | Kind::Unfinished => StatusCode::SERVICE_UNAVAILABLE,
             Kind::Unreadable | Kind::Broken => StatusCode::INTERNAL_SERVER_ERROR,
         };
@@ -106,7 +108,8 @@ mod tests {
 
     #[test]
     fn no_answer_over_http_advises_a_command_line() {
-        let for_operators = Error::conflict("it is drained\nfix: holdfast node undrain n2");
+        let for_operators =
+            Error::conflict("it is drained").operator_fix("holdfast node undrain n2");
         let fixes = [
             Fix::ExpireNow,
             Fix::ConfirmRemoval,

@@ -58,7 +58,8 @@ pub(super) async fn add_target(
     Path(name): Path<String>,
     JsonBody(new): JsonBody<New>,
 ) -> Result<Json<ShownTarget>, Failure> {
-    let (domain, new) = (who.domain(&portal, &name).await?, new.target());
+    let domain = who.domain(&portal, &name).await?;
+    let new = new.target();
     let target = match portal.targets(&who.person, &domain).add(&new).await {
         Err(error) if error.reason == Some(Refusal::TargetExists) => {
             targets::find(&portal.cluster.view(), Some(&domain), new.address.trim())

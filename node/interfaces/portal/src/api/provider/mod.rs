@@ -1,6 +1,7 @@
-//! The routes for a provider's billing system. They only translate: the command line has the same operations.
+//! The routes for a provider's billing system. They call the same operations as the command line.
 //!
-//! Every request can be repeated. The type [`Operator`] names the scope of a route, for the check and for the document.
+//! Every request is idempotent. A handler's parameter [`Operator`] names the scope that its token needs, both for the
+//! check and for the OpenAPI document.
 
 mod accounts;
 mod domains;
@@ -15,7 +16,6 @@ mod usage;
 use std::sync::Arc;
 
 use aide::OperationInput;
-use aide::axum::routing::{delete_with, get_with, patch_with, post_with, put_with};
 use aide::generate::GenContext;
 use aide::openapi::Operation;
 use aide::transform::TransformOperation;
@@ -31,10 +31,9 @@ use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use super::description::{self, OPERATOR};
+use super::description::{OPERATOR, api_routes};
 use super::failure::Failure;
 use super::{Nothing, parameters, token};
-use crate::costs::{PROVIDER_CHANGE, PROVIDER_READ, PROVIDER_RECIPIENTS};
 use crate::web::{ApiRoutes, Problem};
 use crate::{Client, Portal};
 use owner::{Owner, Reference};
@@ -43,309 +42,76 @@ use owner::{Owner, Reference};
 const PAGE_MAX: usize = 500;
 
 pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
-    let it = |id, summary| description::named(OPERATOR, id, summary);
-    let of_domain = ApiRoutes::new()
-        .route(
-            "/",
-            get_with(domains::show, it("read_domain", "A domain or an order")),
-            PROVIDER_READ,
-        )
-        .route(
-            "/",
-            patch_with(domains::change, it("change_domain", "Change what is named")),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/",
-            delete_with(
-                domains::remove,
-                it("remove_domain", "Remove a domain that has no open mail"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/prove",
-            post_with(
-                domains::prove,
-                it("prove_domain", "Look for the proof in the DNS now"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/zone",
-            get_with(
-                domains::zone,
-                it("read_zone", "The MX records that the domain needs"),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/suspend",
-            post_with(
-                domains::suspend,
-                it("suspend_domain", "Defer new mail, and stop expiry"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/resume",
-            post_with(
-                domains::resume,
-                it(
-                    "resume_domain",
-                    "End a suspension, or take a cancellation back",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/cancel",
-            post_with(
-                domains::cancel,
-                it(
-                    "cancel_domain",
-                    "End the bill, defer new mail, and remove the domain when its mail has ended",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/claim",
-            get_with(
-                domains::claim,
-                it(
-                    "read_claim",
-                    "The record with which an order takes the name from an unproven one",
-                ),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/targets",
-            get_with(
-                first_steps::targets,
-                it(
-                    "read_targets",
-                    "The mailboxes and webhooks that get notices",
-                ),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/targets",
-            post_with(
-                first_steps::add_target,
-                it(
-                    "set_target",
-                    "Add a mailbox or a webhook, unless the domain has it",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/targets/{target}",
-            delete_with(
-                first_steps::remove_target,
-                it("unset_target", "Remove a target"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/recipients",
-            post_with(
-                first_steps::change_recipients,
-                it("set_recipients", "Change the list of recipients"),
-            ),
-            PROVIDER_RECIPIENTS,
-        )
-        .route(
-            "/tls",
-            put_with(
-                first_steps::set_tls,
-                it("set_tls", "Require TLS to the primary"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/signing",
-            get_with(
-                first_steps::signing,
-                it("read_signing", "The keys for DKIM, with their DNS records"),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/signing",
-            put_with(
-                first_steps::begin_signing,
-                it(
-                    "begin_signing",
-                    "Make a key for DKIM, unless the domain has one",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/erasure",
-            post_with(
-                domains::erase,
-                it(
-                    "erase_domain",
-                    "Remove a domain with its mail, addresses and history",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/erasure",
-            get_with(
-                domains::erasure,
-                it("read_erasure", "How far the domain's last erasure is"),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/usage",
-            get_with(
-                usage::of_domain,
-                it(
-                    "read_usage",
-                    "What an order, or the present owner, has used",
-                ),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/source",
-            put_with(
-                source::set,
-                it("set_source", "Fetch the list of recipients on a schedule"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/source",
-            delete_with(
-                source::remove,
-                it("remove_source", "Stop fetching; the list stays"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/source/fetch",
-            post_with(source::fetch, it("fetch_source", "Fetch the list now")),
-            PROVIDER_CHANGE,
-        );
-    ApiRoutes::new()
-        .route(
-            "/domains",
-            get_with(
-                domains::list,
-                it("find_domains", "All domains and orders, by name"),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/domains",
-            post_with(domains::order, it("order_domain", "Order a domain")),
-            PROVIDER_CHANGE,
-        )
-        .nest("/domains/{domain}", of_domain)
-        .route(
-            "/plans",
-            get_with(plans::list, it("list_plans", "All plans")),
-            PROVIDER_READ,
-        )
-        .route(
-            "/plans/{plan}",
-            get_with(plans::show, it("read_plan", "A plan")),
-            PROVIDER_READ,
-        )
-        .route(
-            "/plans/{plan}",
-            put_with(
-                plans::set,
-                it("set_plan", "Add a plan, or change what is named"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/plans/{plan}",
-            delete_with(
-                plans::remove,
-                it("remove_plan", "Remove a plan that no domain has"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/accounts",
-            get_with(
-                accounts::list,
-                it("list_accounts", "The accounts of all customers, by name"),
-            ),
-            PROVIDER_READ,
-        )
-        .route(
-            "/accounts",
-            post_with(accounts::add, it("add_account", "Add an account")),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/accounts/{account}",
-            get_with(accounts::show, it("read_account", "An account")),
-            PROVIDER_READ,
-        )
-        .route(
-            "/accounts/{account}",
-            patch_with(
-                accounts::change,
-                it("change_account", "Change what is named"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/accounts/{account}",
-            delete_with(
-                accounts::remove,
-                it(
-                    "remove_account",
-                    "Remove an account, or only the order's domains if it has others",
-                ),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/accounts/{account}/sign-in-link",
-            post_with(
-                accounts::link,
-                it("make_sign_in_link", "A link that signs the account in once"),
-            ),
-            PROVIDER_CHANGE,
-        )
-        .route(
-            "/usage",
-            get_with(
-                usage::list,
-                it(
-                    "list_usage",
-                    "The bills of a month, also of removed domains",
-                ),
-            ),
-            PROVIDER_READ,
-        )
+    let of_domain = api_routes! {
+        OPERATOR;
+        get "/" => domains::show, PROVIDER_READ, "read_domain", "A domain or an order";
+        patch "/" => domains::change, PROVIDER_CHANGE, "change_domain", "Change what is named";
+        delete "/" => domains::remove, PROVIDER_CHANGE, "remove_domain", "Remove a domain that has no open mail";
+        post "/prove" => domains::prove, PROVIDER_CHANGE, "prove_domain", "Look for the proof in the DNS now";
+        get "/zone" => domains::zone, PROVIDER_READ, "read_zone", "The MX records that the domain needs";
+        post "/suspend" => domains::suspend, PROVIDER_CHANGE, "suspend_domain", "Defer new mail, and stop expiry";
+        post "/resume" => domains::resume, PROVIDER_CHANGE, "resume_domain",
+            "End a suspension, or take a cancellation back";
+        post "/cancel" => domains::cancel, PROVIDER_CHANGE, "cancel_domain",
+            "End the bill, defer new mail, and remove the domain when its mail has ended";
+        get "/claim" => domains::claim, PROVIDER_READ, "read_claim",
+            "The record with which an order takes the name from an unproven one";
+        get "/targets" => first_steps::targets, PROVIDER_READ, "read_targets",
+            "The mailboxes and webhooks that get notices";
+        post "/targets" => first_steps::add_target, PROVIDER_CHANGE, "set_target",
+            "Add a mailbox or a webhook, unless the domain has it";
+        delete "/targets/{target}" => first_steps::remove_target, PROVIDER_CHANGE, "unset_target", "Remove a target";
+        post "/recipients" => first_steps::change_recipients, PROVIDER_RECIPIENTS, "set_recipients",
+            "Change the list of recipients";
+        put "/tls" => first_steps::set_tls, PROVIDER_CHANGE, "set_tls", "Require TLS to the primary";
+        get "/signing" => first_steps::signing, PROVIDER_READ, "read_signing",
+            "The keys for DKIM, with their DNS records";
+        put "/signing" => first_steps::begin_signing, PROVIDER_CHANGE, "begin_signing",
+            "Make a key for DKIM, unless the domain has one";
+        post "/erasure" => domains::erase, PROVIDER_CHANGE, "erase_domain",
+            "Remove a domain with its mail, addresses and history";
+        get "/erasure" => domains::erasure, PROVIDER_READ, "read_erasure", "How far the domain's last erasure is";
+        get "/usage" => usage::of_domain, PROVIDER_READ, "read_usage", "What an order, or the present owner, has used";
+        put "/source" => source::set, PROVIDER_CHANGE, "set_source", "Fetch the list of recipients on a schedule";
+        delete "/source" => source::remove, PROVIDER_CHANGE, "remove_source", "Stop fetching; the list stays";
+        post "/source/fetch" => source::fetch, PROVIDER_CHANGE, "fetch_source", "Fetch the list now";
+    };
+    let domains = api_routes! {
+        OPERATOR;
+        get "/domains" => domains::list, PROVIDER_READ, "find_domains", "All domains and orders, by name";
+        post "/domains" => domains::order, PROVIDER_CHANGE, "order_domain", "Order a domain";
+    };
+    let others = api_routes! {
+        OPERATOR;
+        get "/plans" => plans::list, PROVIDER_READ, "list_plans", "All plans";
+        get "/plans/{plan}" => plans::show, PROVIDER_READ, "read_plan", "A plan";
+        put "/plans/{plan}" => plans::set, PROVIDER_CHANGE, "set_plan", "Add a plan, or change what is named";
+        delete "/plans/{plan}" => plans::remove, PROVIDER_CHANGE, "remove_plan", "Remove a plan that no domain has";
+        get "/accounts" => accounts::list, PROVIDER_READ, "list_accounts", "The accounts of all customers, by name";
+        post "/accounts" => accounts::add, PROVIDER_CHANGE, "add_account", "Add an account";
+        get "/accounts/{account}" => accounts::show, PROVIDER_READ, "read_account", "An account";
+        patch "/accounts/{account}" => accounts::change, PROVIDER_CHANGE, "change_account", "Change what is named";
+        delete "/accounts/{account}" => accounts::remove, PROVIDER_CHANGE, "remove_account",
+            "Remove an account, or only the order's domains if it has others";
+        post "/accounts/{account}/sign-in-link" => accounts::link, PROVIDER_CHANGE, "make_sign_in_link",
+            "A link that signs the account in once";
+        get "/usage" => usage::list, PROVIDER_READ, "list_usage", "The bills of a month, also of removed domains";
+    };
+    domains.nest("/domains/{domain}", of_domain).merge(others)
 }
 
-/// The token of a request, whatever its scopes, as the audit calls it.
+/// The audit's name for the request's token. `None`: the token is valid for no scope.
 pub(crate) fn provider_of(portal: &Portal, parts: &Parts) -> Option<String> {
-    let (Client(from), text) = (Client::of(parts).ok()?, token(parts).ok()?);
+    let Client(from) = Client::of(parts).ok()?;
+    let text = token(parts).ok()?;
     let view = portal.cluster.view();
-    let with = |scope| operator_token::bearer(&view, &text, (scope, from), now()).ok();
+    let with = |scope| operator_token::bearer(&view, &text, scope, from, now()).ok();
     (0..SCOPES.len())
         .find_map(with)
         .map(|token| name_of(&token))
 }
 
-/// No account has a blank in its name.
+/// The result has a space, so it cannot be mistaken for the name of an account.
 fn name_of(token: &OperatorToken) -> String {
     format!("token {}", token.name)
 }
@@ -363,11 +129,12 @@ impl<const SCOPE: usize, Q: DeserializeOwned + Send> FromRequestParts<Arc<Portal
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, portal: &Arc<Portal>) -> Result<Self, Failure> {
-        let (Client(from), text) = (Client::of(parts)?, token(parts)?);
-        let token = operator_token::bearer(&portal.cluster.view(), &text, (SCOPE, from), now())?;
+        let Client(from) = Client::of(parts)?;
+        let text = token(parts)?;
+        let token = operator_token::bearer(&portal.cluster.view(), &text, SCOPE, from, now())?;
         let who = name_of(&token);
         let query = parameters(parts)?;
-        // The program's last request may have gone to another node.
+        // The client's last change may have gone to another node, so this node catches up first.
         if !portal.cluster.read_barrier().await && SCOPE != READ {
             return Err(
                 Problem::Unable("this node does not know the newest state".to_owned()).into(),

@@ -1,6 +1,7 @@
-//! A request for one customer must not hit another one with the same domain or account name.
+//! Checks the `reference` of a request, which is the billing system's id of an order. A request for one customer must
+//! not affect another customer with the same domain or account name.
 //!
-//! That happens when a billing system goes on after an order was refused, or repeats a request late.
+//! That would happen when a billing system continues after an order was refused, or repeats a request late.
 
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::mail::domain::names;
@@ -55,7 +56,8 @@ impl Owner {
         }
     }
 
-    /// One of the account's domains must be the order's. An account without domains stays with the orders that it had.
+    /// Fails unless one of the account's domains belongs to the order. An account without domains still belongs to its
+    /// former orders.
     ///
     /// The names of an account and of its domains are public, so they prove nothing.
     pub(super) fn check_account(&self, portal: &Portal, account: &Account) -> Result<(), Failure> {
@@ -66,7 +68,7 @@ impl Owner {
         let has_no_order =
             own.is_empty() && others.is_empty() && account.former_references.is_empty();
         let is_own = if has_no_order {
-            // As for a domain that an operator has added.
+            // The empty reference stands for what an operator has added.
             reference.is_empty()
         } else {
             !own.is_empty() || (others.is_empty() && self.was_in(account))
@@ -82,7 +84,7 @@ impl Owner {
             .ok_or_else(|| Failure::conflict("other_owner", why))
     }
 
-    /// The account has lost a domain of this order.
+    /// Whether the account once had a domain of this order.
     pub(super) fn was_in(&self, account: &Account) -> bool {
         (self.reference.as_ref()).is_some_and(|it| account.former_references.contains(it))
     }
@@ -93,7 +95,9 @@ impl Owner {
         portal: &Portal,
         account: &Account,
     ) -> Result<(Vec<Domain>, Vec<Domain>), KvError> {
-        let (view, mut own, mut others) = (portal.cluster.view(), Vec::new(), Vec::new());
+        let view = portal.cluster.view();
+        let mut own = Vec::new();
+        let mut others = Vec::new();
         for name in account.domains.iter().chain(&account.ordered) {
             let is_own = self.reference.is_none() || reference(&view, name)? == self.reference;
             if is_own { &mut own } else { &mut others }.push(name.clone());
@@ -103,7 +107,7 @@ impl Owner {
 }
 
 impl NamedOwner {
-    /// An erasure also reaches a customer who was removed.
+    /// Compares with the present owner or else with the last one, because a removed domain can still be erased.
     pub(super) fn check(&self, view: &dyn KvRead, name: &Domain) -> Result<(), Failure> {
         let name = &names::stored(view, name)?;
         let last = match (reference(view, name)?, query::former_owner(view, name)?) {
@@ -118,7 +122,7 @@ impl NamedOwner {
     }
 }
 
-/// That of the name's domain or order.
+/// The reference of the domain or unproven order with this name.
 fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError> {
     query::reference(view, &names::stored(view, name)?)
 }

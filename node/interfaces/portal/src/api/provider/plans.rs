@@ -1,4 +1,4 @@
-//! What customers pay for.
+//! Plans: the prices and default settings that a provider sells.
 
 use std::sync::Arc;
 

@@ -24,7 +24,7 @@ impl Settings {
 
     pub(super) fn change(&self) -> Result<PolicyChange, Problem> {
         let parse = |(name, value): (&String, &String)| {
-            // Files for `domain apply` spell them so.
+            // Files for `domain apply` spell the names with underscores.
             let spelt = name.replace('_', "-");
             let setting = SETTINGS
                 .iter()

@@ -94,16 +94,11 @@ struct PlanDays {
 }
 
 impl From<holdfast_ledger::PlanDays> for PlanDays {
-    fn from(
-        holdfast_ledger::PlanDays {
-            first_day,
-            days,
-            bill,
-        }: holdfast_ledger::PlanDays,
-    ) -> Self {
+    fn from(period: holdfast_ledger::PlanDays) -> Self {
+        let bill = period.bill;
         Self {
-            first_day,
-            days,
+            first_day: period.first_day,
+            days: period.days,
             plan: bill.plan,
             extra_steps: bill.extra_steps,
             currency: bill.currency,
@@ -140,10 +135,8 @@ pub(super) async fn list(
     State(portal): State<Arc<Portal>>,
     who: Operator<READ, MonthPage>,
 ) -> Result<Json<UsageList>, Failure> {
-    let (after, limit) = (
-        position(who.query.after.as_deref())?,
-        page_size(who.query.limit),
-    );
+    let after = position(who.query.after.as_deref())?;
+    let limit = page_size(who.query.limit);
     let (month, is_over) =
         usage::month(&portal.cluster.view(), &who.query.month.unwrap_or_default())?;
     let found = (portal.cluster).read_long(move |view| {
@@ -168,7 +161,8 @@ pub(super) async fn of_domain(
     who: Operator<READ, Month>,
     Path(domain): Path<String>,
 ) -> Result<Json<DomainUsage>, Failure> {
-    let (reference, view) = (who.query.reference, portal.cluster.view());
+    let reference = who.query.reference;
+    let view = portal.cluster.view();
     let (month, _) = usage::month(&view, &who.query.month.unwrap_or_default())?;
     let answer = |usage| {
         let days_in_month = month.days();

@@ -1,4 +1,4 @@
-//! The page behind an invitation. Only a POST uses the link up, because programs open the links in messages.
+//! The page on which a colleague accepts an invitation. Only a POST uses the link up, because mail scanners open links.
 
 use std::sync::Arc;
 
@@ -19,11 +19,10 @@ use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render};
 use crate::{Client, Portal};
 
-#[derive(serde::Deserialize)]
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
 pub(crate) struct Link {
-    #[serde(default)]
     domain: String,
-    #[serde(default)]
     code: String,
 }
 
@@ -66,7 +65,7 @@ pub(crate) async fn submit(
     fields: Fields,
 ) -> Result<Response, Problem> {
     let (domain, invitation) = link.invitation(&portal)?;
-    portal.may_enter(&invitation.name)?;
+    portal.count_use(&invitation.name)?;
     let password = account::new_password(fields.exact("password"))?;
     let hash = portal.authenticator.hash(password).await?;
     let person = Person {
@@ -77,6 +76,6 @@ pub(crate) async fn submit(
         .join(&link.code, hash)
         .await?;
     let account = query::account(&portal.cluster.view(), &person.who)?;
-    // On a node that is behind, the colleague signs in with the new password.
+    // If this node has not applied the new account yet, the colleague is sent to the sign-in page.
     sign_in::begin_session(&portal, &account.ok_or(Problem::NotSignedIn)?, "/")
 }

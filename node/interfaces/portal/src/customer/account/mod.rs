@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{Query, State};
-use axum::http::{HeaderValue, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -17,7 +16,7 @@ use holdfast_cluster::now;
 use holdfast_ledger::customers::account::{Account, AccountChange, Scopes};
 use holdfast_ledger::{Command, query};
 use holdfast_operations::accounts::{
-    Attempt, Door, Enrolment, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
+    Attempt, Enrolment, Interface, NewToken, PASSWORD_OCTETS_MAX, PASSWORD_OCTETS_MIN, code_fits,
 };
 use qrcode::QrCode;
 use qrcode::render::svg;
@@ -59,7 +58,7 @@ struct Offer {
 }
 
 #[derive(serde::Deserialize)]
-pub(crate) struct Address {
+pub(crate) struct Parameters {
     #[serde(default)]
     done: String,
 }
@@ -91,10 +90,10 @@ impl Page {
 
 pub(crate) async fn show(
     who: SignedIn,
-    Query(address): Query<Address>,
+    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let mut page = Page::of(&who, &who.session.account);
-    page.notice = match address.done.as_str() {
+    page.notice = match parameters.done.as_str() {
         "password" => "Your password was changed. All other browsers were signed out.",
         "codes-on" => "From now on, you need a code when you sign in.",
         "codes-off" => "You no longer need a code when you sign in.",
@@ -104,16 +103,20 @@ pub(crate) async fn show(
     render(&page)
 }
 
-/// Checks the current password and code, in case another person uses the open browser. This counts as a sign-in, so the
-/// limits for wrong attempts apply.
-pub(crate) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
-    let attempt = Attempt {
+fn attempt(posted: &Posted) -> Attempt<'_> {
+    Attempt {
         name: &posted.who.session.account.name,
         password: posted.fields.exact("current"),
         code: posted.fields.get("code"),
         from: posted.who.client.0,
-        door: Door::Customers,
-    };
+        interface: Interface::Customers,
+    }
+}
+
+/// Checks the current password and code, in case another person uses the open browser. This counts as a sign-in, so the
+/// limits for wrong attempts apply.
+pub(crate) async fn confirm(portal: &Portal, posted: &Posted) -> Result<(), Problem> {
+    let attempt = attempt(posted);
     portal
         .authenticator
         .sign_in(&portal.cluster, &attempt)
@@ -146,24 +149,17 @@ pub(crate) async fn codes(
     State(portal): State<Arc<Portal>>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let account = &posted.who.session.account;
     match posted.fields.get("do") {
         "offer" => offer(&posted.who, None),
         "on" => {
             let secret = URL_SAFE_NO_PAD
                 .decode(posted.fields.get("secret"))
-                .map_err(|_| Problem::Wrong("the form is incomplete or damaged".to_owned()))?;
+                .map_err(|_| Problem::damaged_form())?;
             if code_fits(&secret, posted.fields.get("code")).is_none() {
                 return offer(&posted.who, Some(secret));
             }
             // The code is from the new authenticator. It is used up now, so a person who saw it cannot sign in with it.
-            let attempt = Attempt {
-                name: &account.name,
-                password: posted.fields.exact("current"),
-                code: posted.fields.get("code"),
-                from: posted.who.client.0,
-                door: Door::Customers,
-            };
+            let attempt = attempt(&posted);
             let enrolled = portal
                 .authenticator
                 .enrol(&portal.cluster, &attempt, &secret);
@@ -184,23 +180,16 @@ pub(crate) async fn codes(
 fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
     let account = &who.session.account;
     let again = secret.is_some();
+    let mut page = Page::of(who, account);
     let offered = match secret {
-        Some(secret) => Enrolment::of(
-            secret,
-            &account.name,
-            holdfast_operations::provider::brand::name(&crate::page::brand::current()),
-        ),
-        None => Enrolment::new(
-            &account.name,
-            holdfast_operations::provider::brand::name(&crate::page::brand::current()),
-        )?,
+        Some(secret) => Enrolment::of(secret, &account.name, page.frame.provider()),
+        None => Enrolment::new(&account.name, page.frame.provider())?,
     };
-    let code = QrCode::new(&offered.uri).map_err(|e| Problem::Unable(e.to_string()))?;
+    let code = QrCode::new(&offered.uri).map_err(Problem::unable)?;
     let drawn = code
         .render::<svg::Color<'_>>()
         .min_dimensions(200, 200)
         .build();
-    let mut page = Page::of(who, account);
     if again {
         page.notice = "The code is wrong. Nothing was changed. Try again with the next code.";
     }
@@ -241,7 +230,7 @@ pub(crate) async fn tokens(
     let level = portal.cluster.level();
     let new = NewToken::draw(fields.get("label"), scopes, valid_for, now(), level)?;
     change(&portal, &posted.who, AccountChange::AddToken(new.token)).await?;
-    // With the new token in the list.
+    // Read the account again, so that the list shows the new token.
     let account = query::account(&portal.cluster.view(), &account.name)?;
     let mut page = Page::of(&posted.who, &account.ok_or(Problem::NotFound)?);
     page.new_token = new.text;
@@ -255,12 +244,11 @@ async fn change(portal: &Portal, who: &SignedIn, change: AccountChange) -> Resul
     Ok(())
 }
 
-/// Goes back to the account's page. The change has ended all sessions, so this browser gets a new one.
+/// Returns to the account's page. The change has ended all sessions, so this browser gets a new one.
 fn back(portal: &Portal, who: &SignedIn, done: &str) -> Result<Response, Problem> {
-    let mut response = Redirect::to(&format!("/account?done={done}")).into_response();
-    if let Some(cookie) = sign_in::renewed(portal, who)? {
-        let value = HeaderValue::from_str(&cookie).map_err(|e| Problem::Unable(e.to_string()))?;
-        response.headers_mut().insert(header::SET_COOKIE, value);
+    let next = format!("/account?done={done}");
+    match query::account(&portal.cluster.view(), &who.session.account.name)? {
+        Some(account) => sign_in::begin_session(portal, &account, &next),
+        None => Ok(Redirect::to(&next).into_response()),
     }
-    Ok(response)
 }

@@ -1,4 +1,4 @@
-//! Signing in and out.
+//! Signs an account in and out.
 
 use std::sync::Arc;
 
@@ -8,9 +8,9 @@ use axum::http::{HeaderValue, Method, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::now;
+use holdfast_ledger::Command;
 use holdfast_ledger::customers::account::{Account, AccountChange};
-use holdfast_ledger::{Command, query};
-use holdfast_operations::accounts::{Attempt, Door, NotSignedIn, SESSION_TIME};
+use holdfast_operations::accounts::{Attempt, Interface, NotSignedIn, SESSION_TIME};
 
 use crate::customer::session::{COOKIE, Fields, Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
@@ -32,14 +32,14 @@ pub(crate) struct Wanted {
     next: String,
 }
 
-/// Only a page of a domain, so that no link leads through the portal to another site.
+/// Returns `path` if it is a page of a domain, and otherwise `/`. This prevents an open redirect.
 fn own_page(path: &str) -> &str {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.-_".contains(c);
     let is_own = path.starts_with("/d/") && path.chars().all(is_plain) && !path.contains("..");
     if is_own { path } else { "/" }
 }
 
-/// A link in a notice leads to its page after the client has signed in.
+/// Adds the requested page to a redirect to `/sign-in`, so that a link in a notice still leads to its page.
 pub(crate) async fn remember_page(request: Request, next: Next) -> Response {
     let is_get = request.method() == Method::GET;
     let wanted = own_page(request.uri().path()).to_owned();
@@ -83,7 +83,7 @@ pub(crate) async fn submit(
         password: fields.exact("password"),
         code: fields.get("code"),
         from,
-        door: Door::Customers,
+        interface: Interface::Customers,
     };
     let account = match portal
         .authenticator
@@ -138,18 +138,8 @@ pub(crate) async fn out(
     )
 }
 
-/// A new session for this browser, after a change that has ended all sessions of the account.
-pub(crate) fn renewed(portal: &Portal, who: &SignedIn) -> Result<Option<String>, Problem> {
-    let account = query::account(&portal.cluster.view(), &who.session.account.name)?;
-    let Some(account) = account else {
-        return Ok(None);
-    };
-    let text = portal.session_key()?.begin(&account, now());
-    Ok(Some(cookie(&text)))
-}
-
 fn with_cookie(cookie: &str, next: &str) -> Result<Response, Problem> {
-    let value = HeaderValue::from_str(cookie).map_err(|e| Problem::Unable(e.to_string()))?;
+    let value = HeaderValue::from_str(cookie).map_err(Problem::unable)?;
     let mut response = Redirect::to(next).into_response();
     response.headers_mut().insert(header::SET_COOKIE, value);
     Ok(response)

@@ -1,4 +1,4 @@
-//! A provider's panel signs a customer in with a link. The link counts once, and only a POST uses it up.
+//! The link with which a provider's billing system signs a customer in. It works once, and only a POST uses it up.
 
 use std::sync::Arc;
 
@@ -47,7 +47,7 @@ pub(crate) async fn enter(
         portal.cluster.time(),
     )?;
     let (account, made_at) = link.ok_or_else(ended)?;
-    portal.may_enter(&account.name)?;
+    portal.count_use(&account.name)?;
     let person = Person {
         who: account.name.clone(),
         from: format!("{from} (link)"),

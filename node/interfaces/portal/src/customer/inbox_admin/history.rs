@@ -14,7 +14,6 @@ use crate::customer::session::SignedIn;
 use crate::page::{Frame, Problem, render};
 use crate::{Portal, search};
 
-/// The newest entries are shown.
 const SHOWN_MAX: usize = 1_000;
 
 #[derive(Template)]
@@ -59,12 +58,14 @@ pub(super) async fn show(
     }
     let asked = TraceRequest {
         readings_of: record.name.to_string(),
-        // What is older is a former customer's.
+        // Older entries belong to a former owner of the domain.
         since_ms: record.created_at.0,
         until_ms: position.before,
         ..TraceRequest::default()
     };
-    let (mut found, mut has_gap, mut has_older) = (Vec::new(), false, false);
+    let mut found = Vec::new();
+    let mut has_gap = false;
+    let mut has_older = false;
     let mut cut_ms = 0;
     for node in portal.cluster.trace_everywhere(&asked).await {
         has_gap |= !node.reply.as_ref().is_ok_and(|reply| reply.lost == 0);
@@ -72,7 +73,7 @@ pub(super) async fn show(
         cut_ms = cut_ms.max(node.reply.as_ref().map_or(0, |reply| reply.cut_ms));
         found.extend(node.reply.into_iter().flat_map(|reply| reply.found));
     }
-    // An older node does not know the question, and answers with all that it has.
+    // An older node ignores `readings_of`, and returns all its entries.
     found.retain(|it| holdfast_context::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
     let has_older = has_older || found.len() > SHOWN_MAX;

@@ -1,4 +1,5 @@
-//! Makes links to inboxes, for a page, a file, a program or a mail. Only that one answer ever has their codes.
+//! Makes links to inboxes, for a page, a file, a program or a mail. The ledger stores only hashes, so a link cannot be
+//! shown a second time.
 
 use std::time::Duration;
 
@@ -23,15 +24,15 @@ pub(crate) struct Link {
 
 /// How long new links last.
 #[derive(Clone, Copy)]
-pub(crate) struct Lasting {
+pub(crate) struct LinkLifetime {
     /// The earliest end.
     pub(crate) until: Timestamp,
-    /// While the server is down, or delivery is paused.
+    /// The links stay valid beyond `until` while the primary is down or delivery is paused.
     pub(crate) is_prolonged: bool,
 }
 
-impl Lasting {
-    /// Zero hours: the usual time.
+impl LinkLifetime {
+    /// A lifetime of exactly `hours`. Zero selects the default, which an outage prolongs.
     pub(crate) async fn of(portal: &Portal, hours: u64) -> Result<Self, Problem> {
         let time = if hours == 0 {
             KEY_TIME_USUAL
@@ -54,16 +55,16 @@ impl Lasting {
     }
 }
 
-/// Where a code is typed.
-pub(super) fn entrance(portal: &Portal) -> String {
+pub(super) fn sign_in_url(portal: &Portal) -> String {
     format!("{}/inbox/enter", portal.url.trim_end_matches('/'))
 }
 
 impl Link {
     pub(super) fn new(portal: &Portal, domain: &Domain, name: &str) -> Result<Self, Problem> {
-        let (address, code) = (format!("{name}@{}", domain.to_unicode()), code::new()?);
+        let address = format!("{name}@{}", domain.to_unicode());
+        let code = code::new()?;
         let url = with_parameter(
-            &with_parameter(&entrance(portal), "address", &address),
+            &with_parameter(&sign_in_url(portal), "address", &address),
             "code",
             &code,
         );
@@ -71,13 +72,13 @@ impl Link {
     }
 }
 
-/// A link for each of `names`. After an error, the earlier ones exist, and nobody has their codes.
+/// Makes a link for each of `names`. After an error some keys may be stored, but their codes were never shown.
 pub(crate) async fn make(
     portal: &Portal,
     person: &Person,
     domain: &Domain,
     names: &[String],
-    lasting: Lasting,
+    lifetime: LinkLifetime,
 ) -> Result<Vec<Link>, Problem> {
     if names.is_empty() {
         return Err(Problem::Wrong("name at least one mailbox".to_owned()));
@@ -96,7 +97,7 @@ pub(crate) async fn make(
             account: person.who.clone(),
             names: names.to_vec(),
             hashes: links.iter().map(|it| code::hash(&it.code)).collect(),
-            expires_at: lasting.expires_at(),
+            expires_at: lifetime.expires_at(),
         };
         portal.change(person, command).await?;
         for name in names {

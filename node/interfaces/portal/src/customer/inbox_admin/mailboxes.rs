@@ -1,4 +1,4 @@
-//! Which mailboxes a person means by what was typed or pasted, and which ones are proposed for links.
+//! Parses typed or pasted lists of mailboxes, and proposes the mailboxes that need a link.
 
 use std::collections::BTreeSet;
 
@@ -11,14 +11,14 @@ use holdfast_operations::mail_search;
 
 use super::links::is_in_use;
 use crate::page::Problem;
-use crate::web::Room;
+use crate::web::Reservation;
 
 /// The newest queued messages whose recipients are proposed.
 const PROPOSED_FROM: usize = 5_000;
 
 /// Names and addresses as in [`typed`], or the rows of a table, which are read as a file of recipients is.
 pub(super) async fn pasted(
-    room: &Room,
+    memory: &Reservation,
     domain: &Domain,
     text: &str,
     most: usize,
@@ -31,7 +31,7 @@ pub(super) async fn pasted(
         domain: domain.to_string(),
         names_max: INBOXES_MAX,
     };
-    let found = holdfast_decoder::run(room.customer(), job, &[text.as_bytes()])
+    let found = holdfast_decoder::run(memory.customer(), job, &[text.as_bytes()])
         .await?
         .answer
         .map_err(Problem::Wrong)?;
@@ -40,9 +40,10 @@ pub(super) async fn pasted(
 
 /// The local parts in what a person has typed, each once.
 pub(crate) fn typed(domain: &Domain, text: &str, most: usize) -> Result<Vec<String>, Problem> {
-    let (mut names, mut seen) = (Vec::new(), BTreeSet::new());
+    let mut names = Vec::new();
+    let mut seen = BTreeSet::new();
     for entry in text.split(['\n', '\r', ',', ';', '\t']) {
-        // In `Kim Lee <kim@example.org>`, only the address is a mailbox. `Kim Lee` alone is none, and not two.
+        // In `Kim Lee <kim@example.org>`, only the address counts. `Kim Lee` alone is an error, not two mailboxes.
         let words = match entry.trim() {
             "" => Vec::new(),
             name if !name.contains('@') => vec![name],
@@ -90,8 +91,9 @@ pub(super) fn local_part(domain: &Domain, text: &str) -> Option<String> {
     (name.len() <= NAME_OCTETS_MAX && is_name(&name)).then_some(name)
 }
 
-/// The mailboxes whose people are not in yet: those with queued mail, or `all` that are listed. An alias stands for those
-/// who have it, and a sub-address for its mailbox. A name that a list lacks may be a spammer's guess.
+/// The mailboxes without a link in use: those with queued mail or, with `all`, every listed recipient. Aliases and
+/// sub-addresses are replaced by their mailboxes. If the domain lists its recipients, other names are left out, because
+/// they may be a spammer's guesses.
 pub(super) fn proposed(
     view: &dyn KvRead,
     domain: &Domain,
@@ -127,15 +129,15 @@ pub(super) fn proposed(
             names.insert(base.map_or(name.clone(), str::to_owned));
         }
     }
-    let holders = inboxes
+    let receivers = inboxes
         .iter()
         .filter(|it| it.aliases.iter().any(|alias| names.contains(alias)));
-    let holders = Vec::from_iter(holders.map(|it| it.name.clone()));
+    let receivers = Vec::from_iter(receivers.map(|it| it.name.clone()));
     names.retain(|it| listed.is_empty() || listed.contains(it));
     for alias in inboxes.iter().flat_map(|it| &it.aliases) {
         names.remove(alias);
     }
-    names.extend(holders);
+    names.extend(receivers);
     for inbox in inboxes {
         if inbox.is_revoked || is_in_use(view, domain, inbox, now)? {
             names.remove(&inbox.name);

@@ -18,7 +18,7 @@ use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::Person;
 use holdfast_operations::notices::link::LinkMail;
 
-use super::links::{Lasting, Link, entrance, is_in_use};
+use super::links::{Link, LinkLifetime, is_in_use, sign_in_url};
 use super::note_link;
 use crate::Portal;
 use crate::inbox::code;
@@ -47,7 +47,8 @@ impl Addressee {
     fn mail(
         &self,
         portal: &Portal,
-        (domain, account): (&Domain, &str),
+        domain: &Domain,
+        account: &str,
         link: Link,
         purpose: Purpose,
     ) -> LinkMail {
@@ -55,18 +56,18 @@ impl Addressee {
             account: account.to_owned(),
             domain: domain.clone(),
             to: self.private.clone(),
-            entrance: with_parameter(&entrance(portal), "address", &link.address),
+            sign_in_url: with_parameter(&sign_in_url(portal), "address", &link.address),
             link: link.url,
             is_requested: purpose == Purpose::RequestedLink,
         }
     }
 }
 
-/// What became of the links of one press of the button.
+/// The result of [`mail_all`].
 #[derive(Default)]
 pub(super) struct Mailed {
     pub(super) sent: u64,
-    /// For each reason, the names of the inboxes that have got none.
+    /// The inboxes that got no link, grouped by the reason that the page shows.
     pub(super) left_out: BTreeMap<String, Vec<String>>,
 }
 
@@ -77,8 +78,8 @@ impl Mailed {
     }
 }
 
-/// The inboxes that can get a link by mail, and whose people are not in yet. Those that have waited longest for a link
-/// come first, so that a bound does not leave out the same ones each day.
+/// The inboxes that can get a link by mail, and have no link in use. Those that have waited longest come first, so that
+/// a daily limit does not always leave out the same ones.
 pub(super) fn to_be_mailed(
     view: &dyn KvRead,
     domain: &Domain,
@@ -110,7 +111,7 @@ fn judge(
     let judge = |addressee: &Addressee| {
         let mailbox = Mailbox::of(&addressee.private);
         Ok(mailing.add(&view, mailbox)?.and_then(|()| {
-            // Until the ledger counts by address, each node does.
+            // Below `level::MAILING_LIMITS`, each node counts the mails to an address itself.
             let key = (domain.clone(), purpose, mailbox);
             let is_within = ledger_counts
                 || RateLimit::within(&portal.mailed_links, key, DAY, MAILS_PER_ADDRESS);
@@ -120,12 +121,12 @@ fn judge(
     addressees.iter().map(judge).collect()
 }
 
-/// Mails a link to each of [`to_be_mailed`], also if the person does not wait.
+/// Mails a link to each of [`to_be_mailed`]. The work continues if the browser disconnects.
 pub(super) async fn mail_all(
     portal: Arc<Portal>,
     person: Person,
     domain: Domain,
-    lasting: Lasting,
+    lifetime: LinkLifetime,
 ) -> Result<Mailed, Problem> {
     let mailing = tokio::spawn(async move {
         let inboxes = query::inboxes(&portal.cluster.view(), &domain)?;
@@ -136,7 +137,8 @@ pub(super) async fn mail_all(
             portal.cluster.time(),
         )?;
         let verdicts = judge(&portal, &domain, Purpose::Link, &all)?;
-        let (mut mailed, mut allowed) = (Mailed::default(), Vec::new());
+        let mut mailed = Mailed::default();
+        let mut allowed = Vec::new();
         for (addressee, verdict) in all.into_iter().zip(verdicts) {
             match verdict {
                 Ok(()) => allowed.push(addressee),
@@ -144,7 +146,7 @@ pub(super) async fn mail_all(
             }
         }
         for (at, part) in allowed.chunks(NEW_KEYS_MAX).enumerate() {
-            match make_mails(&portal, &person, &domain, part, lasting).await {
+            match make_mails(&portal, &person, &domain, part, lifetime).await {
                 Ok(mails) => send(&portal, part, mails, &mut mailed).await,
                 Err(problem) if at == 0 => return Err(problem),
                 Err(problem) => {
@@ -157,9 +159,7 @@ pub(super) async fn mail_all(
         }
         Ok(mailed)
     });
-    mailing
-        .await
-        .map_err(|error| Problem::Unable(error.to_string()))?
+    mailing.await.map_err(Problem::unable)?
 }
 
 /// Commits a key for each of `addressees`, and returns the mails with their links.
@@ -168,7 +168,7 @@ async fn make_mails(
     person: &Person,
     domain: &Domain,
     addressees: &[Addressee],
-    lasting: Lasting,
+    lifetime: LinkLifetime,
 ) -> Result<Vec<LinkMail>, Problem> {
     let links = addressees
         .iter()
@@ -179,13 +179,13 @@ async fn make_mails(
         account: person.who.clone(),
         names: addressees.iter().map(|it| it.name.clone()).collect(),
         hashes: links.iter().map(|it| code::hash(&it.code)).collect(),
-        expires_at: lasting.expires_at(),
+        expires_at: lifetime.expires_at(),
     };
     portal.change(person, command).await?;
     let mut mails = Vec::new();
     for (addressee, link) in addressees.iter().zip(links) {
         note_link(portal, LINK_MADE, domain, &addressee.name, person);
-        mails.push(addressee.mail(portal, (domain, &person.who), link, Purpose::Link));
+        mails.push(addressee.mail(portal, domain, &person.who, link, Purpose::Link));
     }
     Ok(mails)
 }
@@ -212,7 +212,7 @@ pub(crate) async fn mail_on_request(
     account: &str,
     client: Client,
 ) -> Result<(), Problem> {
-    let refused = |refusal: Refusal| Problem::Wrong(refusal.what().to_owned());
+    let refused = |refusal: Refusal| Problem::Wrong(refusal.brief().to_owned());
     let addressee = Addressee::of(inbox).ok_or_else(|| refused(Refusal::NoLinkByMail))?;
     let purpose = Purpose::RequestedLink;
     for verdict in judge(portal, domain, purpose, std::slice::from_ref(&addressee))? {
@@ -228,10 +228,10 @@ pub(crate) async fn mail_on_request(
     };
     portal.change_unaudited(command).await?;
     let person = Person {
-        who: "somebody at the entrance".to_owned(),
+        who: "a visitor of the inbox sign-in".to_owned(),
         from: client.0.to_string(),
     };
     note_link(portal, LINK_MADE, domain, &inbox.name, &person);
-    let mail = addressee.mail(portal, (domain, account), link, purpose);
+    let mail = addressee.mail(portal, domain, account, link, purpose);
     Ok(mail.send(&portal.cluster).await?)
 }

@@ -1,4 +1,4 @@
-//! An account turns on reading, and gives people their inboxes.
+//! The tab "Inboxes": an account turns inboxes on, and hands out links to them. `inbox/` serves the inboxes.
 //!
 //! | file | |
 //! |---|---|
@@ -38,8 +38,8 @@ use super::session::{Posted, SignedIn};
 use crate::Portal;
 use crate::costs::{HISTORY, INBOXES, INBOXES_FORM, PEOPLE_FORM};
 use crate::page::{Frame, Problem, count_is, for_customers, render, with_parameter};
-use crate::web::{Room, Routes};
-use links::Lasting;
+use crate::web::{Reservation, Routes};
+use links::LinkLifetime;
 use mailing::Mailed;
 
 /// Inboxes on the page. A search finds the others.
@@ -48,14 +48,14 @@ const SHOWN_MAX: usize = 30;
 /// Inboxes that a sentence names.
 const NAMED_MAX: usize = 5;
 
-/// The routes below the address of a domain.
+/// The routes below `/d/DOMAIN`.
 pub(crate) fn routes() -> Routes<Arc<Portal>> {
     Routes::new()
         .route("/inboxes", get(show), INBOXES)
         .route(
             "/inboxes",
             post(change),
-            INBOXES_FORM.with_remedies(&["ask", "off", "revoke"]),
+            INBOXES_FORM.with_revocations(&["ask", "off", "revoke"]),
         )
         .route("/inboxes/people", get(people::show), INBOXES)
         .route("/inboxes/people", post(people::change), PEOPLE_FORM)
@@ -80,7 +80,7 @@ struct Page {
     reading: Reading,
     may_read: bool,
     is_upgraded: bool,
-    /// The cluster's level has private addresses, and links that are prolonged.
+    /// The cluster's feature level supports private addresses and prolonged links.
     has_people: bool,
     stays_readable: bool,
     has_list: bool,
@@ -89,12 +89,12 @@ struct Page {
     problem: String,
     /// A sentence for each reason why links were not mailed.
     not_mailed: Vec<String>,
-    /// In the form that makes links.
+    /// The mailboxes in the form that makes links, one on each line.
     names: String,
     private_addresses: usize,
     to_be_mailed: usize,
     in_use: usize,
-    /// Of the link that ends first.
+    /// When the next link expires.
     first_end: Option<Timestamp>,
     inboxes: Vec<Line>,
     more: usize,
@@ -113,8 +113,8 @@ impl Page {
             "mail" => format!("{} on the way to the private addresses.", count_is(self.choice.n, "link")),
             "prolong" => "The links are prolonged.".to_owned(),
             "revoke" => "The links of this inbox have ended. It gets no new one by mail until you make one here.".to_owned(),
-            "on" => "Reading is on.".to_owned(),
-            "off" => "Reading is off, and all links have ended.".to_owned(),
+            "on" => "Inboxes are on.".to_owned(),
+            "off" => "Inboxes are off, and all links have ended.".to_owned(),
             _ => "Saved.".to_owned(),
         }
     }
@@ -136,18 +136,18 @@ async fn page(
     choice: Choice,
 ) -> Result<Page, Problem> {
     let verdict = portal.replies.awaited(&portal.cluster, domain).await?;
-    let (view, may_read) = (portal.cluster.view(), who.session.account.may_read);
-    let (policy, has_people) = (
-        query::policy(&view, domain)?,
-        portal.cluster.level() >= level::PEOPLE,
-    );
+    let view = portal.cluster.view();
+    let may_read = who.session.account.may_read;
+    let policy = query::policy(&view, domain)?;
+    let has_people = portal.cluster.level() >= level::PEOPLE;
     let all = if may_read {
         query::inboxes(&view, domain)?
     } else {
         Vec::new()
     };
     let now = portal.cluster.time();
-    let (mut in_use, mut ends) = (0, Vec::new());
+    let mut in_use = 0;
+    let mut ends = Vec::new();
     for inbox in &all {
         in_use += usize::from(links::is_in_use(&view, domain, inbox, now)?);
         for key in inbox
@@ -159,8 +159,9 @@ async fn page(
         }
     }
     let wanted = choice.q.trim().to_lowercase();
-    let found = all.iter().filter(|it| {
-        it.names()
+    let found = all.iter().filter(|inbox| {
+        inbox
+            .names()
             .any(|name| format!("{name}@{domain}").contains(&wanted))
     });
     Ok(Page {
@@ -204,18 +205,16 @@ fn line(
                 format!("In use since {}", at.minute())
             });
             let by = if key.is_requested {
-                "Asked for at the entrance".to_owned()
+                "Asked for at the inbox sign-in".to_owned()
             } else {
                 format!("Made by {}", key.account)
             };
-            let (end, longer) = (
-                key.expires_at.minute(),
-                if key.is_prolonged {
-                    ", or longer while your server is down"
-                } else {
-                    ""
-                },
-            );
+            let end = key.expires_at.minute();
+            let longer = if key.is_prolonged {
+                ", or longer while your server is down"
+            } else {
+                ""
+            };
             keys.push(format!("{state}. {by}. Valid until {end}{longer}."));
         }
     }
@@ -228,11 +227,11 @@ fn line(
 async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
-    room: Room,
+    memory: Reservation,
     posted: Posted,
 ) -> Result<Response, Problem> {
     let domain = posted.who.domain(&portal, &name)?.name;
-    let problem = match act(&portal, &posted, &domain, &room).await {
+    let problem = match act(&portal, &posted, &domain, &memory).await {
         Err(problem @ (Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_))) => problem,
         done => return done,
     };
@@ -248,43 +247,39 @@ async fn act(
     portal: &Arc<Portal>,
     Posted { who, fields }: &Posted,
     domain: &Domain,
-    room: &Room,
+    memory: &Reservation,
 ) -> Result<Response, Problem> {
     if !who.session.account.may_read {
         return Err(Problem::Wrong(Refusal::MayNotRead.to_string()));
     }
-    let (person, verb, inbox) = (
-        who.person(),
-        fields.get("do"),
-        fields.get("inbox").to_owned(),
-    );
-    let lasting = async { Lasting::of(portal, fields.number("hours")?).await };
+    let person = who.person();
+    let verb = fields.get("do");
+    let inbox = fields.get("inbox").to_owned();
+    let lifetime = async { LinkLifetime::of(portal, fields.number("hours")?).await };
     let back = with_parameter(&format!("/d/{domain}/inboxes"), "done", verb);
     let command = match verb {
         "make" | "file" => {
-            let (most, lasting) = (
-                if verb == "make" {
-                    sheet::SLIPS_MAX
-                } else {
-                    INBOXES_MAX
-                },
-                lasting.await?,
-            );
-            let names = mailboxes::pasted(room, domain, fields.get("names"), most).await?;
-            let links = links::make(portal, &person, domain, &names, lasting).await?;
+            let most = if verb == "make" {
+                sheet::PRINTED_LINKS_MAX
+            } else {
+                INBOXES_MAX
+            };
+            let lifetime = lifetime.await?;
+            let names = mailboxes::pasted(memory, domain, fields.get("names"), most).await?;
+            let links = links::make(portal, &person, domain, &names, lifetime).await?;
             return match verb {
                 "make" => sheet::page(
                     Frame::of(who, domain.as_str(), "inboxes"),
-                    links::entrance(portal),
+                    links::sign_in_url(portal),
                     links,
-                    lasting,
+                    lifetime,
                 ),
-                _ => Ok(sheet::file(domain, &links, lasting)),
+                _ => Ok(sheet::file(domain, &links, lifetime)),
             };
         }
         "mail" => {
             let mailed =
-                mailing::mail_all(portal.clone(), person, domain.clone(), lasting.await?).await?;
+                mailing::mail_all(portal.clone(), person, domain.clone(), lifetime.await?).await?;
             if !mailed.left_out.is_empty() {
                 return partly_mailed(portal, who, domain, mailed).await;
             }
@@ -297,7 +292,7 @@ async fn act(
         },
         "prolong" => Command::ProlongInboxKeys {
             domain: domain.clone(),
-            until: lasting.await?.until,
+            until: lifetime.await?.until,
         },
         "revoke" if is_name(&inbox) => Command::RevokeInboxKeys {
             domain: domain.clone(),
@@ -356,7 +351,7 @@ async fn partly_mailed(
     Ok((status, render(&page)?).into_response())
 }
 
-/// Proposes the command, and enters the links that it ends in the history.
+/// Commits `command`, and records the links that it revokes in the node's history.
 pub(crate) async fn change_links(
     portal: &Portal,
     person: &Person,
@@ -401,12 +396,12 @@ fn question(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Question
         messages: Vec::new(),
         path: "inboxes",
         fields: vec![("do".to_owned(), "off".to_owned())],
-        yes: "End all links, and turn off reading".to_owned(),
+        yes: "End all links, and turn off inboxes".to_owned(),
         back: "inboxes".to_owned(),
     })
 }
 
-/// Enters in the history what a person did with a link to the inbox `name`.
+/// Records in the node's history what a person did with a link to the inbox `name`.
 pub(crate) fn note_link(portal: &Portal, kind: &str, domain: &Domain, name: &str, person: &Person) {
     portal.cluster.note(TraceEvent {
         domain: domain.to_string(),

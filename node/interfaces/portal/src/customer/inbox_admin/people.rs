@@ -1,4 +1,4 @@
-//! The page with the private addresses, aliases and groups of a domain. A file only proposes them.
+//! The page with a domain's private addresses, aliases and groups. An uploaded file only fills the form.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use super::people_text::{Domains, Names, People};
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, for_customers, grouped, render};
-use crate::web::Room;
+use crate::web::Reservation;
 
-/// Inboxes whose names one command sets. Each may have a hundred.
+/// How many inboxes one `SetInboxNames` changes. Each inbox may have a hundred aliases.
 const NAMED_AT_ONCE: usize = 50;
 
-/// Rows of a file that a message names.
+/// How many incomplete rows of a file the page names.
 const NAMED_MAX: usize = 20;
 
 #[derive(Template)]
@@ -30,7 +30,7 @@ struct Page {
     frame: Frame,
     private: String,
     aliases: String,
-    /// Stands for what was stored when the page was first shown.
+    /// A hash of the stored lists when the page was opened. It detects a concurrent change.
     version: String,
     /// What a file has added.
     proposal: String,
@@ -75,7 +75,7 @@ pub(super) async fn show(
 pub(super) async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
-    room: Room,
+    memory: Reservation,
     posted: Posted,
 ) -> Result<Response, Problem> {
     let Posted { who, fields } = &posted;
@@ -102,12 +102,12 @@ pub(super) async fn change(
     };
     let done = async {
         let inboxes = inboxes(&portal, who, &domain)?.ok_or_else(|| {
-            Problem::Wrong("reading is off, or you have no right to it".to_owned())
+            Problem::Wrong("inboxes are off, or you have no right to them".to_owned())
         })?;
         let people = People::read(&domains, &page.private, &page.aliases)?;
         // A chosen file is never saved unseen, whichever button is pressed.
         if fields.get("do") == "propose" || !fields.file("file").is_empty() {
-            propose(&mut page, people, &domains, &fields.file("file"), &room).await?;
+            propose(&mut page, people, &domains, &fields.file("file"), &memory).await?;
             return render(&page);
         }
         let stored = version(&People::of(&inboxes));
@@ -132,13 +132,13 @@ pub(super) async fn change(
     }
 }
 
-/// Adds what the file says to what the page has.
+/// Merges an uploaded file into the form, and saves nothing.
 async fn propose(
     page: &mut Page,
     mut people: People,
     domains: &Domains<'_>,
     file: &[u8],
-    room: &Room,
+    memory: &Reservation,
 ) -> Result<(), Problem> {
     if file.is_empty() {
         return Err(Problem::Wrong("choose a file first".to_owned()));
@@ -147,19 +147,23 @@ async fn propose(
         domain: domains.own.to_string(),
         others: domains.others.iter().map(Domain::to_string).collect(),
     };
-    let (private, aliases, incomplete) = holdfast_decoder::run(room.customer(), job, &[file])
+    let holdfast_recipient_files::people::People {
+        private,
+        aliases,
+        incomplete,
+    } = holdfast_decoder::run(memory.customer(), job, &[file])
         .await?
         .answer
         .map_err(Problem::Wrong)?;
     let shared = aliases
         .iter()
-        .filter(|(_, holders)| holders.len() > 1)
+        .filter(|(_, receivers)| receivers.len() > 1)
         .count();
     let [addresses, own, shared] =
         [private.len(), aliases.len() - shared, shared].map(|it| grouped(it as u64));
     people.private.extend(private);
-    for (alias, holders) in aliases {
-        people.aliases.entry(alias).or_default().mailboxes = holders.into_iter().collect();
+    for (alias, receivers) in aliases {
+        people.aliases.entry(alias).or_default().mailboxes = receivers;
     }
     page.proposal = format!(
         "Found in the file: private addresses {addresses}, aliases {own}, groups {shared}."
@@ -168,7 +172,7 @@ async fn propose(
         page.proposal += &format!(
             " Left out: members that are not named by an address of yours, and private addresses that are not outside ones. Rows with these: {} ({}{}).",
             grouped(incomplete.len() as u64),
-            incomplete[..incomplete.len().min(NAMED_MAX)].join(", "),
+            Vec::from_iter(incomplete.iter().take(NAMED_MAX).cloned()).join(", "),
             if incomplete.len() > NAMED_MAX {
                 ", …"
             } else {
@@ -180,7 +184,7 @@ async fn propose(
     Ok(())
 }
 
-/// Only for the inboxes that differ.
+/// The commands that turn the stored `inboxes` into `new`.
 fn changes(
     view: &dyn KvRead,
     who: &SignedIn,
@@ -188,7 +192,8 @@ fn changes(
     inboxes: &[Inbox],
     new: &People,
 ) -> Result<Vec<Command>, Problem> {
-    let (domain, old) = (domains.own, People::of(inboxes));
+    let domain = domains.own;
+    let old = People::of(inboxes);
     for alias in new
         .aliases
         .keys()
@@ -214,11 +219,11 @@ fn changes(
         private.push((inbox.name.clone(), String::new()));
     }
     for (name, address) in &new.private {
-        // An address from an account that has lost its right is taken over.
+        // An unchanged address is stored again under this account if the account that gave it has lost its right.
         let stored =
             query::inbox(view, domain, name)?.filter(|_| old.private.get(name) == Some(address));
-        if !stored.map_or(Ok(false), |it| {
-            query::link_sender(view, domain, &it).map(|by| by.is_some() || it.is_revoked)
+        if !stored.map_or(Ok(false), |inbox| {
+            query::link_sender(view, domain, &inbox).map(|by| by.is_some() || inbox.is_revoked)
         })? {
             must_get_mail(view, domain, name)?;
             private.push((name.clone(), address.clone()));
@@ -255,7 +260,7 @@ fn changes(
         .collect())
 }
 
-/// Fails if the alias would stay empty without a word.
+/// Fails if an inbox would silently show no mail for this alias.
 fn must_have_mail(
     view: &dyn KvRead,
     who: &SignedIn,
@@ -273,7 +278,7 @@ fn must_have_mail(
     let shown = domain.to_unicode();
     if query::reading_refusal(view, domain, &who.session.account)?.is_some() {
         return Err(Problem::Wrong(format!(
-            "{alias} needs reading to be on for {shown} too. Turn it on there, or remove its lines"
+            "{alias} needs inboxes to be on for {shown} too. Turn them on there, or remove its lines"
         )));
     }
     if name == CATCH_ALL && !query::has_named_recipients(view, domain)? {

@@ -1,4 +1,4 @@
-//! The two texts in which an account sees and changes whom the inboxes belong to.
+//! Parses and prints the two text fields of the page in `people.rs`: private addresses, and aliases with groups.
 //!
 //! ```text
 //! anna: anna.berg@home.example        a private address
@@ -23,15 +23,15 @@ const MAY_ANSWER: &str = "(may answer)";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct People {
-    /// By mailbox.
+    /// Each mailbox's private address, which works while the primary is down.
     pub(super) private: BTreeMap<String, String>,
-    pub(super) aliases: BTreeMap<String, Holders>,
+    pub(super) aliases: BTreeMap<String, Receivers>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Holders {
+pub(super) struct Receivers {
     pub(super) mailboxes: BTreeSet<String>,
-    /// Although they share the address.
+    /// The mailboxes may send from the address although they share it.
     may_answer: bool,
 }
 
@@ -55,14 +55,14 @@ impl People {
                     .map(|it| (inbox.name.clone(), it.address.clone())),
             );
             for alias in &inbox.aliases {
-                let holders = people.aliases.entry(alias.clone()).or_default();
-                holders.mailboxes.insert(inbox.name.clone());
-                holders.may_answer |= inbox.writes_as.contains(alias);
+                let receivers = people.aliases.entry(alias.clone()).or_default();
+                receivers.mailboxes.insert(inbox.name.clone());
+                receivers.may_answer |= inbox.writes_as.contains(alias);
             }
         }
         let mailboxes = people.mailboxes(inboxes);
-        for (alias, holders) in &mut people.aliases {
-            holders.may_answer &= holders.share(alias, &mailboxes);
+        for (alias, receivers) in &mut people.aliases {
+            receivers.may_answer &= receivers.share(alias, &mailboxes);
         }
         people
     }
@@ -73,9 +73,9 @@ impl People {
             .iter()
             .filter(|it| !it.keys.is_empty())
             .map(|it| &it.name);
-        let holders = self.aliases.values().flat_map(|it| &it.mailboxes);
+        let receivers = self.aliases.values().flat_map(|it| &it.mailboxes);
         with_keys
-            .chain(holders)
+            .chain(receivers)
             .chain(self.private.keys())
             .cloned()
             .collect()
@@ -89,18 +89,14 @@ impl People {
     }
 
     pub(super) fn aliases_text(&self) -> String {
-        let line = |(alias, holders): (&String, &Holders)| {
-            let mailboxes = Vec::from_iter(holders.mailboxes.iter().map(String::as_str)).join(", ");
-            format!(
-                "{}: {mailboxes} {}",
-                to_unicode(alias),
-                if holders.may_answer { MAY_ANSWER } else { "" }
-            )
-            .trim_end()
-            .to_owned()
-                + "\n"
+        let line = |(alias, receivers): (&String, &Receivers)| {
+            let mailboxes =
+                Vec::from_iter(receivers.mailboxes.iter().map(String::as_str)).join(", ");
+            let alias = to_unicode(alias);
+            let mark = if receivers.may_answer { MAY_ANSWER } else { "" };
+            format!("{alias}: {mailboxes} {mark}").trim_end().to_owned() + "\n"
         };
-        // Groups need a look, and would be lost among hundreds of aliases.
+        // Groups come first: they need a review, and would be overlooked among hundreds of aliases.
         let (groups, others): (Vec<_>, Vec<_>) = self
             .aliases
             .iter()
@@ -127,20 +123,21 @@ impl People {
             let (alias, new) = domains
                 .alias(line)
                 .map_err(|it| in_line("aliases and groups", number, it))?;
-            let holders = people.aliases.entry(alias).or_default();
-            holders.mailboxes.extend(new.mailboxes);
-            holders.may_answer |= new.may_answer;
+            let receivers = people.aliases.entry(alias).or_default();
+            receivers.mailboxes.extend(new.mailboxes);
+            receivers.may_answer |= new.may_answer;
         }
         Ok(people)
     }
 
-    /// For each inbox that has an alias.
+    /// The aliases of each inbox that has any.
     pub(super) fn by_inbox(&self, inboxes: &[Inbox]) -> Result<BTreeMap<String, Names>, Problem> {
-        let (mailboxes, mut all) = (self.mailboxes(inboxes), BTreeMap::<String, Names>::new());
-        for (alias, holders) in &self.aliases {
+        let mailboxes = self.mailboxes(inboxes);
+        let mut all = BTreeMap::<String, Names>::new();
+        for (alias, receivers) in &self.aliases {
             let may_write = !alias.starts_with(CATCH_ALL)
-                && (holders.may_answer || !holders.share(alias, &mailboxes));
-            for name in holders.mailboxes.iter().filter(|it| *it != alias) {
+                && (receivers.may_answer || !receivers.share(alias, &mailboxes));
+            for name in receivers.mailboxes.iter().filter(|it| *it != alias) {
                 let (aliases, writes_as) = all.entry(name.clone()).or_default();
                 aliases.insert(alias.clone());
                 writes_as.extend(may_write.then(|| alias.clone()));
@@ -155,8 +152,8 @@ impl People {
     }
 }
 
-impl Holders {
-    /// Another person's mailbox is shared with that person.
+impl Receivers {
+    /// Whether several people get the mail for `alias`. That includes an alias that is another person's mailbox.
     fn share(&self, alias: &str, mailboxes: &BTreeSet<String>) -> bool {
         self.mailboxes.len() > 1 || mailboxes.contains(alias)
     }
@@ -187,7 +184,7 @@ impl Domains<'_> {
             .find(|it| it.own_name() == name.own_name())
     }
 
-    /// A pasted row may have the person's name too.
+    /// Parses a mailbox and its private address. A row pasted from a table may also have the person's name.
     fn private(&self, line: &str) -> Result<(String, String), Problem> {
         let (addresses, bare): (Vec<_>, Vec<_>) = words(line).partition(|it| it.contains('@'));
         let (name, private) = match (&addresses[..], &bare[..]) {
@@ -200,13 +197,9 @@ impl Domains<'_> {
             }
         };
         let address = Address::parse(private, true).ok();
-        match address.as_ref().and_then(|it| {
-            Some((
-                it,
-                it.domain()
-                    .filter(|domain| domain.as_str().contains('.') && !domain.is_literal())?,
-            ))
-        }) {
+        let domain = address.as_ref().and_then(Address::domain);
+        let domain = domain.filter(|it| it.as_str().contains('.') && !it.is_literal());
+        match address.as_ref().zip(domain) {
             None => Err(Problem::Wrong(format!(
                 "{:.80} is not an address",
                 shown(private)
@@ -222,7 +215,7 @@ impl Domains<'_> {
         }
     }
 
-    fn alias(&self, line: &str) -> Result<(String, Holders), Problem> {
+    fn alias(&self, line: &str) -> Result<(String, Receivers), Problem> {
         let line = line.to_lowercase();
         let (line, may_answer) = line
             .strip_suffix(MAY_ANSWER)
@@ -262,7 +255,7 @@ impl Domains<'_> {
         };
         Ok((
             alias,
-            Holders {
+            Receivers {
                 mailboxes,
                 may_answer,
             },
@@ -275,10 +268,8 @@ mod tests {
     use super::*;
 
     fn read(private: &str, aliases: &str) -> Result<People, String> {
-        let (own, other) = (
-            Domain::parse("a.example").unwrap(),
-            Domain::parse("b.example").unwrap(),
-        );
+        let own = Domain::parse("a.example").unwrap();
+        let other = Domain::parse("b.example").unwrap();
         People::read(
             &Domains {
                 own: &own,

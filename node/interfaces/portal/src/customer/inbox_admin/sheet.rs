@@ -1,4 +1,4 @@
-//! New links to inboxes: on a page that can be printed and cut into slips, or in a file for a mail merge.
+//! Shows new links to inboxes: on a page to print and cut apart, or in a CSV file for a mail merge.
 
 use askama::Template;
 use axum::http::header;
@@ -10,31 +10,30 @@ use holdfast_message::content_disposition;
 use qrcode::QrCode;
 use qrcode::render::svg;
 
-use super::links::{Lasting, Link};
+use super::links::{Link, LinkLifetime};
 use crate::page::{Frame, Problem, render};
 
-/// Slips on a page. Each has a picture.
-pub(super) const SLIPS_MAX: usize = 500;
+/// The limit for one page, because each link needs a QR code.
+pub(super) const PRINTED_LINKS_MAX: usize = 500;
 
 #[derive(Template)]
 #[template(path = "customer/inbox_admin/sheet.html")]
 struct Page {
     frame: Frame,
-    /// Where a code is typed.
-    entrance: String,
-    lasting: Lasting,
+    sign_in_url: String,
+    lifetime: LinkLifetime,
     /// Each link with its QR code, in a `data:` URL.
-    slips: Vec<(Link, String)>,
+    printed_links: Vec<(Link, String)>,
 }
 
 pub(super) fn page(
     frame: Frame,
-    entrance: String,
+    sign_in_url: String,
     links: Vec<Link>,
-    lasting: Lasting,
+    lifetime: LinkLifetime,
 ) -> Result<Response, Problem> {
-    let slip = |link: Link| {
-        let picture = QrCode::new(&link.url).map_err(|error| Problem::Unable(error.to_string()))?;
+    let with_picture = |link: Link| {
+        let picture = QrCode::new(&link.url).map_err(Problem::unable)?;
         let picture = STANDARD.encode(
             picture
                 .render::<svg::Color<'_>>()
@@ -45,17 +44,17 @@ pub(super) fn page(
     };
     render(&Page {
         frame,
-        entrance,
-        lasting,
-        slips: links
+        sign_in_url,
+        lifetime,
+        printed_links: links
             .into_iter()
-            .map(slip)
+            .map(with_picture)
             .collect::<Result<_, Problem>>()?,
     })
 }
 
-/// RFC 4180, with the mark by which Excel knows UTF-8. No mailbox has a quote or a comma.
-pub(super) fn file(domain: &Domain, links: &[Link], lasting: Lasting) -> Response {
+/// CSV (RFC 4180), with a byte order mark for Excel. No field needs quoting: a mailbox has no quote or comma.
+pub(super) fn file(domain: &Domain, links: &[Link], lifetime: LinkLifetime) -> Response {
     let line = |link: &Link| {
         // A spreadsheet would run such a cell as a formula.
         let blank = if link.address.starts_with(['=', '+', '-']) {
@@ -68,7 +67,7 @@ pub(super) fn file(domain: &Domain, links: &[Link], lasting: Lasting) -> Respons
             link.address,
             link.url,
             link.code,
-            lasting.until.rfc3339()
+            lifetime.until.rfc3339()
         )
     };
     let headers = [
@@ -78,13 +77,7 @@ pub(super) fn file(domain: &Domain, links: &[Link], lasting: Lasting) -> Respons
             content_disposition(&format!("links-{domain}.csv")),
         ),
     ];
-    (
-        headers,
-        String::from_iter(
-            ["\u{feff}address,link,code,valid_until\r\n".to_owned()]
-                .into_iter()
-                .chain(links.iter().map(line)),
-        ),
-    )
-        .into_response()
+    let mut text = "\u{feff}address,link,code,valid_until\r\n".to_owned();
+    text.extend(links.iter().map(line));
+    (headers, text).into_response()
 }

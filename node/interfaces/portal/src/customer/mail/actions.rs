@@ -13,7 +13,7 @@ use holdfast_operations::mail_action::{self, Action, Done, Selection};
 use holdfast_operations::mail_search::{State as MailState, Wanted};
 
 use super::line::Note;
-use super::{Address, Line, List};
+use super::{Line, List, Parameters};
 use crate::customer::question::Question;
 use crate::customer::session::{Fields, Posted};
 use crate::page::{Frame, Problem, count, count_is, moment, render};
@@ -68,7 +68,8 @@ pub(super) fn buttons(state: MailState, has_missed: bool, may_purge: bool) -> Ve
     offered.iter().chain(purge).map(button).collect()
 }
 
-/// A thief of a password must not be able to remove mail at once. So a customer purges only what is beyond its bound.
+/// A stolen password must not be enough to destroy mail at once. So a customer may purge only while the domain's
+/// finished mail is at its storage limit.
 pub(super) fn may_purge(portal: &Portal, domain: &Domain) -> Result<bool, KvError> {
     let view = portal.cluster.view();
     let reached = Allowance::of(&view, domain)?
@@ -81,20 +82,20 @@ pub(super) struct LastAction {
     pub(super) text: String,
     pub(super) is_failure: bool,
     pub(super) verb: String,
-    /// Empty: the action cannot be undone.
+    /// The ids that "Undo" posts, with commas. Empty: the action cannot be undone.
     pub(super) undo_ids: String,
 }
 
 impl LastAction {
-    pub(super) fn of(address: &Address) -> Option<Self> {
-        let messages = count(address.n, "message");
-        let are = count_is(address.n, "message");
-        let mut text = match disposal(&address.done)? {
-            _ if address.n == 0 && address.gone == 0 => {
+    pub(super) fn of(parameters: &Parameters) -> Option<Self> {
+        let messages = count(parameters.n, "message");
+        let are = count_is(parameters.n, "message");
+        let mut text = match disposal(&parameters.done)? {
+            _ if parameters.n == 0 && parameters.gone == 0 => {
                 "Nothing was changed: the mail has left this list, or needs no such action."
                     .to_owned()
             }
-            _ if address.n == 0 => "Nothing was changed.".to_owned(),
+            _ if parameters.n == 0 => "Nothing was changed.".to_owned(),
             Disposal::Hold => {
                 format!("{messages} on hold. Mail on hold is not delivered until you release it.")
             }
@@ -112,15 +113,15 @@ impl LastAction {
             Disposal::Purge => format!("{messages} removed for good."),
             Disposal::Discard => return None,
         };
-        if address.gone > 0 {
-            let messages = count(address.gone, "message");
+        if parameters.gone > 0 {
+            let messages = count(parameters.gone, "message");
             text = format!("{text} The content of {messages} is no longer kept.");
         }
         Some(Self {
             text,
-            is_failure: address.n == 0 || address.gone > 0,
-            verb: address.done.clone(),
-            undo_ids: address.ids.clone(),
+            is_failure: parameters.n == 0 || parameters.gone > 0,
+            verb: parameters.done.clone(),
+            undo_ids: parameters.ids.clone(),
         })
     }
 }
@@ -142,7 +143,7 @@ struct Form<'a> {
     portal: &'a Portal,
     posted: &'a Posted,
     domain: Domain,
-    /// The domain's address.
+    /// `/d/DOMAIN`
     base: String,
     list: List,
     verb: &'a str,
@@ -186,7 +187,8 @@ pub(crate) async fn post(
 
 impl Form<'_> {
     async fn selected(&self, ids: Vec<MessageId>) -> Result<Response, Problem> {
-        let (fields, state) = (&self.posted.fields, self.list.state);
+        let fields = &self.posted.fields;
+        let state = self.list.state;
         self.portal.cluster.read_barrier().await;
         let rows = search::rows::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
         let (rows, others): (Vec<Row>, Vec<Row>) =
@@ -210,7 +212,7 @@ impl Form<'_> {
                 &confirmed,
             ));
         }
-        // The opposite action would also change the recipients that are in its states already.
+        // Offer no undo if it would also change other recipients of these messages.
         let can_undo = opposite(self.how)
             .is_some_and(|(_, states)| others.iter().all(|row| !states.contains(&row.state())));
         let ids: Vec<MessageId> = rows.iter().map(Row::id).collect();
@@ -223,7 +225,8 @@ impl Form<'_> {
     }
 
     async fn ask_to_bounce(&self, rows: Vec<Row>) -> Result<Question, KvError> {
-        let (now, level) = (holdfast_cluster::now(), self.portal.cluster.level());
+        let now = holdfast_cluster::now();
+        let level = self.portal.cluster.level();
         let mut messages = Vec::new();
         for (row, summary) in search::rows::with_summaries(self.portal, rows).await? {
             let mut line = Line::of(&row, &summary, "", now);
@@ -251,9 +254,10 @@ impl Form<'_> {
         })
     }
 
-    /// An action on all that the list has on any page. It asks first, unless the page has shown how much mail that is.
+    /// Acts on all pages of the list. Asks first, unless the customer has seen how many messages that is.
     async fn all(&self) -> Result<Response, Problem> {
-        let (fields, state) = (&self.posted.fields, self.list.state);
+        let fields = &self.posted.fields;
+        let state = self.list.state;
         if self.how == Disposal::Bounce {
             return Err(Problem::Wrong(
                 "to bounce mail, tick each message".to_owned(),
@@ -263,7 +267,7 @@ impl Form<'_> {
             "" if state != MailState::Delivered || !self.list.search.is_empty() => None,
             text => Some(moment(text).map_err(Problem::Wrong)?),
         };
-        // Mail that comes while the customer reads the question is not meant.
+        // The action excludes mail that arrives while the customer reads the question.
         let before = match fields.get("before") {
             "" => self.portal.cluster.time().plus(Duration::from_millis(1)),
             _ => Timestamp(fields.number("before")?),
@@ -285,9 +289,9 @@ impl Form<'_> {
             )
         });
         let search = Some(&self.list.search).filter(|it| !it.is_empty());
-        let search = search.map(|it| {
+        let search = search.map(|words| {
             format!(
-                "This is all {} mail that the search for \"{it}\" finds.",
+                "This is all {} mail that the search for \"{words}\" finds.",
                 state.title().to_lowercase()
             )
         });
@@ -318,7 +322,8 @@ impl Form<'_> {
         }
         let states = [self.list.state];
         let search = self.list.search(&self.domain, &states);
-        let (mut ids, mut next) = (Vec::new(), None);
+        let mut ids = Vec::new();
+        let mut next = None;
         loop {
             let found = search.page(self.portal, next, DISPOSE_MAX).await?;
             let rows = found.mail.iter().map(|(row, _)| row);
@@ -330,7 +335,7 @@ impl Form<'_> {
         }
     }
 
-    /// A yes posts this form again, with these fields added.
+    /// A confirmation page that posts this form again, with the fields in `added`.
     fn question(
         &self,
         title: String,
@@ -453,7 +458,8 @@ pub(crate) fn message_ids<'a>(
     Ok(ids)
 }
 
-/// Changes mail of this domain only. Below feature level 6 it changes nothing if it would change too much.
+/// Runs an action on the mail of `domain`. Below feature level 6 an action cannot select recipients by state, so it is
+/// refused if it would also change recipients in another list.
 pub(crate) async fn run(
     portal: &Portal,
     person: &Person,
@@ -524,13 +530,13 @@ mod tests {
     #[test]
     fn an_action_that_changed_nothing_is_no_success() {
         let after = |n, gone| {
-            let address = Address {
+            let parameters = Parameters {
                 done: "redeliver".to_owned(),
                 n,
                 gone,
-                ..Address::default()
+                ..Parameters::default()
             };
-            let last = LastAction::of(&address).unwrap();
+            let last = LastAction::of(&parameters).unwrap();
             (last.is_failure, last.text)
         };
         assert_eq!(

@@ -18,7 +18,7 @@ pub(crate) struct Line {
     /// The name in From, or else its address, or else the envelope's.
     pub(crate) from: String,
     pub(crate) address: String,
-    /// The envelope's.
+    /// The envelope's sender.
     pub(crate) sender: String,
     pub(crate) to: String,
     /// The other recipients of a row with many.
@@ -29,10 +29,10 @@ pub(crate) struct Line {
     pub(crate) at: Timestamp,
     pub(crate) time: String,
     pub(crate) notes: Vec<Note>,
-    /// The row's recipients, as the form names them.
+    /// The recipients' indices in the envelope, such as `0.2`. The form posts them back.
     pub(super) positions: String,
     pub(crate) size: String,
-    /// When it is tried again or removed.
+    /// A sentence that says when the message is tried again or removed.
     pub(crate) next: String,
     pub(crate) has_content: bool,
     pub(super) is_missed: bool,
@@ -46,7 +46,7 @@ pub(crate) struct Note {
 }
 
 impl Line {
-    /// For an account. `next_try`: when queued mail is tried again.
+    /// The line as an account sees it. `next_try` says when queued mail is tried again.
     pub(crate) fn of(row: &Row, summary: &Summary, next_try: &str, now: Timestamp) -> Self {
         let mut to: Vec<String> = row.recipients().iter().map(|to| shown(to)).collect();
         let more = to.split_off(to.len().min(NAMED_MAX));
@@ -65,7 +65,7 @@ impl Line {
         }
     }
 
-    /// For a person in an inbox: without the recipients, and without the server's answers, which may name them.
+    /// The line in an inbox. It omits the other recipients, and the primary's replies, which may name them.
     pub(crate) fn personal(row: &Row, summary: &Summary, now: Timestamp) -> Self {
         let or = |text: &str, other: &str| {
             if text.is_empty() {
@@ -104,7 +104,7 @@ impl Line {
         }
     }
 
-    /// Its state in a list with several. Queued mail has no mark. A person knows no queue, only a mailbox.
+    /// The label of the line's state, in a list with several states. An inbox, where `to` is empty, has its own words.
     pub(crate) fn mark(&self) -> &'static str {
         match self.state {
             State::Queued => "",
@@ -134,7 +134,7 @@ fn kept(mail: &Finished, now: Timestamp) -> String {
                 span_in_words(until.since(now))
             )
         }
-        Content::Removed | Content::GaveWay => "No copy is kept.".to_owned(),
+        Content::Removed | Content::Evicted => "No copy is kept.".to_owned(),
     }
 }
 
@@ -154,7 +154,7 @@ fn finished_notes(mail: &Finished) -> Vec<Note> {
     let mut notes = by_recipient(fates, mail.recipients.len());
     let undelivered = mail.recipients.iter().find(|to| to.fate != Fate::Delivered);
     notes.extend(undelivered.and_then(|to| answer(&to.reply)));
-    if mail.content == Content::GaveWay {
+    if mail.content == Content::Evicted {
         notes.push(Note {
             text: "Its content was removed early, to make room for new mail.".to_owned(),
             is_warning: false,
@@ -170,7 +170,7 @@ fn answer(reply: &str) -> Option<Note> {
     })
 }
 
-/// One note for each text. It names its recipients, unless it is about `all` of the row.
+/// Merges equal notes. A note names its recipients, unless it applies to `all` recipients of the row.
 fn by_recipient<'a>(
     notes_by_recipient: impl Iterator<Item = (&'a str, String, bool)>,
     all: usize,
@@ -292,8 +292,8 @@ mod tests {
     }
 
     #[test]
-    fn a_row_says_that_its_content_gave_way() {
-        let line = dropped(&[("a@x", Cause::Refused, Silence::Spam)], Content::GaveWay);
+    fn a_row_says_that_its_content_was_evicted() {
+        let line = dropped(&[("a@x", Cause::Refused, Silence::Spam)], Content::Evicted);
         assert_eq!(line.next, "No copy is kept.");
         assert!(line.notes[0].text.starts_with("Refused by your server"));
         assert!(line.notes[1].text.contains("to make room for new mail"));

@@ -1,4 +1,5 @@
-//! The lists of a domain's mail, one for each state and one with all, the newest first. `line.rs` has the words of a row, `actions.rs` the buttons.
+//! The tab "Mail": a list for each state and one for all states, the newest message first. `line.rs` has the words of a
+//! row, and `actions.rs` the buttons.
 
 pub(crate) mod actions;
 mod line;
@@ -30,24 +31,17 @@ const ALL: &str = "all";
 const SEARCH_CHARACTERS_MAX: usize = 200;
 
 #[derive(serde::Deserialize, Default)]
-pub(crate) struct Address {
-    #[serde(default)]
+#[serde(default)]
+pub(crate) struct Parameters {
     state: String,
-    #[serde(default)]
     missed: String,
-    #[serde(default)]
     q: String,
-    #[serde(default)]
     before: Option<u64>,
     /// The last action, the number of messages that it changed, and their ids if it can be undone.
-    #[serde(default)]
     done: String,
-    #[serde(default)]
     n: u64,
-    #[serde(default)]
     ids: String,
-    /// The messages that it left, because their content is gone.
-    #[serde(default)]
+    /// The messages that the last action skipped, because their content is gone.
     gone: u64,
 }
 
@@ -55,7 +49,7 @@ pub(crate) struct Address {
 struct List {
     /// The state of the rows that its buttons change.
     state: MailState,
-    /// It shows the other states too.
+    /// The list shows all states.
     is_all: bool,
     /// Only mail that expired without a notice, and is not dismissed.
     only_missed: bool,
@@ -93,7 +87,8 @@ impl List {
         )
     }
 
-    /// The list for a search from this one. Who looks for a message does not know whether it is still queued.
+    /// The list that the search field searches. From the queue it searches all mail, because the customer cannot know
+    /// whether a message is still queued.
     fn searched(&self) -> &'static str {
         if self.state == MailState::Queued {
             ALL
@@ -124,7 +119,7 @@ impl List {
         }
     }
 
-    /// Its address, below the domain's.
+    /// The list's path, below `/d/DOMAIN/`.
     fn path(&self) -> String {
         let mut path = format!("mail?state={}", self.word());
         if self.only_missed {
@@ -147,7 +142,7 @@ struct Page {
     /// What the list has, and how long that is kept.
     about: String,
     lines: Vec<Line>,
-    /// A line can be selected.
+    /// At least one line has a checkbox.
     has_choice: bool,
     /// The position of the next page.
     next: Option<u64>,
@@ -159,7 +154,7 @@ struct Tab {
     title: &'static str,
     path: String,
     is_open: bool,
-    /// Empty: the list is empty, or this is a search.
+    /// The number beside the title. Empty: the list is empty, or this is a search.
     messages: String,
 }
 
@@ -198,15 +193,15 @@ pub(crate) async fn list(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(address): Query<Address>,
+    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    let list = List::of(&address.state, &address.missed, &address.q)?;
+    let list = List::of(&parameters.state, &parameters.missed, &parameters.q)?;
     let domain = &record.name;
     let shown = Vec::from_iter(states().filter(|state| list.is_all || *state == list.state));
     let found = list
         .search(domain, &shown)
-        .page(&portal, address.before.map(Seq), PAGE)
+        .page(&portal, parameters.before.map(Seq), PAGE)
         .await?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, domain)?;
@@ -234,12 +229,12 @@ pub(crate) async fn list(
         has_choice: lines.iter().any(|line| list.can_select(line)),
         lines,
         next: found.next.map(|seq| seq.0),
-        last: LastAction::of(&address),
+        last: LastAction::of(&parameters),
         list,
     })
 }
 
-/// The lists that have mail. Each keeps the search.
+/// A tab for each list that has mail. Each link keeps the search words.
 fn tabs(list: &List, tally: &Tally) -> Vec<Tab> {
     let tab = |title, state, is_all, messages| Tab {
         title,

@@ -10,7 +10,7 @@ use crate::domain_status::DomainStatus;
 pub(crate) struct Step {
     pub(crate) title: &'static str,
     pub(crate) why: &'static str,
-    /// The page for it, below the domain's address.
+    /// The path of the step's page, below `/d/DOMAIN/`.
     pub(crate) path: &'static str,
     pub(crate) is_needed: bool,
     pub(crate) is_done: bool,
@@ -25,7 +25,7 @@ struct Progress {
     is_protected: bool,
     has_target: bool,
     knows_recipients: bool,
-    /// `None`: the verdict on replies is not known.
+    /// Whether mail written in an inbox passes DMARC. `None`: not known yet.
     replies: Option<Replies>,
 }
 
@@ -36,21 +36,21 @@ struct Replies {
     are_rejected: bool,
 }
 
-/// Empty: nothing that is needed is left to do.
+/// The checklist on the overview. Empty: all required steps are done.
 pub(crate) fn steps(
     portal: &Portal,
     domain: &Domain,
     status: &DomainStatus,
 ) -> Result<Vec<Step>, KvError> {
     let view = &portal.cluster.view();
-    // Before that, the cluster reads no zones and sends no notices, so the list could not be finished.
+    // Below this level the cluster checks no zones and sends no notices, so the steps could never be finished.
     if query::level(view)? < level::EVENTS {
         return Ok(Vec::new());
     }
     let DomainStatus { policy, state, .. } = status;
     let is_fetched = policy.signed_in_only || policy.atrn;
     let is_up = status.reach.as_ref().is_some_and(|it| it.down.is_none());
-    // A node that has just started knows nothing against the zone, and must not bring the list back.
+    // Use the stored result: a node that has just started has not checked the zone, and must not show the steps again.
     let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
     let targets = query::targets(view, Some(domain))?;
     let progress = Progress {
@@ -62,10 +62,10 @@ pub(crate) fn steps(
         replies: portal
             .replies
             .known(&portal.cluster, domain)?
-            .map(|it| Replies {
-                sentence: it.sentence,
-                pass: it.verdict.passes(),
-                are_rejected: it.is_rejected && status.offers_reading(),
+            .map(|check| Replies {
+                sentence: check.sentence,
+                pass: check.verdict.passes(),
+                are_rejected: check.is_rejected && status.offers_reading(),
             }),
     };
     Ok(progress.steps())
@@ -75,7 +75,7 @@ impl Progress {
     fn steps(self) -> Vec<Step> {
         let steps = self.all_steps();
         let is_finished = steps.iter().all(|it| it.is_done || !it.is_needed);
-        // In an outage of a protected domain, the mail matters and the list would be in the way.
+        // During an outage of a protected domain, the checklist would distract from the mail.
         if is_finished || self.is_protected && self.is_in_outage {
             Vec::new()
         } else {

@@ -1,4 +1,5 @@
-//! The state of a domain in words: a headline, and sentences about what matters.
+//! The top of the overview: an alarm if new mail is not safe, a headline, and the sentences about the customer's server
+//! and queue. The API sends the same sentences as `says`.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use holdfast_operations::mail_search::{State as MailState, Tally};
 use holdfast_transport::primary::health;
 
 use super::other_problems::{self, Remark};
-use super::settings_table::{self, Fact};
+use super::settings_table::{self, SettingRow};
 use crate::Portal;
 use crate::domain_status::DomainStatus;
 use crate::page::{count, count_is, day, for_customers, grouped, span_in_words};
@@ -27,7 +28,7 @@ pub(crate) enum State {
     /// The primary is down, and no mail is queued.
     Down,
     /// Mail is queued until the primary accepts it.
-    Holding,
+    Queued,
     /// The primary is up again, and accepts the queued mail.
     Delivering,
     /// The primary refused mail.
@@ -46,7 +47,7 @@ impl State {
         match self {
             Self::Idle => "idle",
             Self::Down => "down",
-            Self::Holding => "holding",
+            Self::Queued => "holding",
             Self::Delivering => "delivering",
             Self::Refused => "refused",
             Self::OnHold => "on_hold",
@@ -89,14 +90,14 @@ impl Tone {
 
 pub(crate) struct Summary {
     pub(crate) domain: Domain,
-    /// It stands before all else.
+    /// Shown above everything else.
     pub(crate) alarm: Option<Alarm>,
     pub(crate) state: State,
-    /// Of the part about the mail.
+    /// The colour of the headline, which ignores the alarm.
     pub(crate) tone: Tone,
     pub(crate) headline: String,
     pub(crate) text: String,
-    /// What the server or the network has said, for those who ask.
+    /// The last errors from the primary or the network, shown as details.
     pub(crate) reasons: Vec<String>,
     pub(crate) remarks: Vec<Remark>,
     pub(crate) status: DomainStatus,
@@ -159,30 +160,39 @@ impl Summary {
         }
     }
 
-    /// For the title, and for lists of domains.
+    /// The page's title, which the list of domains shows too.
     pub(crate) fn title(&self) -> &str {
         self.alarm.as_ref().map_or(&self.headline, |it| it.headline)
     }
 
-    /// Changes when the title does, but not with its numbers. Screen readers then hear the title.
+    /// A key that changes with the title, but not with the numbers in it. A change makes screen readers announce the
+    /// title.
     pub(crate) fn topic(&self) -> &str {
         match &self.alarm {
             Some(alarm) => alarm.headline,
-            None if self.headline == DOWN => DOWN,
+            None if self.says_server_is_down() => DOWN,
             None => self.state.word(),
         }
     }
 
-    /// Below an alarm, "All delivered" would only distract.
+    /// Whether [`main_point`] has chosen the headline [`DOWN`].
+    fn says_server_is_down(&self) -> bool {
+        match self.state {
+            State::Queued | State::Refused => self.status.is_in_outage(),
+            state => state == State::Down,
+        }
+    }
+
+    /// Whether the headline is shown. Below an alarm, "All delivered" would only distract.
     pub(crate) fn has_news_of_mail(&self) -> bool {
         self.alarm.is_none() || self.state != State::Idle || self.tone != Tone::Plain
     }
 
-    pub(crate) fn facts(&self) -> [Fact; 5] {
+    pub(crate) fn settings(&self) -> [SettingRow; 5] {
         settings_table::of(&self.status)
     }
 
-    /// Of the whole domain.
+    /// The colour of the whole domain, including the alarm.
     pub(crate) fn colour(&self) -> Tone {
         self.status.state.colour().into()
     }
@@ -206,28 +216,20 @@ impl Summary {
 
 impl Alarm {
     fn of(domain: &Domain, Problem { since, kind }: &Problem, now: Timestamp) -> Option<Self> {
+        let is_new = matches!(kind, Kind::Unprotected { was_protected, .. } if !was_protected);
         let headline = match kind {
             Kind::NotAccepting(_) => "No new mail is accepted now",
             Kind::Cancelled(_) => "Cancelled",
             Kind::Suspended => "Suspended",
-            Kind::Unprotected {
-                was_protected: false,
-                ..
-            } => "Not protected yet",
+            Kind::Unprotected { .. } if is_new => "Not protected yet",
             Kind::Unprotected { .. } => "Not protected",
             _ => return None,
         };
-        let is_new = matches!(
-            kind,
-            Kind::Unprotected {
-                was_protected: false,
-                ..
-            }
-        );
         let since = since.filter(|_| !is_new).map_or_else(String::new, |since| {
             format!(" This was first seen at {}.", since.minute())
         });
-        let (what, fix) = (kind.what(now), kind.fix(domain, Audience::Customer));
+        let what = kind.what(now);
+        let fix = kind.fix(domain, Audience::Customer);
         Some(Self {
             headline,
             text: for_customers(&format!("{what}{since} {fix}")),
@@ -269,11 +271,12 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         } else {
             format!("{} queued", count(queued, "message"))
         };
-        return point(State::Holding, headline, vec![waiting(status)]);
+        return point(State::Queued, headline, vec![waiting(status)]);
     }
     if refused > 0 {
         let refusal = format!("Your server refused {}", count(refused, "message"));
-        let (fate, new) = (refused_fate(status).to_owned(), arriving(status));
+        let fate = refused_outlook(status).to_owned();
+        let new = arriving(status);
         return if status.is_in_outage() {
             point(
                 State::Refused,
@@ -324,7 +327,8 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
     } = status.tally;
     let mut points = Vec::new();
     if refused > 0 && state != State::Refused {
-        let (messages, fate) = (count(refused, "message"), refused_fate(status));
+        let messages = count(refused, "message");
+        let fate = refused_outlook(status);
         points.push(format!("Your server refused {messages}. {fate}"));
     }
     if on_hold > 0 && state != State::OnHold {
@@ -344,16 +348,18 @@ fn further_points(status: &DomainStatus, state: State) -> Vec<String> {
             "The oldest message expires {when}, unless it is delivered before."
         ));
         if soon.unnotified > 0 {
-            let (messages, or_more) = (count(soon.unnotified, "expiring message"), soon.or_more());
+            let messages = count(soon.unnotified, "expiring message");
+            let or_more = soon.or_more();
             points.push(format!(
                 "For {messages}{or_more}, the sender will not be told."
             ));
         }
     }
-    // A remark names the bounced mail while it is listed.
+    // While bounced mail is listed, `other_problems.rs` reports it.
     let is_listed = status.tally.finished.bounced > 0;
     if let Some(bounced) = status.bounced.filter(|it| it.messages > 0 && !is_listed) {
-        let (messages, since) = (count(bounced.messages, "message"), day(bounced.since));
+        let messages = count(bounced.messages, "message");
+        let since = day(bounced.since);
         points.push(format!("Since {since}, {messages} bounced to the sender."));
     }
     for problem in &status.state.problems {
@@ -378,7 +384,7 @@ fn reasons(status: &DomainStatus) -> Vec<String> {
         .collect()
 }
 
-/// How far the delivery of an outage's mail is, while it moves.
+/// The headline and sentence while the backlog of an outage is being delivered.
 fn progress(status: &DomainStatus) -> Option<(String, String)> {
     let progress = status.state.progress?;
     let headline = format!(
@@ -413,20 +419,16 @@ fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
 
 /// Why mail is queued, where it is safe, and when it is delivered.
 fn waiting(status: &DomainStatus) -> String {
-    let DomainStatus {
-        policy,
-        primary,
-        now,
-        ..
-    } = status;
+    let policy = &status.policy;
+    let primary = &status.primary;
     let mut problems = status.state.problems.iter();
     let why = problems
-        .find_map(|it| obstacle(it, *now))
+        .find_map(|it| obstacle(it, status.now))
         .unwrap_or_default();
     let waited = status
         .state
         .oldest
-        .map_or(Duration::ZERO, |at| now.since(at));
+        .map_or(Duration::ZERO, |at| status.now.since(at));
     let then = match &status.signed_in_at {
         _ if policy.pause().is_some() => "The mail is delivered when the pause ends.".to_owned(),
         _ if !policy.signed_in_only => next_try(status),
@@ -472,12 +474,8 @@ fn next_try(status: &DomainStatus) -> String {
 
 /// What happens to new mail while no mail is queued.
 fn arriving(status: &DomainStatus) -> String {
-    let DomainStatus {
-        policy,
-        primary,
-        now,
-        ..
-    } = status;
+    let policy = &status.policy;
+    let primary = &status.primary;
     match policy.stop {
         Some(holdfast_ledger::Stop::Paused(_)) => {
             return "New mail is queued until the pause ends.".to_owned();
@@ -494,12 +492,12 @@ fn arriving(status: &DomainStatus) -> String {
         Some(_) if policy.atrn => "New mail is queued until you fetch it.".to_owned(),
         Some(_) => format!(
             "Your server has been down for {}. New mail is queued, and delivered as soon as it is back.",
-            span_in_words(now.since(reach.since))
+            span_in_words(status.now.since(reach.since))
         ),
         None if policy.while_up == WhileUp::Pass => {
             "Your server is up. Senders who connect here are connected to it.".to_owned()
         }
-        None if health::puts_off(policy, reach, *now) => {
+        None if health::defers_senders(policy, reach, status.now) => {
             "Your server is up, so senders who connect here are asked to use it. If a sender keeps coming back, its \
              mail is accepted, and passed on at once."
                 .to_owned()
@@ -508,7 +506,7 @@ fn arriving(status: &DomainStatus) -> String {
     }
 }
 
-fn refused_fate(status: &DomainStatus) -> &'static str {
+fn refused_outlook(status: &DomainStatus) -> &'static str {
     if status.is_retried {
         "Refused mail is kept, and tried again automatically. You can also decide about it under Mail."
     } else {
@@ -524,7 +522,7 @@ fn when_full(status: &DomainStatus) -> &'static str {
     }
 }
 
-/// `in 23 s`
+/// `in 23 seconds`
 pub(crate) fn until(at: Option<Timestamp>, now: Timestamp) -> String {
     match at.map(|at| at.since(now)) {
         Some(wait) if wait >= Duration::from_secs(1) => format!("in {}", span_in_words(wait)),

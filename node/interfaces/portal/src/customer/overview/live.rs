@@ -51,7 +51,7 @@ pub(crate) async fn stream(
                 });
                 let Ok(part) = part else { return None };
                 if part != shown {
-                    // Pages of the first release, which may be open during an upgrade, know this name.
+                    // The event's name is released: a page from an older node may be open during an upgrade.
                     let event = Event::default().event("picture").data(&part);
                     return Some((Ok(event), (portal, who, name, ticks, part)));
                 }

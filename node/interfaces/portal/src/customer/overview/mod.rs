@@ -1,4 +1,12 @@
 //! The overview of a domain, and the list of an account's domains.
+//!
+//! | part of the page | file |
+//! |---|---|
+//! | the alarm, the headline, and the sentences about server and queue | `headline.rs` |
+//! | the boxes about other problems | `other_problems.rs` |
+//! | the checklist of a new domain | `first_steps.rs` |
+//! | the table of the main settings | `settings_table.rs` |
+//! | updates while the page is open | `live.rs` |
 
 pub(crate) mod first_steps;
 pub(crate) mod headline;
@@ -40,7 +48,7 @@ struct Page {
     is_failure: bool,
 }
 
-/// The first part of the page that changes while it is open.
+/// The upper part of the page, which is updated while the page is open.
 #[derive(Template)]
 #[template(path = "customer/overview/live_part.html")]
 struct SummaryPart<'a> {
@@ -49,14 +57,14 @@ struct SummaryPart<'a> {
     steps: Vec<Step>,
 }
 
-/// The second part.
+/// The list of rules, which is updated too.
 #[derive(Template)]
 #[template(path = "customer/overview/rules.html")]
 struct RulesPart {
     rules: Vec<String>,
 }
 
-/// Both parts. `live.js` splits them at the comment.
+/// Renders both parts for an update. `live.js` splits them at the HTML comment.
 pub(crate) fn parts(
     portal: &Portal,
     frame: &Frame,
@@ -64,14 +72,13 @@ pub(crate) fn parts(
 ) -> Result<String, Problem> {
     let summary = Summary::read(portal, record)?;
     let rules = rules(portal, record)?;
-    let unable = |error: askama::Error| Problem::Unable(error.to_string());
     let summary = SummaryPart {
         frame,
         summary: &summary,
         steps: first_steps::steps(portal, &record.name, &summary.status)?,
     };
-    let summary = summary.render().map_err(unable)?;
-    let rules = RulesPart { rules }.render().map_err(unable)?;
+    let summary = summary.render().map_err(Problem::unable)?;
+    let rules = RulesPart { rules }.render().map_err(Problem::unable)?;
     Ok(format!("{summary}<!-- says -->{rules}"))
 }
 
@@ -79,7 +86,7 @@ fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<String>, Problem>
     let sentences = explain::sentences(&portal.cluster.view(), record, Audience::Customer)?;
     Ok(sentences
         .iter()
-        .map(|it| holdfast_mail::readable::for_customers(it))
+        .map(|it| holdfast_mail::released::for_customers(it))
         .collect())
 }
 
@@ -87,7 +94,6 @@ fn rules(portal: &Portal, record: &DomainRecord) -> Result<Vec<String>, Problem>
 #[derive(serde::Deserialize)]
 pub(crate) struct Done {
     /// When the customer asked for delivery, in milliseconds of Unix time.
-    #[serde(default)]
     tried: Option<u64>,
     #[serde(default)]
     done: String,
@@ -134,7 +140,7 @@ struct Line {
 #[template(path = "customer/overview/domains.html")]
 struct List {
     frame: Frame,
-    /// The domains that have not proven themselves yet.
+    /// The ordered domains whose ownership is not proven yet.
     ordered: Vec<Domain>,
     lines: Vec<Line>,
     /// The last domain on this page. Empty: there are no more.
@@ -146,7 +152,6 @@ const DOMAINS_SHOWN: usize = 200;
 
 #[derive(serde::Deserialize)]
 pub(crate) struct Position {
-    #[serde(default)]
     after: Option<String>,
 }
 
@@ -169,7 +174,8 @@ pub(crate) async fn domains(
     who: SignedIn,
     Query(position): Query<Position>,
 ) -> Result<Response, Problem> {
-    let (domains, ordered) = (&who.session.account.domains, &who.session.account.ordered);
+    let domains = &who.session.account.domains;
+    let ordered = &who.session.account.ordered;
     match (&domains[..], &ordered[..]) {
         ([only], []) => return Ok(Redirect::to(&format!("/d/{only}")).into_response()),
         ([], [only]) => return Ok(Redirect::to(&format!("/orders/{only}")).into_response()),

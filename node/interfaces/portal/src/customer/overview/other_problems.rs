@@ -1,5 +1,5 @@
-//! What a customer should look at besides the queue: mail that was not delivered, changes that may be slips, and
-//! what is not known.
+//! The boxes below the overview's headline, each with links: undelivered mail, changes that may be mistakes, and all
+//! other problems that `headline.rs` does not cover. The box for a new kind of problem belongs in [`of_problem`].
 
 use holdfast_mail::Domain;
 use holdfast_operations::domains::recipients::loss_sentence;
@@ -13,13 +13,13 @@ use crate::page::{count, for_customers};
 pub(crate) struct Remark {
     pub(crate) tone: Tone,
     pub(crate) text: String,
-    /// Each with its address below the domain's, and its text.
+    /// Each link's path below `/d/DOMAIN/`, and its text.
     pub(crate) links: Vec<(String, &'static str)>,
-    /// The expired messages that its buttons are about.
+    /// The state and number of the expired messages on which the box's buttons act.
     pub(crate) expired: Option<(MailState, u64)>,
 }
 
-/// The gravest first.
+/// The domain's boxes, the most severe first.
 pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
     let problems = status.state.problems.iter();
     let mut remarks: Vec<Remark> = problems
@@ -54,7 +54,7 @@ pub(crate) fn of(domain: &Domain, status: &DomainStatus) -> Vec<Remark> {
     remarks
 }
 
-/// `None`: the summary tells of the problem.
+/// `None`: the problem needs no box, mostly because `headline.rs` covers it.
 fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Remark> {
     let mut remark = Remark {
         tone: kind.colour().into(),

@@ -1,5 +1,5 @@
-//! The settings that matter most, in a customer's words, each with the page that changes it. `domains/explain.rs` in
-//! the node has all rules, in an operator's words.
+//! The overview's table of the main settings, in a customer's words, each with the page that changes it. The complete
+//! rules below the table come from `holdfast_operations::domains::explain`.
 
 use holdfast_ledger::Filter;
 use holdfast_ledger::customers::inbox::Reading;
@@ -7,16 +7,16 @@ use holdfast_ledger::customers::inbox::Reading;
 use crate::domain_status::DomainStatus;
 use crate::page::span_in_words;
 
-pub(crate) struct Fact {
+pub(crate) struct SettingRow {
     pub(crate) name: &'static str,
     pub(crate) text: String,
-    /// Below the domain's address.
+    /// The path of the setting's page, below `/d/DOMAIN/`.
     pub(crate) path: &'static str,
 }
 
-pub(crate) fn of(status: &DomainStatus) -> [Fact; 5] {
+pub(crate) fn of(status: &DomainStatus) -> [SettingRow; 5] {
     let policy = &status.policy;
-    let fact = |name, text: &str, path| Fact {
+    let row = |name, text: &str, path| SettingRow {
         name,
         text: text.to_owned(),
         path,
@@ -51,10 +51,10 @@ pub(crate) fn of(status: &DomainStatus) -> [Fact; 5] {
         Reading::Forbidden => "Not in your plan",
     };
     [
-        fact("Goes to", server, "delivery"),
-        fact("Accepted for", recipients, "recipients"),
-        fact("Queue lifetime", &lifetime, "settings"),
-        fact("Suspicious mail", spam, "settings#spam"),
-        fact("Reading it here", reading, "inboxes"),
+        row("Goes to", server, "delivery"),
+        row("Accepted for", recipients, "recipients"),
+        row("Queue lifetime", &lifetime, "settings"),
+        row("Suspicious mail", spam, "settings#spam"),
+        row("Reading it here", reading, "inboxes"),
     ]
 }

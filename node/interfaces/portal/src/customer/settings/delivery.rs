@@ -16,7 +16,7 @@ use crate::customer::account;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, count_is, render, span_in_words};
 
-/// The times of a pause that the page offers, seconds.
+/// The lengths of a pause that the page offers, in seconds.
 const TIMES: [(u64, &str); 5] = [
     (3_600, "1 hour"),
     (4 * 3_600, "4 hours"),
@@ -34,7 +34,7 @@ struct Page {
     queued: String,
     server: String,
     change: Option<ServerChange>,
-    /// Why the account cannot ask for a change.
+    /// Why the account cannot change the server's address.
     obstacle: Option<&'static str>,
     wait: String,
 }
@@ -44,8 +44,10 @@ pub(crate) async fn show(
     who: SignedIn,
     Path(name): Path<String>,
 ) -> Result<Response, Problem> {
-    let (record, view) = (who.domain(&portal, &name)?, portal.cluster.view());
-    let (domain, account) = (&record.name, &who.session.account.name);
+    let record = who.domain(&portal, &name)?;
+    let view = portal.cluster.view();
+    let domain = &record.name;
+    let account = &who.session.account.name;
     let policy = query::policy(&view, domain)?;
     let obstacle = server_change::obstacle(&view, domain, account, portal.cluster.time())?;
     render(&Page {
@@ -82,8 +84,10 @@ pub(crate) async fn change(
     Path(name): Path<String>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let (domain, person) = (posted.who.domain(&portal, &name)?.name, posted.who.person());
-    let (act, fields) = (Act::new(&portal.cluster, &person, &domain), &posted.fields);
+    let domain = posted.who.domain(&portal, &name)?.name;
+    let person = posted.who.person();
+    let act = Act::new(&portal.cluster, &person, &domain);
+    let fields = &posted.fields;
     match fields.get("do") {
         "pause" => {
             act.pause(Duration::from_secs(fields.number("seconds")?))
@@ -96,11 +100,7 @@ pub(crate) async fn change(
             act.request_server_change(to).await?;
         }
         "cancel" => act.cancel_server_change().await?,
-        _ => {
-            return Err(Problem::Wrong(
-                "the form is incomplete or damaged".to_owned(),
-            ));
-        }
+        _ => return Err(Problem::damaged_form()),
     }
     Ok(Redirect::to(&format!("/d/{}/delivery", domain.own_name())).into_response())
 }

@@ -8,11 +8,12 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_mail::checkup::{Finding, Weight};
-use holdfast_mail::readable::for_customers;
+use holdfast_mail::released::for_customers;
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_operations::domains::check::zone::{Advice, Found};
 use holdfast_operations::domains::setup::restored;
 
+use super::signing::badge;
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, render};
@@ -23,10 +24,11 @@ pub(crate) const CHECK_PERIOD: Duration = Duration::from_secs(10);
 struct Check {
     /// The class in `style.css`: `good`, `waiting` or `bad`.
     kind: &'static str,
+    weight: Weight,
     word: &'static str,
     what: String,
     fix: String,
-    /// Only the operator can fix it.
+    /// The finding is about a node, so only the operator can fix it.
     is_ours: bool,
     /// The nodes that found it. Empty: all nodes.
     nodes: String,
@@ -79,15 +81,12 @@ async fn page(
     let zone = restored::advice(&portal.cluster, record, 0).await?;
     let is_checked = found.is_some();
     let (checks, silent) = found.map_or_else(Default::default, checks_of);
-    let verdict = match checks.iter().find(|check| !check.is_ours) {
-        Some(Check { kind: "bad", .. }) => {
-            "There is a fault: mail may be lost, or go to the wrong server."
-        }
+    let worst = checks.iter().find(|check| !check.is_ours);
+    let verdict = match worst.map(|check| check.weight) {
+        Some(Weight::Fault) => "There is a fault: mail may be lost, or go to the wrong server.",
         _ if zone.is_none() => "Your records are not checked at present.",
-        Some(Check {
-            kind: "waiting", ..
-        }) => "Your records work. Read the warnings.",
-        Some(_) => "Your records are correct.",
+        Some(Weight::Warning) => "Your records work. Read the warnings.",
+        Some(Weight::Good) => "Your records are correct.",
         None => "None of our servers could check the records.",
     };
     render(&Page {
@@ -104,25 +103,17 @@ async fn page(
 fn checks_of(found: Found) -> (Vec<Check>, Vec<(String, String)>) {
     let most = found.findings.values().map(Vec::len).max().unwrap_or(0);
     let check = |(finding, nodes): (Finding, Vec<String>)| {
-        let (kind, word) = match finding.weight {
-            Weight::Fault => ("bad", "Fault"),
-            Weight::Warning => ("waiting", "Warning"),
-            Weight::Good => ("good", "OK"),
-        };
+        let (kind, word) = badge(&finding);
         let is_ours = finding.is_ours();
         Check {
             kind,
+            weight: finding.weight,
             word,
             what: for_customers(&finding.what),
-            // Customers have no command line. The lines are on this page.
             fix: if is_ours {
                 "nothing. Your operator has to fix it".to_owned()
             } else {
-                for_customers(
-                    &finding
-                        .fix
-                        .replace("the lines of `domain dns`", "the records below"),
-                )
+                holdfast_mail::released::fix_on_dns_page(&finding.fix)
             },
             is_ours,
             nodes: match nodes.len() {

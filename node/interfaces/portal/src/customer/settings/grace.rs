@@ -1,4 +1,4 @@
-//! The day of grace after a queue lifetime became shorter: what it keeps, and how a customer ends it.
+//! After a queue lifetime is shortened, older mail is kept for one more day, the *grace*. This page ends it early.
 
 use std::sync::Arc;
 
@@ -14,7 +14,6 @@ use crate::customer::question::Question;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, count, render};
 
-/// A grace that runs.
 #[derive(Clone)]
 pub(crate) struct Grace {
     /// When the lifetime became shorter. A confirmation names this time, so that it ends no later grace.
@@ -22,7 +21,7 @@ pub(crate) struct Grace {
     pub(crate) until: Timestamp,
     /// The messages whose lifetime became shorter.
     pub(crate) messages: u64,
-    /// Those that only the grace keeps.
+    /// The messages that would expire without the grace.
     pub(crate) in_grace: u64,
     pub(crate) text: String,
 }

@@ -1,4 +1,5 @@
-//! The page on which a customer says who is told of events, and the page behind the link in each mail.
+//! The page that sets which mailboxes and webhooks get a domain's notices, and the public page on which a mailbox's
+//! owner confirms or stops them.
 
 use std::sync::Arc;
 
@@ -26,12 +27,12 @@ struct Page {
     lines: Vec<Line>,
 }
 
-/// What came of a form.
+/// The result of the last form.
 #[derive(Default)]
 struct Outcome {
     text: String,
     is_failure: bool,
-    /// Of a new webhook.
+    /// The signing key of a new webhook. It is shown only once.
     secret: String,
 }
 
@@ -44,7 +45,8 @@ impl Outcome {
     }
 
     fn of_test(sent: &Line) -> Self {
-        let (to, reply) = (&sent.target, &sent.reply);
+        let to = &sent.target;
+        let reply = &sent.reply;
         let text = match sent.state {
             "delivered" => return Self::good(format!("{to} has accepted it.")),
             "queued" if reply.is_empty() => {
@@ -89,8 +91,10 @@ pub(crate) async fn change(
     Path(name): Path<String>,
     Posted { who, fields }: Posted,
 ) -> Result<Response, Problem> {
-    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
-    let (targets, target) = (portal.targets(&person, &domain), fields.get("target"));
+    let domain = who.domain(&portal, &name)?.name;
+    let person = who.person();
+    let targets = portal.targets(&person, &domain);
+    let target = fields.get("target");
     let result = match fields.get("do") {
         "add" => {
             let new = NewTarget {
@@ -119,11 +123,7 @@ pub(crate) async fn change(
             let to = shown_address(&targets.remove(target).await?);
             Outcome::good(format!("Notices no longer go to {to}."))
         }
-        _ => {
-            return Err(Problem::Wrong(
-                "the form is incomplete or damaged".to_owned(),
-            ));
-        }
+        _ => return Err(Problem::damaged_form()),
     };
     page(&portal, &who, &domain, result)
 }
@@ -145,13 +145,11 @@ fn page(
 }
 
 /// The link in a mail. Its reader needs no account: the code shows that the mailbox is theirs.
-#[derive(serde::Deserialize)]
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
 pub(crate) struct Link {
-    #[serde(default)]
     domain: String,
-    #[serde(default)]
     target: String,
-    #[serde(default)]
     code: String,
 }
 
@@ -197,7 +195,7 @@ impl Consent {
     }
 }
 
-/// Changes nothing, because programs open the links in mail.
+/// Only shows the question, because mail scanners open links.
 pub(crate) async fn ask(
     State(portal): State<Arc<Portal>>,
     Query(link): Query<Link>,

@@ -1,4 +1,4 @@
-//! The page on which a customer invites and removes colleagues. `customer/account/join.rs` has the page behind the link.
+//! The page on which a customer invites and removes colleagues. An invitation leads to `customer/account/join.rs`.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::page::{Frame, Problem, day, render, span_in_words};
 struct Page {
     frame: Frame,
     result: String,
-    /// Of a new invitation. It is shown only once.
+    /// The link of a new invitation. It is shown only once.
     link: String,
     lines: Vec<Line>,
     may_read: bool,
@@ -48,15 +48,15 @@ pub(crate) async fn change(
     Path(name): Path<String>,
     posted: Posted,
 ) -> Result<Response, Problem> {
-    let (who, fields) = (&posted.who, &posted.fields);
-    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
-    let (act, name) = (
-        Act::new(&portal.cluster, &person, &domain),
-        fields.get("name"),
-    );
+    let who = &posted.who;
+    let fields = &posted.fields;
+    let domain = who.domain(&portal, &name)?.name;
+    let person = who.person();
+    let act = Act::new(&portal.cluster, &person, &domain);
+    let name = fields.get("name");
     let (result, link) = match fields.get("do") {
         "invite" => {
-            // An open browser must not be enough for an account that stays.
+            // Ask for the password: access to an open browser must not be enough to gain a lasting account.
             account::confirm(&portal, &posted).await?;
             let new = act.invite(name, fields.get("read") == "yes").await?;
             let link = format!(
@@ -71,11 +71,7 @@ pub(crate) async fn change(
             act.remove_colleague(name).await?;
             (format!("{name} was removed."), String::new())
         }
-        _ => {
-            return Err(Problem::Wrong(
-                "the form is incomplete or damaged".to_owned(),
-            ));
-        }
+        _ => return Err(Problem::damaged_form()),
     };
     render(&Page {
         result,
@@ -85,32 +81,33 @@ pub(crate) async fn change(
 }
 
 fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Problem> {
-    let (view, account) = (portal.cluster.view(), &who.session.account);
+    let view = portal.cluster.view();
+    let account = &who.session.account;
     let may_remove = |inviter: &str| colleague::may_remove(&view, domain, &account.name, inviter);
     let mut lines = Vec::new();
-    for it in colleague::colleagues(&view, domain)? {
+    for joined in colleague::colleagues(&view, domain)? {
         lines.push(Line {
             about: format!(
                 "Invited by {}, and joined on {}.",
-                it.invited_by,
-                day(it.since)
+                joined.invited_by,
+                day(joined.since)
             ),
-            is_removable: may_remove(&it.invited_by)?,
-            name: it.name,
-            may_read: it.may_read,
+            is_removable: may_remove(&joined.invited_by)?,
+            name: joined.name,
+            may_read: joined.may_read,
             has_joined: true,
         });
     }
-    for it in colleague::invitations(&view, domain, portal.cluster.time())? {
+    for invitation in colleague::invitations(&view, domain, portal.cluster.time())? {
         lines.push(Line {
             about: format!(
                 "Invited by {}. The link is valid until {}.",
-                it.by,
-                it.expires_at.minute()
+                invitation.by,
+                invitation.expires_at.minute()
             ),
-            is_removable: may_remove(&it.by)?,
-            name: it.name,
-            may_read: it.may_read,
+            is_removable: may_remove(&invitation.by)?,
+            name: invitation.name,
+            may_read: invitation.may_read,
             has_joined: false,
         });
     }

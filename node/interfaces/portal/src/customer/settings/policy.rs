@@ -1,7 +1,7 @@
-//! The settings of a domain that its owner may change.
+//! The page "General": the settings of a domain that its owner may change.
 //!
-//! The form has what it showed in hidden fields. Only what differs from that is set, so a page that was left open
-//! undoes nothing, and the other settings stay with the domain's plan.
+//! Hidden fields record the values that the form showed, and only values that differ from them are set. So a stale page
+//! undoes no later change, and untouched settings keep following the domain's plan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,7 +44,7 @@ struct Choice {
 #[template(path = "customer/settings/policy.html")]
 struct Page {
     frame: Frame,
-    hold: Vec<Choice>,
+    lifetime: Vec<Choice>,
     delay: Vec<Choice>,
     probation: Vec<Choice>,
     probe: Vec<Choice>,
@@ -64,7 +64,7 @@ struct Page {
     networks: String,
     /// Each field with the value that the page shows.
     shown: Vec<(&'static str, String)>,
-    /// Whether mail that ends undelivered is listed, and only forged senders hear nothing.
+    /// Whether the feature level keeps undelivered mail listed, and sends no bounce to forged senders.
     has_fates: bool,
     /// How long finished mail is kept.
     kept: String,
@@ -74,7 +74,7 @@ struct Page {
 }
 
 #[derive(serde::Deserialize)]
-pub(crate) struct Address {
+pub(crate) struct Parameters {
     #[serde(default)]
     done: String,
 }
@@ -83,20 +83,20 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(address): Query<Address>,
+    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
     let policy = query::policy(&view, &record.name)?;
     let chosen = Times::of(&policy);
-    let hold_max = hold_max(&view, &record.name)?;
+    let lifetime_max = lifetime_max(&view, &record.name)?;
     let offered = [DAY_MS, 5 * DAY_MS, 7 * DAY_MS, 14 * DAY_MS, 30 * DAY_MS, 0];
     let mut offered: Vec<u64> = offered
         .into_iter()
-        .filter(|ms| is_within(*ms, hold_max))
+        .filter(|ms| is_within(*ms, lifetime_max))
         .collect();
-    if !offered.contains(&hold_max) {
-        offered.push(hold_max);
+    if !offered.contains(&lifetime_max) {
+        offered.push(lifetime_max);
     }
     let (anybody, networks) = match query::pickup_acl(&view, &record.name)? {
         PickupAcl::Anybody => (true, Vec::new()),
@@ -106,7 +106,7 @@ pub(crate) async fn show(
     let cluster_level = portal.cluster.level();
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "settings"),
-        hold: choices(&offered, chosen.hold, "no limit, except the quota"),
+        lifetime: choices(&offered, chosen.lifetime, "no limit, except the quota"),
         delay: choices(
             &[HOUR_MS, 4 * HOUR_MS, DAY_MS, 2 * DAY_MS, 0],
             chosen.delay,
@@ -156,7 +156,7 @@ pub(crate) async fn show(
             mail::kept_delivered(&policy)
         ),
         grace: Grace::of(&portal, &view, &record.name)?,
-        notice: match address.done.as_str() {
+        notice: match parameters.done.as_str() {
             "yes" => "Saved.",
             "same" => "Nothing was saved, because you have changed nothing.",
             "ended" => "The grace has ended. The shorter lifetime applies to all queued mail.",
@@ -165,8 +165,8 @@ pub(crate) async fn show(
     })
 }
 
-/// The longest hold that the domain's plan allows, in milliseconds. Zero: no limit.
-fn hold_max(view: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+/// The longest queue lifetime that the domain's plan allows, in milliseconds. Zero: no limit.
+fn lifetime_max(view: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
     let Some((name, _)) = query::subscription(view, domain)? else {
         return Ok(0);
     };
@@ -174,13 +174,13 @@ fn hold_max(view: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
 }
 
 /// Zero means no limit.
-fn is_within(hold: u64, max: u64) -> bool {
-    max == 0 || hold != 0 && hold <= max
+fn is_within(lifetime: u64, max: u64) -> bool {
+    max == 0 || lifetime != 0 && lifetime <= max
 }
 
-/// The times in the form, in milliseconds.
+/// The times in the form, in milliseconds. `yes` and `no` say how long a verified or unknown recipient is cached.
 struct Times {
-    hold: u64,
+    lifetime: u64,
     delay: u64,
     probation: u64,
     probe: u64,
@@ -196,7 +196,7 @@ impl Times {
             })
         };
         Self {
-            hold: ms(policy.hold),
+            lifetime: ms(policy.hold),
             delay: ms(policy.delay),
             probation: match policy.probation {
                 Probation::For(span) => ms(Some(span)),
@@ -213,7 +213,7 @@ impl Times {
 fn shown(policy: &Policy, anybody: bool, networks: &[String]) -> Vec<(&'static str, String)> {
     let times = Times::of(policy);
     vec![
-        ("hold", times.hold.to_string()),
+        ("hold", times.lifetime.to_string()),
         ("delay", times.delay.to_string()),
         ("probation", times.probation.to_string()),
         ("probe", times.probe.to_string()),
@@ -256,8 +256,11 @@ pub(crate) async fn change(
     let fields = &posted.fields;
     portal.cluster.read_barrier().await;
     let change = policy_change(fields)?;
-    let max = hold_max(&portal.cluster.view(), &domain)?;
-    if change.hold_ms.is_some_and(|hold| !is_within(hold, max)) {
+    let max = lifetime_max(&portal.cluster.view(), &domain)?;
+    if change
+        .hold_ms
+        .is_some_and(|lifetime| !is_within(lifetime, max))
+    {
         let longest = span_in_words(Duration::from_millis(max));
         return Err(Problem::Wrong(format!(
             "with your plan, mail is queued for {longest} at most"
@@ -308,7 +311,7 @@ fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
         probe_ms: span(fields, "probe")?,
         yes_ms: span(fields, "yes")?,
         no_ms: span(fields, "no")?,
-        // A change of `defer` alone ends `pass`.
+        // Setting `defer` turns `pass` off, so `pass` is only ever sent as true. Older nodes do not know that field.
         defer: while_up.map(|way| way == WhileUp::Defer),
         pass: (while_up == Some(WhileUp::Pass)).then_some(true),
         sender_check: one_of(fields, "senders", &checks, SenderCheck::word)?.map(Into::into),
@@ -404,7 +407,7 @@ fn pickup_acl(fields: &Fields, current: PickupAcl) -> Result<Option<PickupAcl>, 
 fn networks(text: &str) -> Result<Vec<Network>, Problem> {
     let words = text.split([',', '\n', ' ']).map(str::trim);
     let words: Vec<&str> = words.filter(|text| !text.is_empty()).collect();
-    // A list is compared with another one, so a long one is refused first.
+    // Check the length early, because comparing two lists takes quadratic time.
     if words.len() > NETWORKS_MAX {
         return Err(Problem::Wrong(format!("at most {NETWORKS_MAX} networks")));
     }
@@ -501,14 +504,14 @@ mod tests {
 
     #[test]
     fn mail_is_queued_no_longer_than_the_plan_allows() {
-        for (hold, max, is_good) in [
+        for (lifetime, max, is_good) in [
             (0, 0, true),
             (30 * DAY_MS, 0, true),
             (5 * DAY_MS, 5 * DAY_MS, true),
             (7 * DAY_MS, 5 * DAY_MS, false),
             (0, 5 * DAY_MS, false),
         ] {
-            assert_eq!(is_within(hold, max), is_good, "{hold} {max}");
+            assert_eq!(is_within(lifetime, max), is_good, "{lifetime} {max}");
         }
     }
 

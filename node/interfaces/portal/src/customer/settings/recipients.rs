@@ -1,4 +1,5 @@
-//! The list of a domain's recipients.
+//! The page with a domain's list of recipients. Names that a mass removal has taken from it are *lost*: they still get
+//! mail until the customer confirms the removal.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,7 +22,7 @@ use holdfast_recipient_files::{Difference, EVERYONE};
 use crate::Portal;
 use crate::customer::session::{Fields, Posted, SignedIn};
 use crate::page::{Frame, Problem, count, render};
-use crate::web::Room;
+use crate::web::Reservation;
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
@@ -30,7 +31,7 @@ const SHOWN_MAX: usize = 500;
 pub(crate) const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
 
 #[derive(serde::Deserialize)]
-pub(crate) struct Address {
+pub(crate) struct Parameters {
     #[serde(default)]
     done: String,
     #[serde(default)]
@@ -48,7 +49,7 @@ struct Page {
     /// The domain has a list, but accepts mail for all recipients.
     has_no_effect: bool,
     lost: Option<Lost>,
-    /// Where the list comes from, in sentences. Empty: people keep it.
+    /// Sentences about the source from which the list is fetched. Empty: the list is edited by hand.
     source: String,
     /// The result of the last form.
     notice: &'static str,
@@ -68,10 +69,10 @@ pub(crate) async fn show(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(address): Query<Address>,
+    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
-    let notice = match address.done.as_str() {
+    let notice = match parameters.done.as_str() {
         "list" => "The list was changed.",
         "nothing" => "Nothing was changed: no name was added or removed.",
         "same" => "Nothing was changed: you have selected what the page showed.",
@@ -139,11 +140,11 @@ pub(crate) async fn export(
     State(portal): State<Arc<Portal>>,
     who: SignedIn,
     Path(name): Path<String>,
-    Query(address): Query<Address>,
+    Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let view = portal.cluster.view();
-    let (names, what) = if address.lost == "yes" {
+    let (names, what) = if parameters.lost == "yes" {
         (
             query::lost_names(&view, &record.name, None, usize::MAX)?,
             "lost-names",
@@ -179,7 +180,7 @@ struct Asked {
 pub(crate) async fn change(
     State(portal): State<Arc<Portal>>,
     Path(name): Path<String>,
-    room: Room,
+    memory: Reservation,
     posted: Posted,
 ) -> Result<Response, Problem> {
     let record = posted.who.domain(&portal, &name)?;
@@ -202,7 +203,7 @@ pub(crate) async fn change(
         confirm_loss(&portal, &person, &domain, Timestamp(fields.number("id")?)).await?;
         return back("confirmed");
     }
-    let asked = match asked(&domain, fields, &room).await {
+    let asked = match asked(&domain, fields, &memory).await {
         Ok(asked) => asked,
         Err(why) => {
             // The page has the form again, with the formats that it can read.
@@ -238,7 +239,7 @@ pub(crate) async fn change(
     })
 }
 
-/// Ends the loss that the customer has seen. Returns the number of its names.
+/// Confirms the mass removal at `lost_at`, so that its names are rejected. Returns their number.
 pub(crate) async fn confirm_loss(
     portal: &Portal,
     person: &Person,
@@ -255,7 +256,7 @@ pub(crate) async fn confirm_loss(
     Ok(loss.names)
 }
 
-async fn asked(domain: &Domain, fields: &Fields, room: &Room) -> Result<Asked, Problem> {
+async fn asked(domain: &Domain, fields: &Fields, memory: &Reservation) -> Result<Asked, Problem> {
     let entries = |text: &str| -> Result<BTreeSet<String>, Problem> {
         let entries = text.split([',', ';', '\n']).map(str::trim);
         let entries = entries.filter(|entry| !entry.is_empty() && !entry.starts_with('#'));
@@ -290,7 +291,7 @@ async fn asked(domain: &Domain, fields: &Fields, room: &Room) -> Result<Asked, P
             domain: domain.to_string(),
             names_max: RECIPIENTS_MAX,
         };
-        let found = holdfast_decoder::run(room.customer(), job, &[&file]).await?;
+        let found = holdfast_decoder::run(memory.customer(), job, &[&file]).await?;
         let found = found.answer.map_err(Problem::Wrong)?;
         asked.add.extend(found.names);
         asked.left_out.extend(found.left_out);

@@ -1,4 +1,4 @@
-//! The steps at a customer's own server, so that it knows the nodes, and a test message to it.
+//! The page "Your server": how to make the primary trust the nodes, and a test message to it.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) struct Asked {
     product: String,
 }
 
-/// A product in the list.
+/// A mail server product for which there is a guide.
 struct Choice {
     word: &'static str,
     title: &'static str,
@@ -96,20 +96,21 @@ async fn page(
     mailbox: String,
 ) -> Page {
     let product = Product::named(asked).or_else(|| Product::of_host(&record.primary.host));
-    let (mut steps, mut warnings) = (Guide::default(), Vec::new());
+    let mut steps = Guide::default();
+    let mut warnings = Vec::new();
     if let Some(product) = product {
         let published = Published::look_up(&portal.cluster).await;
         let found = published.warnings(portal.cluster.resolver()).await;
         warnings = found.iter().map(|it| for_customers(it)).collect();
-        // Without an address, the steps would be wrong.
+        // The guide lists the nodes' IP addresses, so it is useless without any.
         if !published.addresses().is_empty() {
             steps = guide(product, &record.name.own_name(), &published);
         }
     }
-    let choice = |it: Product| Choice {
-        word: it.word(),
-        title: it.title(),
-        is_chosen: product == Some(it),
+    let choice = |offered: Product| Choice {
+        word: offered.word(),
+        title: offered.title(),
+        is_chosen: product == Some(offered),
     };
     Page {
         frame: Frame::of(who, record.name.as_str(), "setup"),

@@ -26,8 +26,8 @@ struct Page {
     check: Option<Check>,
 }
 
-/// The class in `style.css`, and the word.
-fn badge(finding: &Finding) -> (&'static str, &'static str) {
+/// A finding's class in `style.css`, and its label.
+pub(super) fn badge(finding: &Finding) -> (&'static str, &'static str) {
     match finding.weight {
         Weight::Fault => ("bad", "Fault"),
         Weight::Warning => ("waiting", "Warning"),
@@ -55,7 +55,8 @@ pub(crate) async fn change(
     Path(name): Path<String>,
     Posted { who, fields }: Posted,
 ) -> Result<Response, Problem> {
-    let (domain, person) = (who.domain(&portal, &name)?.name, who.person());
+    let domain = who.domain(&portal, &name)?.name;
+    let person = who.person();
     match fields.get("do") {
         "check" => {
             let check = signing::check(&portal.cluster, &domain).await?;
@@ -65,11 +66,7 @@ pub(crate) async fn change(
         "make" => signing::make_key(&portal.cluster, &person, &domain).await?,
         "ask" => return render(&question(&who, &domain)),
         "stop" => signing::stop(&portal.cluster, &person, &domain).await?,
-        _ => {
-            return Err(Problem::Wrong(
-                "the form is incomplete or damaged".to_owned(),
-            ));
-        }
+        _ => return Err(Problem::damaged_form()),
     }
     Ok(Redirect::to(&format!("/d/{domain}/signing")).into_response())
 }

@@ -89,7 +89,8 @@ fn queued(number: u64) -> DomainStatus {
 }
 
 fn down(status: DomainStatus) -> DomainStatus {
-    let (reach, why) = (Some(server(Some("refused"), 134)), "refused".to_owned());
+    let reach = Some(server(Some("refused"), 134));
+    let why = "refused".to_owned();
     and(DomainStatus { reach, ..status }, Kind::Down { why })
 }
 
@@ -158,7 +159,7 @@ fn the_headline_says_what_matters_most() {
         ),
         (
             down(queued(3000)),
-            State::Holding,
+            State::Queued,
             Tone::Waiting,
             "Your server is down",
             "down for 2 hours 14 minutes. 3,000 messages are queued, safe on 3 servers in 3 regions. All mail is delivered \
@@ -178,7 +179,7 @@ fn the_headline_says_what_matters_most() {
                     reply: String::new(),
                 },
             ),
-            State::Holding,
+            State::Queued,
             Tone::Bad,
             "1 message queued",
             "Your server has accepted no mail for 2 hours 14 minutes.",
@@ -199,7 +200,7 @@ fn the_headline_says_what_matters_most() {
         ),
         (
             queued_and_refused,
-            State::Holding,
+            State::Queued,
             Tone::Waiting,
             "1 message queued",
             "waited for 1 hour 30 minutes. Your server is tried again at any moment. All mail is delivered, in order, as soon \
@@ -214,7 +215,7 @@ fn the_headline_says_what_matters_most() {
         ),
         (
             and(queued(1), in_23_hours()),
-            State::Holding,
+            State::Queued,
             Tone::Bad,
             "1 message queued",
             "expires in 23 hours, unless it is delivered before. For 1 expiring message, the sender will not be told.",
@@ -313,7 +314,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_whatever_else_happens() {
 }
 
 #[test]
-fn a_change_that_may_be_a_slip_is_shown() {
+fn a_change_that_may_be_a_mistake_is_shown() {
     let grace = Grace {
         since: NOW,
         until: NOW,
