@@ -11,6 +11,7 @@ use holdfast_admin::{MembershipRequest, NodeState};
 use holdfast_admin_proto::admin_client::AdminClient;
 use holdfast_admin_proto::{Empty, InitRequest};
 use holdfast_config::Config;
+use holdfast_fixtures::ledger::{domain, local_primary};
 use holdfast_net::authority;
 use holdfast_net::grpc::unix_channel;
 use holdfast_operations::Kind;
@@ -64,7 +65,6 @@ async fn a_node_that_opens_its_data_does_not_know_yet_whether_it_has_a_cluster()
 
 /// Certificate and key, as PEM, valid for this many seconds.
 fn renewed(seconds: u64) -> (String, String) {
-    use holdfast_fixtures::ledger::local_primary;
     use holdfast_net::operator_identity::block;
     let ca = authority::Authority::create([1; 16]).unwrap();
     let (key, request) = authority::request().unwrap();
@@ -239,7 +239,7 @@ async fn consensus_goes_on_while_every_thread_of_the_features_is_busy() {
     let dir = tempfile::tempdir().unwrap();
     let mut node = prepared(dir.path());
     let member = node.found().await.unwrap();
-    let command = local_primary(holdfast_mail::Domain::parse("foo.example").unwrap(), 1);
+    let command = local_primary(domain("foo.example"), 1);
     let (cluster, (done, reply)) = (member.cluster.clone(), std::sync::mpsc::channel());
     node.consensus.handle().spawn(async move {
         let deadline = tokio::time::Instant::now() + TIME_MAX;

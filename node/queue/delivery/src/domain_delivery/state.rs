@@ -260,7 +260,7 @@ impl DeliveryState {
         opening
     }
 
-    /// There are more connections than the primary should get connections.
+    /// Whether more connections are open than the primary should get.
     pub(crate) fn is_crowded(&self, connections: usize) -> bool {
         self.queue_state().is_crowded(connections, Instant::now())
     }
