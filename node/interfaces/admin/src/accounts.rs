@@ -16,7 +16,6 @@ use holdfast_reports::Pieces;
 
 use super::{Call, pages};
 
-/// Accounts read from the state at a time.
 const PAGE: usize = 256;
 
 pub(super) async fn set(
@@ -42,14 +41,9 @@ pub(super) async fn set(
         unlock: request.unlock,
         sign_out: request.sign_out,
     };
+    let authenticator = &call.admin.authenticator;
     Ok(wire::AccountSetReply {
-        password: change::set(
-            &call.cluster()?,
-            &call.person,
-            &call.admin.authenticator,
-            change,
-        )
-        .await?,
+        password: change::set(&call.cluster()?, &call.person, authenticator, change).await?,
         second_factor: String::new(),
     })
 }

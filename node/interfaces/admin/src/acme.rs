@@ -105,7 +105,7 @@ pub(super) async fn new_key(
     let key = authority::server_key().map_err(Error::broken)?;
     let change = AcmeChange::NextKey(AcmeNextKey { key, use_at });
     call.propose(Command::Acme { change }).await?;
-    // Another key may have been announced before, and stays.
+    // If a key was announced before, the ledger keeps that one. So read back which key counts.
     let announced = show(call)?.next_key;
     announced
         .ok_or_else(|| Error::unavailable("this node does not have the new key yet; try again"))

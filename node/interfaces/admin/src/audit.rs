@@ -50,6 +50,7 @@ mod tests {
             by: text(),
             from: text(),
             what: text(),
+            act: holdfast_ledger::Act::Other,
             domain: "x".repeat(255),
             messages: vec![id; DISPOSE_MAX],
         };

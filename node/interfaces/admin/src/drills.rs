@@ -18,7 +18,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use crate::pages;
 
 /// How often a running drill is read, besides after each change.
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(200);
 
 /// Begins a drill and reports each change of it. A dry run only reports the plan.
 pub(super) async fn run(
@@ -34,7 +34,7 @@ pub(super) async fn run(
     let id = control::begin(&cluster, person, plan).await?;
     let (progress, steps) = mpsc::channel(16);
     tokio::spawn(async move {
-        let mut ticks = interval(LOOK_EVERY);
+        let mut ticks = interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = None;
         loop {
@@ -77,21 +77,21 @@ pub(super) async fn set_schedule(
         schedule,
     };
     match person.propose(cluster, command).await {
-        // Of a name that none can have, too.
+        // `Malformed` means an invalid name, which no schedule has either.
         Err(Error {
             reason: Some(Refusal::UnknownDrill | Refusal::Malformed),
             ..
         }) if is_removed => Err(Error::not_found(format!(
-            "there is no schedule {name}; nothing was changed\nfix: see which there are: holdfast drill \
-                     schedule list"
-        ))),
+            "there is no schedule {name}; nothing was changed"
+        ))
+        .operator_fix("see which there are: holdfast drill schedule list")),
         outcome => outcome.map(drop),
     }
 }
 
-/// The same checks as of a drill that is run; who fails is decided each time.
+/// Checks a schedule as a single drill is checked. The failing nodes are chosen at each run.
 fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedule, Error> {
-    check_schedule(&set.name, set.every_ms).map_err(Error::wrong)?;
+    check_schedule(&set.name, set.every_ms)?;
     let drill_request = drill_request(&wire::DrillRunRequest {
         kind: set.kind.clone(),
         region: set.region.clone(),
@@ -105,19 +105,19 @@ fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedu
     let time = match set.at.as_str() {
         "" if set.days.is_empty() => None,
         "" => {
-            return Err(Error::wrong(
-                "a schedule with days needs a time of day\nfix: --at 03:00",
-            ));
+            let why = "a schedule with days needs a time of day";
+            let fix = "--at 03:00";
+            return Err(Error::wrong(why).operator_fix(fix));
         }
-        at => Some(schedule::parse(at, &set.days).map_err(Error::wrong)?),
+        at => Some(schedule::parse(at, &set.days)?),
     };
     let next = match (set.next_at_ms, &time) {
         (0, None) => now().plus(Duration::from_millis(set.every_ms)),
         (at, None) => Timestamp(at),
-        // The first such time of day that is not before the one that is asked for.
+        // The first run is at that time of day, and not before the requested start.
         (at, Some(time)) => {
             let from = now().max(Timestamp(at.saturating_sub(1)));
-            schedule::first(time, from).map_err(Error::wrong)?
+            schedule::first(time, from)?
         }
     };
     Ok(DrillSchedule {
@@ -133,19 +133,21 @@ fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedu
 }
 
 /// Checks what the ledger checks too, with errors that say what to type.
-fn check_schedule(name: &str, every_ms: u64) -> Result<(), String> {
+fn check_schedule(name: &str, every_ms: u64) -> Result<(), Error> {
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if !(1..=PLAN_NAME_OCTETS_MAX).contains(&name.len()) || !name.bytes().all(is_plain) {
-        return Err(format!(
+        return Err(Error::wrong(format!(
             "{name:?} is not a valid name for a schedule: use 1 to {PLAN_NAME_OCTETS_MAX} letters, digits and ._-"
-        ));
+        )));
     }
     if u128::from(every_ms) < SCHEDULE_EVERY_MIN.as_millis() {
-        return Err(format!(
+        let why = format!(
             "from one drill of a schedule to the next there are {} minutes at least: what a failure did to delivery \
-             must be over first\nfix: --every 1h, or more",
+             must be over first",
             SCHEDULE_EVERY_MIN.as_secs() / 60
-        ));
+        );
+        let fix = "--every 1h, or more";
+        return Err(Error::wrong(why).operator_fix(fix));
     }
     Ok(())
 }
@@ -168,12 +170,12 @@ mod tests {
     #[test]
     fn a_schedule_that_the_ledger_would_call_malformed_is_refused_in_words() {
         let hour = 3_600_000;
-        assert_eq!(check_schedule("weekly_eu-1.0", hour), Ok(()));
-        let why = check_schedule("weekly", hour - 1).unwrap_err();
+        check_schedule("weekly_eu-1.0", hour).unwrap();
+        let why = crate::text_for_operators(&check_schedule("weekly", hour - 1).unwrap_err());
         assert!(why.contains("60 minutes at least"), "{why}");
         assert!(why.contains("\nfix: --every 1h"), "{why}");
         for name in ["", "every week", "wöchentlich", &"x".repeat(65)] {
-            let why = check_schedule(name, hour).unwrap_err();
+            let why = check_schedule(name, hour).unwrap_err().why;
             assert!(why.contains("is not a valid name for a schedule"), "{why}");
         }
     }

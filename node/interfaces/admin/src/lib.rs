@@ -4,9 +4,10 @@
 //! An operator's certificate and a node's come from one authority, and differ in name and use. The ledger says which
 //! certificate of a name is valid, and for what. Every call is checked against it.
 //!
-//! `service.rs` has one line for each call, and `error.rs` turns the error of an operation into a status. What several
-//! doors do is in `holdfast_operations`. Here is what only operators do: members, certificates and access, and the reports
-//! that the command line and the console show (`status/mod.rs`, `events/`, `trace.rs`; in words `reports/`).
+//! `service.rs` has one line for each call, `error.rs` turns an error into a gRPC status, and `pages.rs` streams long
+//! replies. `access/` authenticates callers. `members/` has the steps of changing and maintaining nodes, which only
+//! this interface offers. `domains/`, `mail/` and the other files translate the calls of one noun each, for
+//! `holdfast_operations`, `holdfast_reports` or the ledger.
 
 mod access;
 mod accounts;
@@ -33,37 +34,33 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Reply};
 use holdfast_net::listen::Listener;
 use holdfast_operations::accounts::Authenticator;
-use holdfast_operations::audit::{commit, deadline};
 use holdfast_operations::watch::Surveys;
-use holdfast_operations::{Error, Person};
+use holdfast_operations::{Error, Fix, Person};
 use tokio::sync::{mpsc, oneshot};
 
-use access::authentication::{Gate, Way};
+use access::authentication::{Authentication, Endpoint};
 use members::missing_data::Missing;
 
 pub use error::text_for_operators;
 
-/// A remote operator's connection that answers no ping has failed. Its long answers end.
+/// The interval of HTTP/2 pings to remote operators. They end the streams of a dead connection.
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(30);
 
 /// The longest request, octets: a list with the most recipients that a domain may have, each with the longest address.
 const REQUEST_OCTETS_MAX: usize = 32 << 20;
 
-/// A request that only the node as a whole can fulfil.
+/// A request to the node's main task, which owns the data directory and starts Raft.
 pub enum MembershipRequest {
     /// Found a new cluster with this node as its only member.
     Init {
         done: oneshot::Sender<Result<Cluster, Error>>,
     },
-    /// Join with a token; progress goes to `progress`, and its end is the answer.
+    /// Join with a token. The last item sent to `progress` is the result.
     Join {
         token: String,
         progress: mpsc::Sender<Result<wire::Progress, Error>>,
     },
 }
-
-/// How the answer of a node begins that runs, but waits for something before it opens its data.
-pub const WAITS: &str = "this node waits before it opens its data";
 
 /// Whether this node is a member of a cluster, or why that is not known.
 #[derive(Clone)]
@@ -78,7 +75,6 @@ pub enum NodeState {
     Member(Cluster),
 }
 
-/// The API's server.
 #[derive(Clone)]
 pub struct Admin {
     pub node_state: Arc<ArcSwap<NodeState>>,
@@ -91,7 +87,7 @@ impl Admin {
     /// Serves the API on the socket at `path` until the process ends. Fails if the socket cannot be made.
     pub fn serve(&self, path: &Path) -> std::io::Result<()> {
         let incoming = holdfast_net::grpc::unix_incoming(path)?;
-        let mut server = tonic::transport::Server::builder().layer(self.gate(Way::Socket));
+        let mut server = tonic::transport::Server::builder().layer(self.auth(Endpoint::Socket));
         let serving = server
             .add_service(self.service())
             .serve_with_incoming(incoming);
@@ -104,16 +100,19 @@ impl Admin {
         let incoming = holdfast_net::grpc::people_incoming(listener, cluster.operator_tls());
         let server =
             tonic::transport::Server::builder().http2_keepalive_interval(Some(KEEPALIVE_EVERY));
-        let mut server = server.layer(self.gate(Way::Remote));
+        let mut server = server.layer(self.auth(Endpoint::Remote));
         let serving = server
             .add_service(self.service())
             .serve_with_incoming(incoming);
         tokio::spawn(report_end("port", serving));
     }
 
-    fn gate(&self, way: Way) -> Gate {
+    fn auth(&self, endpoint: Endpoint) -> Authentication {
         let node_state = self.node_state.clone();
-        Gate { way, node_state }
+        Authentication {
+            endpoint,
+            node_state,
+        }
     }
 
     fn service(&self) -> wire::admin_server::AdminServer<Self> {
@@ -131,12 +130,12 @@ async fn report_end(
     }
 }
 
-/// One call that has passed the gate.
+/// An authenticated call.
 #[derive(Clone)]
 struct Call {
     admin: Admin,
     person: Person,
-    /// The gate has checked it for the call. An object of the call may need a higher one.
+    /// The caller's role. It suffices for the call, but some arguments need a higher one.
     role: holdfast_ledger::Role,
 }
 
@@ -144,18 +143,20 @@ impl Call {
     /// The cluster that this node belongs to. `None`: it belongs to none.
     fn member_of(&self) -> Result<Option<Cluster>, Error> {
         match self.admin.node_state.load().as_ref() {
-            // Not `None`: an operator, or a script, would found a second cluster over the first.
+            // With `None`, an operator or a script could found a second cluster over the first.
             NodeState::Opening => Err(Error::unavailable(
                 "this node is still opening its data directory; try again in a moment",
             )),
-            NodeState::Waiting(what) => Err(Error::unavailable(format!(
-                "{WAITS}: {what}. Nothing that it acknowledged is lost, and it goes on by itself\nfix: look whether it \
-                 has gone on: holdfast status"
-            ))),
+            NodeState::Waiting(what) => {
+                let why = format!(
+                    "this node waits before it opens its data: {what}. Nothing that it acknowledged is lost, and it \
+                     goes on by itself"
+                );
+                Err(Error::unavailable(why).with(Fix::AwaitStart))
+            }
             NodeState::NoCluster => Ok(None),
             NodeState::Missing(missing) => {
-                let text = format!("{missing}\nfix: {}", missing.fix());
-                Err(Error::conflict(text))
+                Err(Error::conflict(missing).operator_fix(missing.fix()))
             }
             NodeState::Member(cluster) => Ok(Some(cluster.clone())),
         }
@@ -163,10 +164,10 @@ impl Call {
 
     fn cluster(&self) -> Result<Cluster, Error> {
         self.member_of()?.ok_or_else(|| {
-            Error::conflict(
-                "this node belongs to no cluster yet\nfix: if it was a member before, its disk is not mounted: mount it, \
-                 and restart the node; a new node: holdfast cluster init, or holdfast cluster join TOKEN",
-            )
+            let why = "this node belongs to no cluster yet";
+            let fix = "if it was a member before, its disk is not mounted: mount it, and restart the node; a new \
+                       node: holdfast cluster init, or holdfast cluster join TOKEN";
+            Error::conflict(why).operator_fix(fix)
         })
     }
 
@@ -178,7 +179,7 @@ impl Call {
         }
     }
 
-    /// Whether this node belongs to no cluster.
+    /// Fails if this node belongs to a cluster.
     fn must_be_free(&self) -> Result<(), Error> {
         match self.member_of()? {
             None => Ok(()),
@@ -189,21 +190,12 @@ impl Call {
     async fn propose(&self, command: Command) -> Result<Reply, Error> {
         self.person.propose(&self.cluster()?, command).await
     }
-
-    /// Does the same for a command that has no entry in the audit, and adds an entry.
-    async fn propose_and_note(&self, command: Command, what: String) -> Result<Reply, Error> {
-        let cluster = self.cluster()?;
-        let reply = commit(&cluster, command, deadline()).await?;
-        self.person.notes(&cluster, what).await;
-        cluster.read_barrier().await;
-        Ok(reply)
-    }
 }
 
 /// The answer to `init` or `join` at a member.
 pub fn taken() -> Error {
-    Error::exists(
-        "this node belongs to a cluster already; nothing was changed\nfix: see `holdfast status`. If that cluster was \
-         created by mistake, and has no other node and no mail: stop the node, empty its data_dir, start it, and join",
-    )
+    let why = "this node belongs to a cluster already; nothing was changed";
+    let fix = "see `holdfast status`. If that cluster was created by mistake, and has no other node and no mail: \
+               stop the node, empty its data_dir, start it, and join";
+    Error::exists(why).operator_fix(fix)
 }

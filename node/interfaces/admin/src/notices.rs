@@ -1,4 +1,4 @@
-//! The targets of notices, and what was sent to them.
+//! The mailboxes and webhooks (targets) that get notices of events, and what was sent to them.
 
 use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
@@ -11,7 +11,7 @@ use holdfast_operations::{Error, Person};
 
 use super::Call;
 
-/// The targets of one owner, in one call.
+/// The owner of the targets that a call is about: a domain, or the operator.
 pub(super) struct Owner {
     cluster: Cluster,
     person: Person,
@@ -42,7 +42,8 @@ impl Owner {
     }
 
     pub(super) fn list(&self) -> Result<wire::NoticeList, Error> {
-        let (view, owner) = (self.cluster.view(), self.owner.as_ref());
+        let view = self.cluster.view();
+        let owner = self.owner.as_ref();
         let lines = targets::lines(&view, owner)?;
         Ok(wire::NoticeList {
             targets: query::targets(&view, owner)?.iter().map(target).collect(),

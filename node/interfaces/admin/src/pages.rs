@@ -6,7 +6,7 @@ use holdfast_reports::Pieces;
 use prost::Message;
 use tokio::sync::mpsc;
 
-/// Pages that are ready before the client has taken the one before.
+/// How many pages are buffered for a slow client.
 const PAGES_AHEAD: usize = 4;
 
 /// Octets of the rows of one page. By default, gRPC clients accept 4 MiB.
@@ -23,37 +23,31 @@ where
 {
     let (out, pages) = mpsc::channel(PAGES_AHEAD);
     tokio::spawn(async move {
-        loop {
-            // A page of domains can take long, and must not hold up heartbeats and mail.
-            let read = match holdfast_system::blocking(move || (next(), next)).await {
-                Ok((read, again)) => {
-                    next = again;
-                    read
-                }
-                Err(error) => {
-                    let _gone = out.send(Err(Error::broken(error.to_string()))).await;
-                    return;
-                }
+        let error = loop {
+            // Reading a page of domains can take long, and must not block the threads that carry mail.
+            let read;
+            (read, next) = match holdfast_system::blocking(move || (next(), next)).await {
+                Ok(returned) => returned,
+                Err(error) => break Error::broken(error),
             };
             let rows = match read {
                 Ok(rows) if rows.is_empty() => return,
                 Ok(rows) => rows,
-                Err(error) => {
-                    let _gone = out.send(Err(error)).await;
-                    return;
-                }
+                Err(error) => break error,
             };
             for rows in cut(rows) {
                 if out.send(Ok(page(rows))).await.is_err() {
                     return;
                 }
             }
-        }
+        };
+        let _gone = out.send(Err(error)).await;
     });
     pages
 }
 
-/// Sends the pages that `read` makes, each from the position that it gave with the one before. There is at least one.
+/// Sends at least one page. `read` gets a cursor, and returns a page and the next cursor, or `None` after the last
+/// page.
 pub(super) fn after<K, P>(
     mut read: impl FnMut(Option<K>) -> Result<(P, Option<K>), KvError> + Send + 'static,
 ) -> Pieces<P>
@@ -77,7 +71,7 @@ where
     pages
 }
 
-/// Sends rows that are there already.
+/// Sends rows that are in memory.
 pub(super) fn of<T, P>(mut rows: Vec<T>, page: impl Fn(Vec<T>) -> P + Send + 'static) -> Pieces<P>
 where
     T: Message + 'static,
@@ -115,7 +109,7 @@ pub(super) fn cut<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
     pages
 }
 
-/// Pages that are there already.
+/// Sends pages that are in memory.
 pub(super) fn ready<P>(pages: Vec<P>) -> Pieces<P> {
     let (out, pieces) = mpsc::channel(pages.len().max(1));
     for page in pages {
@@ -130,7 +124,6 @@ mod tests {
 
     use super::*;
 
-    /// One whose name has so many octets.
     fn account(octets: usize) -> Account {
         Account {
             name: "x".repeat(octets),

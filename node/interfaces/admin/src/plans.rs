@@ -11,7 +11,6 @@ use holdfast_reports::Pieces;
 
 use super::{Call, domains, pages};
 
-/// Domains whose usage is sent at a time.
 const PAGE: usize = 256;
 
 pub(super) async fn set(
@@ -96,31 +95,22 @@ pub(super) fn usage(
             .last()
             .filter(|_| found.len() >= PAGE)
             .map(|last| last.domain.clone());
-        let days_in_month = month.days();
-        let (month, usages) = (month.to_string(), found.into_iter().map(used).collect());
-        Ok((
-            wire::UsagePage {
-                month,
-                is_over,
-                since_ms,
-                days_in_month,
-                usages,
-            },
-            last,
-        ))
+        let page = wire::UsagePage {
+            month: month.to_string(),
+            is_over,
+            since_ms,
+            days_in_month: month.days(),
+            usages: found.into_iter().map(used).collect(),
+        };
+        Ok((page, last))
     }))
 }
 
-fn days(
-    PlanDays {
-        first_day,
-        days,
-        bill,
-    }: PlanDays,
-) -> wire::PlanDays {
+fn days(period: PlanDays) -> wire::PlanDays {
+    let bill = period.bill;
     wire::PlanDays {
-        first_day,
-        days,
+        first_day: period.first_day,
+        days: period.days,
         plan: bill.plan,
         extra_steps: bill.extra_steps,
         currency: bill.currency,

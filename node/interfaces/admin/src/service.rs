@@ -1,10 +1,10 @@
-//! The calls of `proto/admin.proto`. Each line gives one to the file of its noun, or to an operation.
+//! The calls of `proto/admin.proto`. Each line passes one call to the module of its noun, or to an operation.
 
 use futures::stream::{BoxStream, poll_fn};
 use futures::{StreamExt, TryStreamExt};
 use holdfast_admin_proto::*;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Brand, Command};
+use holdfast_ledger::{Brand, Command, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::{cancellation, orders, retired};
 use holdfast_operations::domains::{change, recipient_source};
@@ -21,7 +21,7 @@ use crate::domains::{recipients, route, setup, signing, source, verify_cache, zo
 use crate::mail::{listing, message};
 use crate::members::{drain, replace, rotation, snapshot, transfer, upgrade};
 
-/// Makes the service. A body has the [`Call`] and the request under the two names in front, and may use `?`.
+/// Implements the gRPC service. A body sees the [`Call`] and the request under the two leading names, and may use `?`.
 macro_rules! calls {
     (
         |$call:ident, $it:ident|
@@ -32,7 +32,8 @@ macro_rules! calls {
         #[expect(unused_variables, reason = "not every call has arguments")]
         impl admin_server::Admin for Admin {
             $(async fn $name(&self, request: Request<$request>) -> Result<Response<$reply>, Status> {
-                let ($call, $it) = (&self.call(&request)?, request.into_inner());
+                let $call = &self.call(&request)?;
+                let $it = request.into_inner();
                 let reply = async { let reply = $body; Ok(reply) };
                 reply.await.map(Response::new).map_err(error::status)
             })*
@@ -40,7 +41,8 @@ macro_rules! calls {
             $(type $stream = BoxStream<'static, Result<$piece, Status>>;
 
             async fn $streamer(&self, request: Request<$asked>) -> Result<Response<Self::$stream>, Status> {
-                let ($call, $it) = (&self.call(&request)?, request.into_inner());
+                let $call = &self.call(&request)?;
+                let $it = request.into_inner();
                 let pieces = async { let pieces = $pieces; Ok(pieces) };
                 let mut pieces = pieces.await.map_err(error::status)?;
                 Ok(Response::new(poll_fn(move |cx| pieces.poll_recv(cx)).map_err(error::status).boxed()))
@@ -115,8 +117,8 @@ calls! {
         signing_make_key(SigningRequest) -> SigningKeys = signing::make_key(call, &it.domain).await?;
         signing_stop(SigningRequest) -> SigningKeys = signing::stop(call, &it.domain).await?;
 
-        recipients_set(RecipientsSetRequest) -> RecipientsSetReply = recipients::set(call, it).await?;
-        recipients_preview(RecipientsSetRequest) -> RecipientsSetReply = recipients::preview(call, it).await?;
+        recipients_set(RecipientsSetRequest) -> RecipientsSetReply = recipients::set(call, it, false).await?;
+        recipients_preview(RecipientsSetRequest) -> RecipientsSetReply = recipients::set(call, it, true).await?;
         source_set(SourceSetRequest) -> Domain = source::set(call, it).await?;
         source_fetch(SourceFetchRequest) -> RecipientsSetReply = {
             let cluster = call.cluster()?;
@@ -148,12 +150,13 @@ calls! {
         operator_add(OperatorAddRequest) -> AccountSetReply = accounts::add_operator(call, it).await?;
         operator_tokens(Empty) -> OperatorTokenList = operator_tokens::list(call)?;
         operator_token_add(OperatorTokenAddRequest) -> TokenAddReply = operator_tokens::add(call, it).await?;
-        operator_token_remove(RevokeRequest) -> Empty = operator_tokens::remove(call, it.name).await?;
+        operator_token_remove(RevokeRequest) -> Empty =
+            call.propose(Command::RemoveOperatorToken { name: it.name }).await.map(empty)?;
         accesses(Empty) -> AccessList = access::list(call)?;
         access_grant(GrantRequest) -> GrantReply = access::grant(call, it).await?;
         access_revoke(RevokeRequest) -> Empty = access::revoke(call, it).await?;
 
-        brand_show(Empty) -> Brand = brand::show(call)?;
+        brand_show(Empty) -> Brand = query::brand(&call.cluster()?.view())?;
         brand_set(BrandSetRequest) -> Brand = brand::set(call, it).await?;
         acme_show(Empty) -> AcmeReply = acme::show(call)?;
         acme_new_key(AcmeNewKeyRequest) -> AcmeNextKey = acme::new_key(call, &it).await?;
@@ -193,7 +196,7 @@ fn empty<T>(_: T) -> Empty {
     Empty {}
 }
 
-/// Also of a node that belongs to no cluster.
+/// The status. Unlike other calls, it works on a node that belongs to no cluster.
 async fn any_status(call: &Call) -> Result<StatusReply, Error> {
     let health = match call.admin.node_state.load_full().as_ref() {
         NodeState::Missing(missing) => format!("{missing}."),

@@ -1,5 +1,7 @@
 //! Drills and their schedules, and the words for their plans and results.
 
+use std::collections::HashSet;
+
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::drill::{
@@ -11,7 +13,7 @@ use holdfast_operations::drill::plan::kind_name;
 use holdfast_operations::drill::schedule;
 use holdfast_report_proto::{Drill, DrillList, DrillSchedule};
 
-/// Canaries per second, unless an operator asks for another number.
+/// Test messages (canaries) per second, unless an operator asks for another number.
 pub const RATE: u32 = 5;
 
 pub fn list(cluster: &Cluster) -> Result<DrillList, Error> {
@@ -37,10 +39,7 @@ pub fn find(cluster: &Cluster, id: MessageId) -> Result<Drill, Error> {
 #[must_use]
 pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
     let members = cluster.members();
-    let name = |node: u64| {
-        let member = members.iter().find(|member| member.id == NodeId(node));
-        member.map_or_else(|| NodeId(node).to_string(), |member| member.name.clone())
-    };
+    let name = |node: u64| crate::name_of(&members, NodeId(node));
     Drill {
         kind: kind_name(plan.kind()).to_owned(),
         nodes: plan.nodes.iter().map(|node| name(*node)).collect(),
@@ -71,14 +70,10 @@ pub fn of(cluster: &Cluster, drill: stored::Drill) -> Drill {
 /// The last drill of each kind and region, for the status.
 pub(super) fn last_of_each(cluster: &Cluster) -> Result<Vec<Drill>, Error> {
     let all = drills(&cluster.view())?;
-    let mut last: Vec<stored::Drill> = Vec::new();
-    for drill in all.into_iter().rev() {
-        let of = |drill: &stored::Drill| (drill.plan.kind, drill.plan.region.clone());
-        if !last.iter().any(|known| of(known) == of(&drill)) {
-            last.push(drill);
-        }
-    }
-    Ok(last.into_iter().map(|drill| of(cluster, drill)).collect())
+    let mut seen = HashSet::new();
+    let newest = all.into_iter().rev();
+    let last = newest.filter(|drill| seen.insert((drill.plan.kind, drill.plan.region.clone())));
+    Ok(last.map(|drill| of(cluster, drill)).collect())
 }
 
 fn of_schedule(name: String, schedule: stored::DrillSchedule) -> DrillSchedule {
@@ -101,15 +96,13 @@ fn of_schedule(name: String, schedule: stored::DrillSchedule) -> DrillSchedule {
 /// What the drill does. `time` is its duration in words.
 #[must_use]
 pub fn plan(drill: &Drill, time: &str) -> String {
+    let nodes = drill.nodes.join(", ");
     let what = match drill.kind.as_str() {
         "primary-outage" => "The primary of the canaries is down".to_owned(),
-        "disk-full" => format!("The disk of {} counts as full", drill.nodes.join(", ")),
-        "node-blocked" => format!(
-            "The primary of the canaries refuses {}",
-            drill.nodes.join(", ")
-        ),
-        "partition" => format!("{} cut off from the other nodes", drill.nodes.join(", ")),
-        _ => format!("{} cut off from nodes and senders", drill.nodes.join(", ")),
+        "disk-full" => format!("The disk of {nodes} counts as full"),
+        "node-blocked" => format!("The primary of the canaries refuses {nodes}"),
+        "partition" => format!("{nodes} cut off from the other nodes"),
+        _ => format!("{nodes} cut off from nodes and senders"),
     };
     format!(
         "{what} for {time}, with {} canaries per second. {} runs the drill.",
@@ -117,7 +110,6 @@ pub fn plan(drill: &Drill, time: &str) -> String {
     )
 }
 
-/// The measurements.
 #[must_use]
 pub fn figures(report: &DrillReport) -> Vec<(&'static str, String)> {
     let mut figures = Vec::new();
@@ -167,4 +159,12 @@ pub fn state_word(drill: &Drill) -> &'static str {
 #[must_use]
 pub fn seconds(ms: u64) -> String {
     format!("{}.{}s", ms / 1000, ms % 1000 / 100)
+}
+
+/// `node-loss of n2`
+pub(crate) fn failure(drill: &Drill) -> String {
+    match &drill.nodes[..] {
+        [] => drill.kind.clone(),
+        nodes => format!("{} of {}", drill.kind, nodes.join(", ")),
+    }
 }

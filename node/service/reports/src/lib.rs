@@ -13,12 +13,14 @@ pub mod events;
 pub mod status;
 pub mod trace;
 
+use holdfast_ledger::Member;
+use holdfast_mail::NodeId;
 pub use holdfast_report_proto::*;
 
 /// A streamed result. An error ends it.
 pub type Pieces<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
 
-/// A text of a stranger without the characters that [`controls`] names.
+/// Makes untrusted text safe to show: replaces the characters that [`controls`] names with spaces.
 #[must_use]
 pub fn plain(text: &str) -> String {
     text.chars()
@@ -38,4 +40,11 @@ pub fn controls(c: char) -> bool {
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// The name of a member. A node that was removed has only its id.
+#[must_use]
+pub fn name_of(members: &[Member], node: NodeId) -> String {
+    let found = members.iter().find(|member| member.id == node);
+    found.map_or_else(|| node.to_string(), |member| member.name.clone())
 }

@@ -1,10 +1,9 @@
-//! Who calls: a user of this machine, named by the kernel, or a remote operator, named by a certificate.
+//! Authenticates the caller: a user of this machine by the socket's credentials, a remote operator by a certificate.
 //!
-//! The ledger says which certificates are valid. Every call is checked, so that an operator whose access was revoked
-//! is refused on an open connection too.
+//! The ledger says which certificates are valid. Every call is checked, so that an operator whose access was revoked is
+//! refused on an open connection too.
 
 use std::convert::Infallible;
-use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -15,7 +14,7 @@ use bytes::Bytes;
 use holdfast_ledger::{KvError, KvRead, Role, query};
 use holdfast_net::authority;
 use holdfast_net::grpc::ConnectInfo;
-use holdfast_operations::Person;
+use holdfast_operations::{Error, Person};
 use hyper::body::Frame;
 use tokio::time::Instant;
 use tonic::body::Body;
@@ -25,40 +24,40 @@ use tonic::{Code, Status};
 use tower::{Layer, Service};
 
 use super::roles;
-use crate::NodeState;
+use crate::{NodeState, error};
 
 /// The listener that a call came to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Way {
+pub(crate) enum Endpoint {
     Socket,
     Remote,
 }
 
 /// Lets only permitted calls through, and adds their [`Person`] and [`Role`] to the request.
 #[derive(Clone)]
-pub(crate) struct Gate {
-    pub(crate) way: Way,
+pub(crate) struct Authentication {
+    pub(crate) endpoint: Endpoint,
     pub(crate) node_state: Arc<ArcSwap<NodeState>>,
 }
 
-impl<S> Layer<S> for Gate {
-    type Service = Gated<S>;
+impl<S> Layer<S> for Authentication {
+    type Service = Authenticated<S>;
 
-    fn layer(&self, inner: S) -> Gated<S> {
-        Gated {
-            gate: self.clone(),
+    fn layer(&self, inner: S) -> Authenticated<S> {
+        Authenticated {
+            auth: self.clone(),
             inner,
         }
     }
 }
 
 #[derive(Clone)]
-pub(crate) struct Gated<S> {
-    gate: Gate,
+pub(crate) struct Authenticated<S> {
+    auth: Authentication,
     inner: S,
 }
 
-impl<S> Service<Request<Body>> for Gated<S>
+impl<S> Service<Request<Body>> for Authenticated<S>
 where
     S: Service<Request<Body>, Response = Response<Body>, Error = Infallible>,
     S::Future: Send + 'static,
@@ -73,26 +72,28 @@ where
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
         let rpc = request.uri().path().rsplit('/').next().unwrap_or_default();
-        let gate = self.gate.clone();
-        let person = match gate.way {
-            Way::Socket => Ok((gate.local_user(request.extensions()), Role::Admin)),
-            Way::Remote => gate.remote_operator(request.extensions(), rpc),
+        let auth = self.auth.clone();
+        let person = match auth.endpoint {
+            Endpoint::Socket => Ok((auth.local_user(request.extensions()), Role::Admin)),
+            Endpoint::Remote => auth.remote_operator(request.extensions(), rpc),
         };
         match person {
             Ok((person, role)) => {
-                let (extensions, rpc) = (request.extensions().clone(), rpc.to_owned());
+                let extensions = request.extensions().clone();
+                let rpc = rpc.to_owned();
                 request.extensions_mut().insert((person.clone(), role));
                 let answer = self.inner.call(request);
                 Box::pin(async move {
                     let answer = answer.await?;
-                    Ok(match gate.way {
-                        Way::Socket => answer,
-                        Way::Remote => {
+                    Ok(match auth.endpoint {
+                        Endpoint::Socket => answer,
+                        Endpoint::Remote => {
                             let status = Status::from_header_map(answer.headers());
                             log(&person, &rpc, status.as_ref());
                             answer.map(|body| {
-                                let may = move || gate.remote_operator(&extensions, &rpc).map(drop);
-                                Body::new(Checked::new(body, may))
+                                let check_access =
+                                    move || auth.remote_operator(&extensions, &rpc).map(drop);
+                                Body::new(Checked::new(body, check_access))
                             })
                         }
                     })
@@ -131,7 +132,7 @@ fn claimed(extensions: &Extensions) -> Person {
     }
 }
 
-impl Gate {
+impl Authentication {
     fn local_user(&self, extensions: &Extensions) -> Person {
         let info = extensions.get::<UdsConnectInfo>();
         let uid = info.and_then(|info| info.peer_cred).map(|peer| peer.uid());
@@ -168,16 +169,16 @@ impl Gate {
         }
         // `status` is how an operator learns what is wrong with this node.
         if rpc != "Status" && cluster.may_answer_people().is_err() {
-            return Err(Status::unavailable(
-                "this node is behind the log, and cannot know whether your access has changed\nfix: ask another \
-                 node; `holdfast status` says which ones are ready",
-            ));
+            let why =
+                "this node is behind the log, and cannot know whether your access has changed";
+            let fix = "ask another node; `holdfast status` says which ones are ready";
+            return Err(error::status(Error::unavailable(why).operator_fix(fix)));
         }
-        let unreadable = |error: KvError| crate::error::status(error.into());
+        let unreadable = |error: KvError| error::status(error.into());
         let refused = |why: String| {
-            Status::permission_denied(format!(
-                "{why}; nothing was changed\nfix: ask an admin for `holdfast access grant {name}`"
-            ))
+            let fix = format!("ask an admin for `holdfast access grant {name}`");
+            let error = Error::conflict(format!("{why}; nothing was changed")).operator_fix(fix);
+            error::status_with(Code::PermissionDenied, &error)
         };
         let granted = query::granted(&cluster.view(), &name).map_err(unreadable)?;
         let granted = granted.ok_or_else(|| refused(format!("{name} has no access any more")))?;
@@ -217,15 +218,15 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// A streamed answer. It ends when the caller's access is revoked.
 struct Checked<F> {
     body: Body,
-    may: F,
+    check_access: F,
     next_check: Instant,
 }
 
 impl<F> Checked<F> {
-    fn new(body: Body, may: F) -> Self {
+    fn new(body: Body, check_access: F) -> Self {
         Self {
             body,
-            may,
+            check_access,
             next_check: Instant::now() + CHECK_EVERY,
         }
     }
@@ -242,7 +243,7 @@ impl<F: Fn() -> Result<(), Status> + Unpin> hyper::body::Body for Checked<F> {
         let frame = std::task::ready!(Pin::new(&mut self.body).poll_frame(context));
         if Instant::now() >= self.next_check {
             self.next_check = Instant::now() + CHECK_EVERY;
-            if let Err(status) = (self.may)() {
+            if let Err(status) = (self.check_access)() {
                 return Poll::Ready(Some(Err(status)));
             }
         }
@@ -254,7 +255,7 @@ impl<F: Fn() -> Result<(), Status> + Unpin> hyper::body::Body for Checked<F> {
     }
 }
 
-/// Whether the ledger trusts the authority. New connections may still be accepted by an older rule.
+/// Whether the ledger trusts the authority with this fingerprint. TLS may still accept one that was just retired.
 fn is_trusted(view: &dyn KvRead, of: [u8; 32]) -> Result<bool, KvError> {
     let current = query::cluster(view)?;
     let current = current.and_then(|known| authority::fingerprint(&known.ca_certificate).ok());
@@ -285,36 +286,15 @@ mod tests {
     use std::io;
 
     use parking_lot::Mutex;
-    use tracing_subscriber::fmt::MakeWriter;
 
     use super::*;
-
-    /// The gate refuses every call before this service.
-    #[derive(Clone)]
-    struct Unreached;
-
-    impl Service<Request<Body>> for Unreached {
-        type Response = Response<Body>;
-        type Error = Infallible;
-        type Future = std::future::Pending<Result<Response<Body>, Infallible>>;
-
-        fn poll_ready(&mut self, _context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
-            Poll::Ready(Ok(()))
-        }
-
-        fn call(&mut self, _request: Request<Body>) -> Self::Future {
-            std::future::pending()
-        }
-    }
 
     #[derive(Clone, Default)]
     struct Lines(Arc<Mutex<Vec<u8>>>);
 
     impl io::Write for Lines {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            let mut lines = self.0.lock();
-            lines.extend(bytes);
-            Ok(bytes.len())
+            self.0.lock().write(bytes)
         }
 
         fn flush(&mut self) -> io::Result<()> {
@@ -322,29 +302,23 @@ mod tests {
         }
     }
 
-    impl MakeWriter<'_> for Lines {
-        type Writer = Self;
-
-        fn make_writer(&self) -> Self {
-            self.clone()
-        }
-    }
-
     #[tokio::test]
     async fn every_remote_call_is_logged_once() {
         let lines = Lines::default();
+        let writer = lines.clone();
         let subscriber = tracing_subscriber::fmt()
-            .with_writer(lines.clone())
+            .with_writer(move || writer.clone())
             .with_ansi(false)
             .finish();
         let logging = tracing::subscriber::set_default(subscriber);
-        let gate = Gate {
-            way: Way::Remote,
+        let auth = Authentication {
+            endpoint: Endpoint::Remote,
             node_state: Arc::new(ArcSwap::from_pointee(NodeState::NoCluster)),
         };
         let mut request = Request::new(Body::empty());
         *request.uri_mut() = "/holdfast.admin.v1.Admin/Status".parse().expect("a path");
-        let answer = gate.layer(Unreached).call(request).await;
+        let unreached = tower::service_fn(|_: Request<Body>| std::future::pending());
+        let answer = auth.layer(unreached).call(request).await;
         let answer = answer.expect("an answer");
         assert!(Status::from_header_map(answer.headers()).is_some());
         let ann = Person {
@@ -372,9 +346,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_long_answer_ends_soon_after_its_reader_was_revoked() {
-        let next = async |may: Result<(), Status>, after: Duration| {
+        let next = async |check_access: Result<(), Status>, after: Duration| {
             let body = Body::new("more".to_owned());
-            let mut checked = Checked::new(body, move || may.clone());
+            let mut checked = Checked::new(body, move || check_access.clone());
             tokio::time::advance(after).await;
             let frame = std::future::poll_fn(|context| {
                 hyper::body::Body::poll_frame(Pin::new(&mut checked), context)
@@ -388,7 +362,7 @@ mod tests {
         let piece = next(Ok(()), CHECK_EVERY).await;
         assert_eq!(piece.expect("it may"), Some(Bytes::from("more")));
         assert!(next(revoked(), CHECK_EVERY).await.is_err());
-        // Its beginning was decided on when it was asked for.
+        // The first frame needs no second check: access was checked at the start of the call.
         assert!(next(revoked(), Duration::ZERO).await.is_ok());
     }
 

@@ -16,7 +16,6 @@ use super::Call;
 /// How long an identity is valid when the admin does not say.
 const VALID: Duration = Duration::from_secs(90 * 86_400);
 
-/// The longest validity.
 const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 pub(super) async fn grant(
@@ -44,7 +43,7 @@ pub(super) async fn grant(
     let known = query::cluster(&view)?;
     let known = known.ok_or_else(|| Error::unavailable("this node is still catching up"))?;
     let replaced = query::granted(&view, &name)?.is_some();
-    // While the authority is rotated, by the new one as soon as all nodes trust it.
+    // During a rotation, the new authority signs as soon as all nodes trust it.
     let signer = match query::rotation(&view)? {
         Some(rotation) if rotation.not_trusting.is_empty() => Authority {
             certificate: rotation.certificate,

@@ -9,7 +9,7 @@ use holdfast_mail::Network;
 use holdfast_operations::Error;
 use holdfast_operations::accounts::operator_token::{self, SCOPES};
 
-use crate::Call;
+use crate::{Call, domains};
 
 pub(crate) async fn add(
     call: &Call,
@@ -21,31 +21,21 @@ pub(crate) async fn add(
             "a token's name has up to {PERSON_NAME_OCTETS_MAX} lower-case letters, digits and hyphens"
         ));
     }
-    if let Some(other) = request
-        .scopes
-        .iter()
-        .find(|scope| !SCOPES.contains(&scope.as_str()))
-    {
+    let is_unknown = |scope: &&String| !SCOPES.contains(&scope.as_str());
+    if let Some(other) = request.scopes.iter().find(is_unknown) {
         return wrong(format!("{other:?} is not one of {}", SCOPES.join(", ")));
     }
     if request.networks.len() > NETWORKS_MAX {
         return wrong(format!("a token has at most {NETWORKS_MAX} networks"));
     }
-    let network = |text: &String| match Network::parse(text) {
-        Ok(network) => Ok(network.to_string()),
-        Err(why) => Err(Error::wrong(format!("{text:?}: {why}"))),
-    };
+    let networks = domains::networks(&request.networks)?;
     let scopes = SCOPES.iter().map(|scope| (*scope).to_owned());
     let mut token = OperatorToken {
         name: request.name.clone(),
         scopes: scopes
             .filter(|scope| request.scopes.contains(scope))
             .collect(),
-        networks: request
-            .networks
-            .iter()
-            .map(network)
-            .collect::<Result<_, _>>()?,
+        networks: networks.iter().map(Network::to_string).collect(),
         expires_at_ms: if request.valid_ms == 0 {
             0
         } else {
@@ -59,11 +49,6 @@ pub(crate) async fn add(
         token: text,
         id: request.name,
     })
-}
-
-pub(crate) async fn remove(call: &Call, name: String) -> Result<wire::Empty, Error> {
-    call.propose(Command::RemoveOperatorToken { name }).await?;
-    Ok(wire::Empty {})
 }
 
 pub(crate) fn list(call: &Call) -> Result<wire::OperatorTokenList, Error> {

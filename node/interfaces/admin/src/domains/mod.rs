@@ -20,7 +20,7 @@ use holdfast_operations::domains::check;
 use holdfast_operations::domains::contract::retired;
 use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX};
 use holdfast_operations::domains::lifetime::Shortened;
-use holdfast_operations::domains::names::{current_record, parse, parse_primary, record};
+use holdfast_operations::domains::names::{current_record, parse, parse_primary};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::self_service::Act;
@@ -30,11 +30,11 @@ use holdfast_reports::{Pieces, domain as report};
 use super::{Call, pages};
 
 pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::DomainState {
-    let problems = state.problems.iter().map(|it| wire::Problem {
-        word: it.kind.word().to_owned(),
-        since_ms: it.since.map_or(0, |since| since.0),
-        what: it.kind.what(now()),
-        fix: it.kind.fix(domain, Audience::Operator),
+    let problems = state.problems.iter().map(|problem| wire::Problem {
+        word: problem.kind.word().to_owned(),
+        since_ms: problem.since.map_or(0, |since| since.0),
+        what: problem.kind.what(now()),
+        fix: problem.kind.fix(domain, Audience::Operator),
     });
     wire::DomainState {
         word: state.word().to_owned(),
@@ -74,7 +74,8 @@ fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError>
             return Ok(domain);
         }
     };
-    let (name, used) = (&record.name, query::quota_used(view, &record.name)?);
+    let name = &record.name;
+    let used = query::quota_used(view, &record.name)?;
     Ok(wire::Domain {
         shortened: Shortened::running(view, name, now())?
             .as_ref()
@@ -122,7 +123,7 @@ fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupA
 
 pub(super) async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
     let summary = report::summary(cluster, name).await?;
-    // A running grace has the domain's whole queue read.
+    // This can take long: during the grace after a shortened queue lifetime, it reads the domain's whole queue.
     Ok(cluster.read_long(|view| to_wire(view, summary)).await?)
 }
 
@@ -186,6 +187,13 @@ async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) ->
     })
 }
 
+pub(super) fn networks(texts: &[String]) -> Result<Vec<Network>, Error> {
+    let parse = |text: &String| {
+        Network::parse(text).map_err(|why| Error::wrong(format!("{text:?}: {why}")))
+    };
+    texts.iter().map(parse).collect()
+}
+
 /// Sets the clients that may ask for a domain's queued mail.
 pub(super) async fn set_pickup_acl(
     call: &Call,
@@ -200,11 +208,7 @@ pub(super) async fn set_pickup_acl(
     let pickup_acl = if request.anybody {
         PickupAcl::Anybody
     } else {
-        let network = |text: &String| {
-            Network::parse(text).map_err(|why| Error::wrong(format!("{text:?}: {why}")))
-        };
-        let networks = request.networks.iter().map(network);
-        PickupAcl::Networks(networks.collect::<Result<_, _>>()?)
+        PickupAcl::Networks(networks(&request.networks)?)
     };
     call.propose(Command::SetPickupAcl { domain, pickup_acl })
         .await?;
@@ -219,9 +223,9 @@ pub(super) async fn restart_probation(
     let domain = current_record(&cluster, &request.name).await?.name;
     let policy = query::policy(&cluster.view(), &domain)?;
     if policy.probation == Probation::For(Duration::ZERO) {
-        return Err(Error::conflict(format!(
-            "the domain has no probation, so every refusal counts\nfix: holdfast domain set {domain} --probation 10m"
-        )));
+        let why = "the domain has no probation, so every refusal counts";
+        let fix = format!("holdfast domain set {domain} --probation 10m");
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     if !request.dry_run {
         call.propose(Command::RestartProbation { domain }).await?;
@@ -261,13 +265,8 @@ pub(super) async fn erase(
     call: &Call,
     request: wire::DomainName,
 ) -> Result<wire::DomainEraseReply, Error> {
-    let found = erasure::erase(
-        &call.cluster()?,
-        &call.person,
-        &request.name,
-        request.dry_run,
-    )
-    .await?;
+    let cluster = call.cluster()?;
+    let found = erasure::erase(&cluster, &call.person, &request.name, request.dry_run).await?;
     let node = |(name, is_wiped)| wire::domain_erase_reply::Node { name, is_wiped };
     Ok(wire::DomainEraseReply {
         is_order: found.is_order,
@@ -288,12 +287,13 @@ pub(super) fn list(call: &Call) -> Result<wire::DomainList, Error> {
     Ok(wire::DomainList { domains })
 }
 
-/// With a filter, the list also has orders.
+/// With a filter, the list includes domains that are ordered but not yet proven.
 pub(super) fn in_pages(
     call: &Call,
     filter: Option<wire::DomainFilter>,
 ) -> Result<Pieces<wire::DomainList>, Error> {
-    let (cluster, has_orders) = (call.cluster()?, filter.is_some());
+    let cluster = call.cluster()?;
+    let has_orders = filter.is_some();
     let wire::DomainFilter { state, plan } = filter.unwrap_or_default();
     let listing = Listing {
         reference: None,
@@ -321,17 +321,17 @@ fn reader(
 
 pub(super) fn outages(cluster: &Cluster, name: &str) -> Result<wire::OutageList, Error> {
     let all = report::outages(cluster, name)?;
-    let outages = all.into_iter().map(|it| wire::Outage {
-        since_ms: it.since.0,
-        until_ms: it.until.map_or(0, |until| until.0),
-        down_ms: it.downtime(now()).as_millis() as u64,
-        returns: it.returns,
-        messages: it.messages(),
-        delivered: it.delivered,
-        bounced: it.bounced,
-        dropped: it.dropped,
-        waiting: it.waiting,
-        why: it.why,
+    let outages = all.into_iter().map(|outage| wire::Outage {
+        since_ms: outage.since.0,
+        until_ms: outage.until.map_or(0, |until| until.0),
+        down_ms: outage.downtime(now()).as_millis() as u64,
+        returns: outage.returns,
+        messages: outage.messages(),
+        delivered: outage.delivered,
+        bounced: outage.bounced,
+        dropped: outage.dropped,
+        waiting: outage.waiting,
+        why: outage.why,
     });
     Ok(wire::OutageList {
         outages: outages.collect(),

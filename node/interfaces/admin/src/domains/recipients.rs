@@ -10,32 +10,15 @@ use holdfast_reports::Pieces;
 
 use crate::{Call, pages};
 
-/// Names sent at a time.
 const PAGE: usize = 1_000;
 
 pub(crate) async fn set(
     call: &Call,
     request: wire::RecipientsSetRequest,
+    dry_run: bool,
 ) -> Result<wire::RecipientsSetReply, Error> {
     let cluster = call.cluster()?;
-    let (domain, change) = parse(call, &request)?;
-    recipients::change(&cluster, &call.person, &domain, change)
-        .await
-        .map(reply)
-}
-
-pub(crate) async fn preview(
-    call: &Call,
-    request: wire::RecipientsSetRequest,
-) -> Result<wire::RecipientsSetReply, Error> {
-    let (domain, change) = parse(call, &request)?;
-    recipients::preview(&call.cluster()?, &domain, &change)
-        .await
-        .map(reply)
-}
-
-fn parse(call: &Call, request: &wire::RecipientsSetRequest) -> Result<(Domain, Change), Error> {
-    let domain = names::parse(&call.cluster()?, &request.domain)?;
+    let domain = names::parse(&cluster, &request.domain)?;
     let names = |list: &[String]| {
         let parse = |text: &String| recipients::parse(text, &domain);
         let parsed = list.iter().map(parse).collect::<Result<Vec<_>, _>>();
@@ -47,7 +30,11 @@ fn parse(call: &Call, request: &wire::RecipientsSetRequest) -> Result<(Domain, C
         clear: request.clear,
         is_confirmed: request.confirm_removal,
     };
-    Ok((domain, change))
+    Ok(reply(if dry_run {
+        recipients::preview(&cluster, &domain, &change).await?
+    } else {
+        recipients::change(&cluster, &call.person, &domain, change).await?
+    }))
 }
 
 pub(crate) fn reply(changed: Changed) -> wire::RecipientsSetReply {
@@ -67,14 +54,15 @@ pub(crate) fn list(call: &Call, name: &str) -> Result<Pages, Error> {
     in_pages(call, name, query::recipients)
 }
 
-/// The names that the list has lost, and that are still accepted.
+/// The names that a mass removal took off the list. They are accepted until the removal is confirmed.
 pub(crate) fn lost(call: &Call, name: &str) -> Result<Pages, Error> {
     in_pages(call, name, query::lost_names)
 }
 
 fn in_pages(call: &Call, name: &str, read: Read) -> Result<Pages, Error> {
     let cluster = call.cluster()?;
-    let (view, domain) = (cluster.view(), names::parse(&cluster, name)?);
+    let view = cluster.view();
+    let domain = names::parse(&cluster, name)?;
     if query::domain(&view, &domain)?.is_none() {
         return Err(Refusal::UnknownDomain.into());
     }

@@ -5,29 +5,33 @@ use holdfast_ledger::{ClientInfo, LOGIN_OCTETS_MAX, Route, RouteTls, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::names::{self, pinned_key};
 use holdfast_operations::domains::route::{self, RouteChange};
+use holdfast_reports::hex;
 
 use crate::Call;
 
 /// Changes the settings that the request names, and returns the new route.
 pub(crate) async fn set(call: &Call, request: wire::RouteSetRequest) -> Result<wire::Route, Error> {
     let cluster = call.cluster()?;
-    let (domain, change) = (names::parse(&cluster, &request.domain)?, change(&request)?);
+    let domain = names::parse(&cluster, &request.domain)?;
+    let change = change(&request)?;
     let (old, new) = if request.dry_run {
-        // The primary may be about to change too, so its port says nothing yet.
+        // A dry run does not check the route against the primary's port, because the primary may change too.
         let old = query::route(&cluster.view(), &domain)?;
         (old.clone(), change.applied_to(old)?)
     } else {
         route::set(&cluster, &call.person, &domain, change).await?
     };
-    Ok(answer(&old, &new))
+    Ok(wire::Route {
+        changed: new != old,
+        ..to_wire(&new)
+    })
 }
 
-fn answer(old: &Route, new: &Route) -> wire::Route {
-    wire::Route {
-        changed: new != old,
-        ..to_wire(new)
-    }
-}
+const TLS: [(RouteTls, &str); 3] = [
+    (RouteTls::Opportunistic, "opportunistic"),
+    (RouteTls::Required, "required"),
+    (RouteTls::Verified, "verified"),
+];
 
 /// How the admin API names the ways to tell a primary who sent a message.
 const CLIENT_INFO: [(ClientInfo, &str); 3] = [
@@ -35,6 +39,18 @@ const CLIENT_INFO: [(ClientInfo, &str); 3] = [
     (ClientInfo::Xclient, "xclient"),
     (ClientInfo::Proxy, "proxy"),
 ];
+
+fn value_of<T: Copy>(table: [(T, &str); 3], word: &str) -> Result<T, Error> {
+    let [first, second, third] = table.map(|(_, name)| name);
+    let unknown = || Error::wrong(format!("{word:?} is not {first}, {second} or {third}"));
+    let row = table.iter().find(|(_, name)| *name == word);
+    Ok(row.ok_or_else(unknown)?.0)
+}
+
+fn word_of<T: PartialEq>(table: [(T, &str); 3], value: &T) -> String {
+    let row = table.iter().find(|(other, _)| other == value);
+    row.map_or("", |(_, name)| name).to_owned()
+}
 
 pub(crate) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Error> {
     let mut route = RouteChange {
@@ -46,25 +62,10 @@ pub(crate) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Err
         ..RouteChange::default()
     };
     if let Some(client) = &request.client {
-        let named = CLIENT_INFO.iter().find(|(_, name)| name == client);
-        let Some((info, _)) = named else {
-            return Err(Error::wrong(format!(
-                "{client:?} is not none, xclient or proxy"
-            )));
-        };
-        route.client_info = Some(*info);
+        route.client_info = Some(value_of(CLIENT_INFO, client)?);
     }
     if let Some(tls) = &request.tls {
-        route.tls = Some(match tls.as_str() {
-            "opportunistic" => RouteTls::Opportunistic,
-            "required" => RouteTls::Required,
-            "verified" => RouteTls::Verified,
-            other => {
-                return Err(Error::wrong(format!(
-                    "{other:?} is not opportunistic, required or verified"
-                )));
-            }
-        });
+        route.tls = Some(value_of(TLS, tls)?);
     }
     if let Some(user) = &request.user {
         let fits = |text: &str| {
@@ -91,31 +92,18 @@ pub(crate) fn change(request: &wire::RouteSetRequest) -> Result<RouteChange, Err
     Ok(route)
 }
 
-/// Without the secret.
+/// The reply leaves out the password.
 pub(crate) fn to_wire(route: &Route) -> wire::Route {
-    let key = route.key.iter().flatten();
+    let user = route.login.as_ref().map(|(user, _)| user.clone());
     wire::Route {
         by_mx: route.by_mx,
         lmtp: route.lmtp,
-        tls: match route.tls {
-            RouteTls::Opportunistic => "opportunistic",
-            RouteTls::Required => "required",
-            RouteTls::Verified => "verified",
-        }
-        .to_owned(),
-        user: route
-            .login
-            .as_ref()
-            .map(|(user, _)| user.clone())
-            .unwrap_or_default(),
+        tls: word_of(TLS, &route.tls),
+        user: user.unwrap_or_default(),
         private: route.private,
-        key: key.map(|byte| format!("{byte:02x}")).collect(),
+        key: route.key.map(|key| hex(&key)).unwrap_or_default(),
         direct: route.direct,
-        client: CLIENT_INFO
-            .iter()
-            .find(|(info, _)| *info == route.client_info)
-            .map(|(_, name)| (*name).to_owned())
-            .unwrap_or_default(),
+        client: word_of(CLIENT_INFO, &route.client_info),
         certificate: route.certificate,
         changed: false,
     }

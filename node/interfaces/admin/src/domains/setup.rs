@@ -10,7 +10,7 @@ use holdfast_operations::domains::{names, test_message};
 
 use crate::Call;
 
-/// The nodes' SPF record, and the domains whose servers are known to know the nodes by their addresses.
+/// The nodes' SPF record, and the domains whose servers allow the nodes by their addresses.
 pub(crate) async fn cluster_dns(
     call: &Call,
     request: &wire::ClusterDnsRequest,
@@ -66,21 +66,22 @@ pub(crate) async fn guide(
     };
     let product = product.ok_or_else(|| {
         let words = Product::ALL.map(Product::word).join(", ");
-        Error::wrong(match request.product.as_str() {
-            "" => format!(
-                "the name of the primary does not tell which product it runs\nfix: name the product: --for, and one of \
-                 {words}"
-            ),
-            word => format!("there are no steps for {word:?}; the products are {words}"),
-        })
+        match request.product.as_str() {
+            "" => Error::wrong("the name of the primary does not tell which product it runs")
+                .operator_fix(format!("name the product: --for, and one of {words}")),
+            word => Error::wrong(format!(
+                "there are no steps for {word:?}; the products are {words}"
+            )),
+        }
     })?;
     let published = Published::look_up(&cluster).await;
     if published.addresses().is_empty() {
-        return Err(Error::conflict(format!(
-            "no address of a node is known ({})\nfix: give the nodes' names their addresses in the DNS, and then try \
-             again",
+        let why = format!(
+            "no address of a node is known ({})",
             published.gaps().join("; ")
-        )));
+        );
+        let fix = "give the nodes' names their addresses in the DNS, and then try again";
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     let guide = setup::guide(product, &record.name.own_name(), &published);
     Ok(wire::DomainGuideReply {

@@ -44,11 +44,7 @@ fn keys(cluster: &Cluster, domain: &Domain) -> Result<wire::SigningKeys, Error> 
     let to_wire = |key: ShownKey| wire::SigningKey {
         selector: key.selector,
         state: key.state.word().to_owned(),
-        record: Some(wire::TxtRecord {
-            line: key.record.to_string(),
-            name: key.record.name,
-            text: key.record.text,
-        }),
+        record: Some(super::setup::record(key.record)),
         made_at_ms: key.made_at.0,
         signs_from_ms: key.signs_from.map_or(0, |at| at.0),
         remove_from_ms: key.remove_from.map_or(0, |at| at.0),

@@ -1,15 +1,15 @@
-//! What the primary said about its recipients when it was asked.
+//! The verify cache: the primary's answers to recipient probes.
 
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, query};
 use holdfast_operations::Error;
+use holdfast_operations::audit::{commit, deadline};
 use holdfast_operations::domains::{names, recipients};
 use holdfast_reports::Pieces;
 
 use crate::{Call, pages};
 
-/// Names sent at a time.
 const PAGE: usize = 500;
 
 pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Error> {
@@ -25,10 +25,7 @@ pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Er
         name,
         takes: known.takes,
         at_ms: known.at.0,
-        node: members
-            .iter()
-            .find(|member| member.id == known.node)
-            .map_or_else(|| known.node.to_string(), |member| member.name.clone()),
+        node: holdfast_reports::name_of(&members, known.node),
         status: match known.status(&policy, now()) {
             RecipientStatus::Taken => "taken",
             RecipientStatus::Refused => "refused",
@@ -43,7 +40,8 @@ pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Er
         let page = query::cached_answers(&view, &domain, after.as_deref(), PAGE)?;
         let last = page.get(PAGE - 1).map(|(name, _)| name.clone());
         let first = anyone.take().map(|known| (String::new(), known));
-        let (list, now_ms) = (first.into_iter().chain(page).map(&shown).collect(), now().0);
+        let list = first.into_iter().chain(page).map(&shown).collect();
+        let now_ms = now().0;
         Ok((wire::Knowns { list, now_ms }, last))
     }))
 }
@@ -52,7 +50,8 @@ pub(crate) async fn forget(
     call: &Call,
     request: wire::UnlearnRequest,
 ) -> Result<wire::Empty, Error> {
-    let domain = names::parse(&call.cluster()?, &request.domain)?;
+    let cluster = call.cluster()?;
+    let domain = names::parse(&cluster, &request.domain)?;
     let names = request.names.iter();
     let names = names.map(|text| recipients::parse(text, &domain));
     let names = names.collect::<Result<Vec<_>, _>>();
@@ -67,6 +66,9 @@ pub(crate) async fn forget(
         count => format!("{domain}: what the primary said of {count} recipients forgotten"),
     };
     let command = Command::ForgetAnswers { domain, names };
-    call.propose_and_note(command, what).await?;
+    // The command writes no entry to the audit by itself.
+    commit(&cluster, command, deadline()).await?;
+    call.person.notes(&cluster, what).await;
+    cluster.read_barrier().await;
     Ok(wire::Empty {})
 }

@@ -21,7 +21,7 @@ pub(crate) async fn list(
     cluster: Cluster,
     request: &wire::MailListRequest,
 ) -> Result<Pieces<wire::Mail>, Error> {
-    let only = mail::only(&cluster, &request.domain).await?;
+    let only = mail::domain_filter(&cluster, &request.domain).await?;
     let limit = match request.limit {
         0 => usize::MAX,
         limit => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -30,7 +30,8 @@ pub(crate) async fn list(
     if wanted.has_finished_states() && cluster.level() < level::FATES {
         return Err(mail_action::needs_upgrade());
     }
-    let (walk, with_progress) = (Walk::new(wanted, only), request.with_progress);
+    let walk = Walk::new(wanted, only);
+    let with_progress = request.with_progress;
     let (out, mails) = mpsc::channel(64);
     tokio::spawn(async move {
         if let Err(error) = send(&cluster, walk, limit, with_progress, &out).await {
@@ -49,7 +50,7 @@ async fn send(
     out: &mpsc::Sender<Result<wire::Mail, Error>>,
 ) -> Result<(), KvError> {
     let mut reported = 0;
-    // Only needed for queued mail.
+    // The other nodes are asked for their delivery attempts only once, and only if a queued message is listed.
     let mut reports = None;
     // Each page has its own view, so that a slow reader keeps no old state alive.
     while limit > 0
@@ -67,7 +68,7 @@ async fn send(
                 if listed.state == State::Queued && reports.is_none() {
                     reports = Some(cluster.reports_with_tries().await);
                 }
-                let read = waits(cluster, reports.as_deref(), domain, listed, &mut mail);
+                let read = add_wait(cluster, reports.as_deref(), domain, listed, &mut mail);
                 if let Err(error) = read {
                     tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
                 }
@@ -90,7 +91,7 @@ async fn send(
 }
 
 /// Adds why a message is queued, how its primary was tried, and when the message expires.
-fn waits(
+fn add_wait(
     cluster: &Cluster,
     reports: Option<&[NodeReport]>,
     domain: &Domain,
@@ -104,10 +105,12 @@ fn waits(
         return Ok(());
     }
     let tried = status::Tried::of(reports.unwrap_or_default(), domain);
-    (mail.tries, mail.next_try_ms, mail.why) = (tried.failed, tried.next_ms, tried.why);
+    mail.tries = tried.failed;
+    mail.next_try_ms = tried.next_ms;
+    mail.why = tried.why;
     let reach = query::reach(&view, domain)?;
     if let Some(why) = reach.and_then(|reach| reach.down) {
-        mail.why = why.trim_end_matches("; mail is kept").to_owned();
+        mail.why = holdfast_mail::released::down_reason(&why).cause;
     }
     Ok(())
 }
@@ -142,7 +145,8 @@ fn shown(found: &Found) -> wire::Mail {
             domain,
             mail: listed,
         } => {
-            let (mail, all) = (&listed.mail, || listed.mail.recipients.iter());
+            let mail = &listed.mail;
+            let all = || listed.mail.recipients.iter();
             let last = all().max_by_key(|to| to.at);
             wire::Mail {
                 id: mail.message.to_string(),
@@ -195,6 +199,7 @@ pub(crate) fn fate(to: &Ended) -> wire::MailFate {
         at_ms: to.at.0,
         reply: to.reply.clone(),
         says: to.fate.to_string(),
+        reason: Some(to.fate.reason()),
         ..wire::MailFate::default()
     };
     match &to.fate {
@@ -203,7 +208,8 @@ pub(crate) fn fate(to: &Ended) -> wire::MailFate {
             (shown.cause, shown.is_notified) = (cause.word().into(), *is_notified)
         }
         Fate::Dropped { cause, why } => {
-            (shown.cause, shown.silence) = (cause.word().into(), why.word().into());
+            shown.cause = cause.word().into();
+            shown.silence = why.word().into();
         }
         Fate::Discarded { by } => shown.by.clone_from(by),
     }
@@ -214,7 +220,7 @@ pub(crate) fn kept(mail: &Finished) -> wire::MailKept {
     let (content, content_until_ms) = match mail.content {
         Content::Kept { until } => ("kept", until.0),
         Content::Removed => ("removed", 0),
-        Content::GaveWay => ("gave_way", 0),
+        Content::Evicted => ("gave_way", 0),
     };
     wire::MailKept {
         content: content.into(),

@@ -39,12 +39,13 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
     let mut recipients = Vec::new();
     let reports = cluster.reports_on_body(id).await;
     for (index, recipient) in (0..).zip(&envelope.recipients) {
-        let place = places
+        let open_row = places
             .iter()
             .find(|(_, mail)| mail.row.pending.contains(&index));
-        let mut shown = recipient_to_wire(&cluster, &reports, &envelope, recipient, place)?;
+        let mut shown = recipient_to_wire(&cluster, &reports, &envelope, recipient, open_row)?;
         if let Some(ended) = ended.get(&index) {
-            (shown.fate, shown.kept) = (ended.fate.clone(), ended.kept.clone());
+            shown.fate = ended.fate.clone();
+            shown.kept = ended.kept.clone();
         }
         recipients.push(shown);
     }
@@ -57,6 +58,8 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
             "its body is on its way here from another node".into(),
         ),
     };
+    let checked = envelope.authentication.as_ref();
+    let spam_status = checked.and_then(|it| it.spam_status.clone());
     Ok(wire::MailShown {
         id: id.to_string(),
         now_ms: now().0,
@@ -83,7 +86,7 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
         recipients,
         headers,
         unread,
-        bodies: reports.iter().map(holder).collect(),
+        bodies: reports.iter().map(copy_at).collect(),
         pending_dsns: pending_dsns(&cluster, &envelope)?,
         sender_proven: envelope.proof() == Proof::Proven,
         proof: match envelope.proof() {
@@ -94,14 +97,8 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
         }
         .into(),
         only_fates: false,
-        spam_status: envelope
-            .authentication
-            .as_ref()
-            .and_then(|it| it.spam_status.clone())
-            .unwrap_or_default(),
-        authentication: envelope
-            .authentication
-            .map_or_else(String::new, |it| it.results),
+        spam_status: spam_status.unwrap_or_default(),
+        authentication: checked.map(|it| it.results.clone()).unwrap_or_default(),
     })
 }
 
@@ -138,7 +135,7 @@ fn only_fates(finished: &[(Domain, Finished)]) -> Option<wire::MailShown> {
     })
 }
 
-fn holder(report: &NodeReport) -> wire::MailBody {
+fn copy_at(report: &NodeReport) -> wire::MailBody {
     wire::MailBody {
         node: report.member.name.clone(),
         has: report.status.as_ref().is_ok_and(|status| status.has_body),
@@ -151,7 +148,7 @@ fn recipient_to_wire(
     reports: &[NodeReport],
     envelope: &Envelope,
     recipient: &Recipient,
-    place: Option<&(Domain, Listed)>,
+    open_row: Option<&(Domain, Listed)>,
 ) -> Result<wire::MailRecipient, Error> {
     let view = cluster.view();
     let mut shown = wire::MailRecipient {
@@ -161,9 +158,8 @@ fn recipient_to_wire(
         state: "done".into(),
         ..wire::MailRecipient::default()
     };
-    let Some((domain, mail)) = place else {
-        let report = notification(cluster, envelope.id)?;
-        if let Some(report) = report {
+    let Some((domain, mail)) = open_row else {
+        if let Some(report) = notification(cluster, envelope.id)? {
             shown.state = "notification".into();
             shown.attempts = report.attempts;
             shown.last_reply = report.last_reply;
@@ -176,14 +172,15 @@ fn recipient_to_wire(
     shown.state = mail.state.as_str().into();
     shown.attempts = row.attempts;
     shown.last_reply = row.last_reply.clone();
+    shown.damaged =
+        Some(mail.state == mail_search::State::OnHold && query::is_damaged(&view, envelope.id)?);
     shown.retry_at_ms = row.retry_at.map_or(0, |at| at.0);
     shown.discard_at_ms = row.discard_at.map_or(0, |at| at.0);
     let policy = query::policy(&view, domain)?;
     shown.expires_at_ms = mail.expires_at(&policy).map_or(0, |at| at.0);
     let unnotified = mail.unnotified.iter().find(|(to, _)| *to == shown.address);
     shown.unnotified = unnotified.map(listing::unnotified);
-    let lease = query::lease(&view, domain)?;
-    if let Some(lease) = lease {
+    if let Some(lease) = query::lease(&view, domain)? {
         let holder = reports.iter().find(|report| report.member.id == lease.node);
         shown.lease_node = holder
             .map(|report| report.member.name.clone())
@@ -191,7 +188,9 @@ fn recipient_to_wire(
     }
     if mail.state == mail_search::State::Queued {
         let tried = status::Tried::of(reports, domain);
-        (shown.tries, shown.why, shown.next_try_ms) = (tried.failed, tried.why, tried.next_ms);
+        shown.tries = tried.failed;
+        shown.why = tried.why;
+        shown.next_try_ms = tried.next_ms;
     }
     let reach = query::reach(&view, domain)?;
     shown.primary_down = reach.and_then(|reach| reach.down).unwrap_or_default();
@@ -200,8 +199,7 @@ fn recipient_to_wire(
 
 fn notification(cluster: &Cluster, id: MessageId) -> Result<Option<query::QueuedDsn>, Error> {
     let view = cluster.view();
-    let seq = query::message(&view, id)?.map(|(seq, _)| seq);
-    let Some(seq) = seq else {
+    let Some((seq, _)) = query::message(&view, id)? else {
         return Ok(None);
     };
     let before = seq.0.checked_sub(1).map(holdfast_ledger::Seq);
@@ -216,11 +214,8 @@ fn notify(notify: Notify) -> String {
         (notify.failure, "FAILURE"),
         (notify.delay, "DELAY"),
     ];
-    let flags: Vec<&str> = flags
-        .iter()
-        .filter(|(is_set, _)| *is_set)
-        .map(|(_, word)| *word)
-        .collect();
+    let set = flags.into_iter().filter(|(is_set, _)| *is_set);
+    let flags = Vec::from_iter(set.map(|(_, word)| word));
     if flags.is_empty() {
         "NEVER".to_owned()
     } else {
@@ -234,18 +229,17 @@ fn pending_dsns(
     envelope: &Envelope,
 ) -> Result<Vec<wire::MailPendingDsn>, Error> {
     let mut notifications = Vec::new();
-    for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
+    for (kind, word) in [
+        (Kind::Failed, "failed"),
+        (Kind::Delayed, "delayed"),
+        (Kind::Relayed, "relayed"),
+    ] {
         let Some(pending) = query::pending_dsn(&cluster.view(), envelope.id, kind)? else {
             continue;
         };
         let address = |index: u32| envelope.recipients.get(index as usize);
         notifications.push(wire::MailPendingDsn {
-            kind: match kind {
-                Kind::Failed => "failed",
-                Kind::Delayed => "delayed",
-                Kind::Relayed => "relayed",
-            }
-            .into(),
+            kind: word.into(),
             recipients: pending
                 .recipients
                 .iter()
@@ -262,18 +256,18 @@ async fn header(cluster: &Cluster, body: &BodyRef) -> Result<Vec<u8>, String> {
     let reader = cluster.bodies().read(body).await;
     let mut reader = reader.map_err(|error| error.to_string())?;
     let mut header = Vec::new();
-    while header.len() < HEADER_OCTETS_MAX && end(&header).is_none() {
+    while header.len() < HEADER_OCTETS_MAX && header_end(&header).is_none() {
         match reader.next().await.map_err(|error| error.to_string())? {
             Some(chunk) => header.extend_from_slice(&chunk),
             None => break,
         }
     }
-    header.truncate(end(&header).unwrap_or(HEADER_OCTETS_MAX));
+    header.truncate(header_end(&header).unwrap_or(HEADER_OCTETS_MAX));
     Ok(header)
 }
 
 /// Where the header ends, with the empty line behind it (RFC 5322 section 2.1).
-fn end(text: &[u8]) -> Option<usize> {
+fn header_end(text: &[u8]) -> Option<usize> {
     let end = text.windows(4).position(|four| four == b"\r\n\r\n");
     end.map(|at| at + 4)
 }
@@ -282,23 +276,16 @@ fn end(text: &[u8]) -> Option<usize> {
 fn headers(header: &[u8]) -> Vec<wire::MailHeader> {
     let header = Header::read(header);
     let line = |all: &[Mailbox]| Vec::from_iter(all.iter().map(Mailbox::to_string)).join(", ");
+    let date = header.date.map(|at| at.rfc3339());
+    let id = header.message_id.map(|id| format!("<{id}>"));
     let all = [
         ("From", line(&header.from)),
         ("To", line(&header.to)),
         ("Cc", line(&header.cc)),
         ("Reply-To", line(&header.reply_to)),
-        (
-            "Date",
-            header.date.map(|at| at.rfc3339()).unwrap_or_default(),
-        ),
+        ("Date", date.unwrap_or_default()),
         ("Subject", header.subject.clone()),
-        (
-            "Message-ID",
-            header
-                .message_id
-                .map(|id| format!("<{id}>"))
-                .unwrap_or_default(),
-        ),
+        ("Message-ID", id.unwrap_or_default()),
     ];
     let shown = |(name, value): (&str, String)| wire::MailHeader {
         name: name.into(),
@@ -318,7 +305,7 @@ mod tests {
     fn a_header_is_shown_decoded_on_one_line_and_cannot_steer_a_screen() {
         let raw = b"Received: from a\r\n\tby b\r\nFrom: =?UTF-8?Q?J=C3=BCrgen?= <j@example.com>, k@example.com\r\n\
             Subject: =?UTF-8?Q?a=1B[2Jb=C2=9B1m?=\r\n folded\r\nMessage-ID: <1@example.com>\r\n\r\nTo: nobody\r\n";
-        let headers = headers(&raw[..end(raw).unwrap()]);
+        let headers = headers(&raw[..header_end(raw).unwrap()]);
         let headers: Vec<(&str, &str)> = headers
             .iter()
             .map(|header| (header.name.as_str(), header.value.as_str()))

@@ -18,7 +18,6 @@ use holdfast_reports::trace::message_id;
 
 use super::{Call, pages};
 
-/// Messages read from the view at a time.
 pub(super) const PAGE: usize = 256;
 
 pub(super) async fn dispose(
@@ -62,9 +61,13 @@ pub(super) async fn dispose(
     let selection = if request.ids.is_empty() {
         Selection::Search(chosen(&which)?)
     } else {
-        Selection::Ids(named(&cluster, &request.ids, how.is_for_finished_mail())?)
+        Selection::Ids(known_ids(
+            &cluster,
+            &request.ids,
+            how.is_for_finished_mail(),
+        )?)
     };
-    let only = only(&cluster, &which.domain).await?;
+    let only = domain_filter(&cluster, &which.domain).await?;
     let done = mail_action::run(&cluster, caller, &action, only.as_ref(), selection).await?;
     Ok(wire::MailDisposeReply {
         messages: done.messages,
@@ -76,8 +79,8 @@ pub(super) async fn dispose(
     })
 }
 
-/// The ids, if the cluster has all of these messages. Finished ones count only on request.
-fn named(
+/// Parses the ids. Fails if a message is unknown, or is finished although `may_be_finished` is false.
+fn known_ids(
     cluster: &Cluster,
     ids: &[String],
     may_be_finished: bool,
@@ -90,10 +93,11 @@ fn named(
         if is_open || is_finished && may_be_finished {
             Ok(id)
         } else if is_finished {
-            Err(Error::not_found(format!(
-                "message {id} is finished\nfix: `holdfast mail show {id}` tells its fate, and `holdfast mail \
-                 redeliver {id}` queues it again"
-            )))
+            let why = format!("message {id} is finished");
+            let fix = format!(
+                "`holdfast mail show {id}` tells its fate, and `holdfast mail redeliver {id}` queues it again"
+            );
+            Err(Error::not_found(why).operator_fix(fix))
         } else {
             Err(gone(id))
         }
@@ -101,12 +105,10 @@ fn named(
     ids.iter().map(known).collect()
 }
 
-/// The cluster does not have the message.
 pub(super) fn gone(id: MessageId) -> Error {
-    Error::not_found(format!(
-        "no message {id} is queued, refused, on hold, deleted or listed as finished\nfix: `holdfast mail trace {id}` \
-         tells what became of it"
-    ))
+    let why = format!("no message {id} is queued, refused, on hold, deleted or listed as finished");
+    let fix = format!("`holdfast mail trace {id}` tells what became of it");
+    Error::not_found(why).operator_fix(fix)
 }
 
 /// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
@@ -153,12 +155,16 @@ pub(super) fn wanted(request: &wire::MailListRequest) -> Result<Wanted, Error> {
     })
 }
 
-/// The domain, if the request names one. A domain without a record may have mail too.
-pub(super) async fn only(cluster: &Cluster, domain: &str) -> Result<Option<Domain>, Error> {
+/// The domain that a request is limited to, if any. It need not be a customer's: outgoing mail is queued too.
+pub(super) async fn domain_filter(
+    cluster: &Cluster,
+    domain: &str,
+) -> Result<Option<Domain>, Error> {
     if domain.is_empty() {
         return Ok(None);
     }
-    let (view, domain) = (cluster.view(), names::parse(cluster, domain)?);
+    let view = cluster.view();
+    let domain = names::parse(cluster, domain)?;
     let is_known = query::domain(&view, &domain)?.is_some()
         || query::parent_domain(&view, &domain)?.is_some()
         || query::counts(&view, &domain)?.messages > 0
@@ -191,16 +197,16 @@ pub(super) async fn deliver(
     if !request.domain.is_empty() {
         domains.insert(names::parse(&cluster, &request.domain)?);
     } else if !request.ids.is_empty() {
-        for id in named(&cluster, &request.ids, false)? {
+        for id in known_ids(&cluster, &request.ids, false)? {
             let places = mail_search::places(&cluster.view(), id)?;
             let queued = (places.into_iter()).filter(|(_, mail)| mail.state == State::Queued);
             domains.extend(queued.map(|(domain, _)| domain));
         }
         if domains.is_empty() {
-            return Err(Error::not_found(
-                "none of it waits for delivery\nfix: `holdfast mail release` for mail on hold, `holdfast mail \
-                 requeue` for what was refused, `holdfast mail undelete` for what was deleted",
-            ));
+            let why = "none of it waits for delivery";
+            let fix = "`holdfast mail release` for mail on hold, `holdfast mail requeue` for what was refused, \
+                       `holdfast mail undelete` for what was deleted";
+            return Err(Error::not_found(why).operator_fix(fix));
         }
     } else {
         let which = request.which.unwrap_or_default();
@@ -208,7 +214,7 @@ pub(super) async fn deliver(
             states: vec![State::Queued],
             ..chosen(&which)?
         };
-        let mut walk = Walk::new(wanted, only(&cluster, &which.domain).await?);
+        let mut walk = Walk::new(wanted, domain_filter(&cluster, &which.domain).await?);
         while let Some(page) = walk.next_in(&cluster, 1).await? {
             if let Some(Found::Mail { domain, .. }) = page.into_iter().next() {
                 domains.insert(domain);

@@ -1,4 +1,4 @@
-//! `holdfast node drain` and `undrain`: taking a node's duties away for maintenance, and giving them back.
+//! `holdfast node drain` and `undrain`: take a node out of service for maintenance, and put it back.
 
 use std::time::Duration;
 
@@ -7,17 +7,17 @@ use holdfast_cluster::Duties;
 use holdfast_cluster::membership::{self, Fitness, Unfit};
 use holdfast_context::Cluster;
 use holdfast_ledger::Command;
-use holdfast_mail::NodeId;
 use holdfast_mail::readable::count;
+use holdfast_mail::{Advised, NodeId};
 use holdfast_operations::Error;
+use holdfast_reports::name_of;
 use tokio::time::{Instant, sleep};
 
 use super::progress::{Reporter, Steps};
-use super::{find_node, name_of};
+use super::{conflict, find_node};
 use crate::Call;
 
-/// How often to look whether the node is free, or back.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// How long this node may take to apply what the cluster has committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
@@ -34,7 +34,8 @@ pub(crate) fn set_drained(
     let cluster = call.cluster()?;
     let node = find_node(&cluster, &request.node)?;
     let (reporter, steps) = Reporter::new(node);
-    let (call, dry_run) = (call.clone(), request.dry_run);
+    let call = call.clone();
+    let dry_run = request.dry_run;
     tokio::spawn(async move {
         let outcome = change(&call, &cluster, &reporter, drained, dry_run).await;
         reporter.end(outcome).await;
@@ -50,7 +51,7 @@ async fn change(
     dry_run: bool,
 ) -> Result<(), Error> {
     let node = reporter.node;
-    let name = name_of(cluster, node);
+    let name = name_of(&cluster.members(), node);
     let is_drained = || cluster.drained_since(node).is_some();
     let is_done = is_drained() == drained;
     let would = match (drained, is_done) {
@@ -64,15 +65,15 @@ async fn change(
     }
     if !is_done {
         if cluster.is_cut_off() {
-            return Err(Error::conflict(
-"this node has a bad link with the leader, and can change nothing\nfix: type the command on a node that \
-                 `holdfast status` does not call cut off".to_owned()));
+            let why = "this node has a bad link with the leader, and can change nothing";
+            let fix = "type the command on a node that `holdfast status` does not call cut off";
+            return Err(Error::conflict(why).operator_fix(fix));
         }
         call.propose(Command::SetDrained { node, drained }).await?;
         // The entry is committed. This node applies it a moment later.
         let until = Instant::now() + APPLY_TIME_MAX;
         while is_drained() != drained && Instant::now() < until {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
     let until = Instant::now() + BACK_TIME_MAX;
@@ -87,7 +88,7 @@ async fn change(
         if done || !is_listening {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 
@@ -99,8 +100,9 @@ async fn would_drain(
     is_drained: bool,
 ) -> Result<String, Error> {
     if !is_drained {
-        // Before the quorum: a node that a drill has stopped need not be brought back.
-        cluster.members_may_leave().map_err(Error::conflict)?;
+        // Check for a running drill first. The check of the quorum would advise to bring back a node that only
+        // simulates its failure.
+        cluster.members_may_leave().map_err(conflict)?;
     }
     let reports = cluster.reports().await;
     let judged: Vec<_> = Fitness::without(&reports, node).collect();
@@ -118,10 +120,10 @@ async fn would_drain(
             drained: cluster.drained_since(report.member.id).is_some(),
         })
         .collect();
-    let left = may_stop(&members, node).map_err(Error::conflict)?;
-    // A node that does not answer is stopped already, and keeps its disk.
+    let left = may_stop(&members, node).map_err(conflict)?;
+    // Check that the other nodes have all mail. For a node that does not answer, stopping it takes no copy away.
     if own.is_some_and(Fitness::answers) {
-        membership::may_spare(cluster, &reports, node).map_err(Error::conflict)?;
+        membership::may_spare(cluster, &reports, node).map_err(conflict)?;
     }
     Ok(if is_drained {
         format!("{name} is drained already")
@@ -133,7 +135,7 @@ async fn would_drain(
     })
 }
 
-/// What a drained node still has to do, and whether that is nothing.
+/// The text of the next step, and whether the drained node has finished all its work.
 async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Error> {
     let duties = cluster.duties(node).await?;
     if cluster.drained_since(node).is_none() {
@@ -151,7 +153,6 @@ async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String,
     Ok((format!("{name} has no work any more{silent}"), true))
 }
 
-/// What the command waits for.
 fn waiting(duties: &Duties) -> String {
     let mut left = Vec::new();
     if duties.unaware {
@@ -177,7 +178,7 @@ fn waiting(duties: &Duties) -> String {
     format!("waiting {}", left.join(", "))
 }
 
-/// Whether the node is in service again, or takes too long to say so.
+/// The text of the next step, and whether to stop waiting: the node is in service, or `until` has passed.
 async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) -> (String, bool) {
     let all = cluster.reports().await;
     let found = all.into_iter().find(|report| report.member.id == node);
@@ -202,7 +203,7 @@ struct MemberState {
     id: NodeId,
     name: String,
     voter: bool,
-    /// Why it cannot stand in for the node that stops.
+    /// Why this member cannot take over from the node that stops.
     fault: Option<Unfit>,
     drained: bool,
 }
@@ -213,7 +214,7 @@ fn voters(members: &[MemberState]) -> impl Iterator<Item = &MemberState> {
 
 /// How many voters are left when `node` is stopped, along with the nodes that are drained already. An error says why
 /// the cluster would stop, and what to do first.
-fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
+fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, Advised> {
     let all = voters(members).count();
     let quorum = all / 2 + 1;
     let others = || voters(members).filter(|other| other.id != node);
@@ -238,12 +239,13 @@ fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, String> {
         why.push(format!("the cluster has {}", count(all as u64, "voter")));
         first.push("let another node join (holdfast cluster invite)".to_owned());
     }
-    Err(format!(
+    let why = format!(
         "{}: with this node stopped too, {left} of {all} voters would be left, and {quorum} are needed to accept \
-         mail. Nothing was changed\nfix: {} first, and then try again",
-        why.join(", and "),
-        first.join(", or ")
-    ))
+         mail. Nothing was changed",
+        why.join(", and ")
+    );
+    let fix = format!("{} first, and then try again", first.join(", or "));
+    Err(Advised::new(why, fix))
 }
 
 #[cfg(test)]
@@ -265,27 +267,19 @@ mod tests {
         let well = [1, 2, 3].map(|id| member(id, true, false));
         assert_eq!(may_stop(&well, NodeId(2)), Ok(2));
 
-        let down = [
-            member(1, true, false),
-            member(2, true, false),
-            member(3, false, false),
-        ];
-        let why = may_stop(&down, NodeId(2)).unwrap_err();
+        let down = [1, 2, 3].map(|id| member(id, id != 3, false));
+        let why = may_stop(&down, NodeId(2)).unwrap_err().text();
         assert!(why.contains("n3 does not answer"), "{why}");
         assert!(
             why.contains("1 of 3 voters would be left, and 2 are needed"),
             "{why}"
         );
         assert!(why.contains("\nfix: bring back n3 first"), "{why}");
-        // The one that is down may be drained itself: it is to stay away.
+        // The node that is down may itself be drained.
         assert_eq!(may_stop(&down, NodeId(3)), Ok(2));
 
-        let drained = [
-            member(1, true, true),
-            member(2, true, false),
-            member(3, true, false),
-        ];
-        let why = may_stop(&drained, NodeId(2)).unwrap_err();
+        let drained = [1, 2, 3].map(|id| member(id, true, id == 1));
+        let why = may_stop(&drained, NodeId(2)).unwrap_err().text();
         assert!(why.contains("n1 is drained"), "{why}");
         assert!(why.contains("holdfast node undrain"), "{why}");
         // The command may be typed again.
@@ -293,11 +287,11 @@ mod tests {
 
         let mut full = well;
         full[2].fault = Some(Unfit::Full);
-        let why = may_stop(&full, NodeId(2)).unwrap_err();
+        let why = may_stop(&full, NodeId(2)).unwrap_err().text();
         assert!(why.contains("\nfix: free disk space on n3 first"), "{why}");
 
         let two = [member(1, true, false), member(2, true, false)];
-        let why = may_stop(&two, NodeId(1)).unwrap_err();
+        let why = may_stop(&two, NodeId(1)).unwrap_err().text();
         assert!(why.contains("let another node join"), "{why}");
     }
 

@@ -40,7 +40,6 @@ impl Missing {
         (!is_mounted).then_some(Self::Disk(point))
     }
 
-    /// What to type.
     #[must_use]
     pub fn fix(&self) -> String {
         match self {

@@ -15,9 +15,9 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::membership;
 use holdfast_context::Cluster;
-use holdfast_mail::NodeId;
-use holdfast_operations::Error;
+use holdfast_mail::{Advised, NodeId};
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange, Published};
+use holdfast_operations::{Error, Kind};
 use holdfast_reports::{hex, status};
 use tokio::sync::{mpsc, oneshot};
 
@@ -29,6 +29,10 @@ const INVITE_TTL: Duration = Duration::from_secs(3600);
 
 /// No invitation is valid longer: a token is a key to all mail.
 const INVITE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
+
+fn conflict(why: Advised) -> Error {
+    Error::advised(Kind::Conflict, why)
+}
 
 fn stopping<E>(_: E) -> Error {
     Error::unavailable("this node is stopping")
@@ -71,7 +75,7 @@ pub(super) async fn invite(
     })
 }
 
-/// What customers' servers have to know of a node that comes or goes.
+/// What must change at customers' servers that allow the nodes by address, when a node joins or leaves.
 async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Error> {
     let dependents = cluster.read_long(Dependents::of).await?;
     Ok(dependents.notice(change, &Published::name_in(cluster)))
@@ -90,14 +94,10 @@ pub(super) async fn join(call: &Call, token: String) -> Result<Steps, Error> {
                 let me = cluster.me();
                 let note = format!("node {} ({}) joined", me.name, me.id);
                 joining.person.notes(&cluster, note).await;
-                // The node has joined, whether or not this can be read.
+                // A failure to read the notice must not look like a failed join.
                 if let Ok(Some(notice)) = notice(&cluster, NodeChange::Joined(&me.smtp_name)).await
                 {
-                    let step = wire::Progress {
-                        step: notice,
-                        ..wire::Progress::default()
-                    };
-                    let _gone = sender.send(Ok(step)).await;
+                    let _gone = sender.send(Ok(progress::step(notice, false))).await;
                 }
             }
             // The operator may have gone. What was done is in the audit all the same.
@@ -115,8 +115,8 @@ pub(super) async fn join(call: &Call, token: String) -> Result<Steps, Error> {
 pub(super) fn leave(call: &Call, request: wire::LeaveRequest) -> Result<Steps, Error> {
     let cluster = call.cluster()?;
     let node = find_node(&cluster, &request.node)?;
-    // Before anything is in the audit. The leader checks it again.
-    cluster.members_may_leave().map_err(Error::conflict)?;
+    // Refuse early, before the request is written to the audit. The leader checks again.
+    cluster.members_may_leave().map_err(conflict)?;
     let (reporter, steps) = Reporter::new(node);
     let call = call.clone();
     tokio::spawn(async move {
@@ -136,10 +136,8 @@ async fn remove(
     let members = cluster.members();
     let host = members.iter().find(|member| member.id == node);
     let host = host.map_or("", |member| &member.smtp_name);
-    let host = if members
-        .iter()
-        .any(|it| it.id != node && it.smtp_name == host)
-    {
+    let mut others = members.iter().filter(|member| member.id != node);
+    let host = if others.any(|other| other.smtp_name == host) {
         format!("the old machine of {host}")
     } else {
         host.to_owned()
@@ -150,7 +148,9 @@ async fn remove(
         if let Some(notice) = notice {
             would = format!("{would}. Afterwards {notice}");
         }
-        reporter.report(would, true).await;
+        let mut step = reporter.step(format!("dry run: nothing was changed. {would}"), true);
+        step.consequence = Some(would);
+        reporter.send(step).await;
         return Ok(());
     }
     let asked = "asked the leader, which moves leadership and leases away first".to_owned();
@@ -181,11 +181,4 @@ pub(super) fn find_node(cluster: &Cluster, text: &str) -> Result<NodeId, Error> 
                 names.join(", ")
             ))
         })
-}
-
-/// The name of a member. A node that was removed has only its id.
-pub(super) fn name_of(cluster: &Cluster, node: NodeId) -> String {
-    let mut members = cluster.members().into_iter();
-    let found = members.find(|member| member.id == node);
-    found.map_or_else(|| node.to_string(), |member| member.name)
 }

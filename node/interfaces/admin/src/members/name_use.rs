@@ -11,14 +11,14 @@ use holdfast_mail::Domain;
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
 use tokio::time::{Instant, timeout, timeout_at};
 
-/// Questions to the DNS at a time, and how long an operator waits for all of them.
+/// The most concurrent DNS queries, and how long an operator waits for all of them.
 const LOOK_UPS_MAX: usize = 64;
 const TIME_MAX: Duration = Duration::from_secs(15);
 
-/// A name server that is silent for so long is not asked about any domain.
+/// If the resolver does not answer within this time, no domain is looked up.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(2);
 
-/// Domains that are read at a time, and that the answer names.
+/// How many domains are read at a time, and how many the reply names.
 const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
@@ -90,7 +90,7 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
     }
 }
 
-/// As in MX records.
+/// The node's name as an MX record has it.
 fn name_of(node: &Member) -> String {
     ascii(&node.smtp_name).to_ascii_lowercase()
 }

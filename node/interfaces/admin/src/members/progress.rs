@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 /// The last step has `done` set. A failure ends the steps.
 pub(crate) type Steps = Pieces<wire::Progress>;
 
-/// Steps that may wait for the operator.
+/// How many steps are buffered for a slow client.
 const STEPS_AHEAD: usize = 64;
 
 /// Reports the steps of work with one node. The work goes on if the operator has gone.
@@ -24,20 +24,33 @@ impl Reporter {
         (Self { node, progress }, steps)
     }
 
-    /// Returns whether the operator still listens.
-    pub(crate) async fn report(&self, step: String, done: bool) -> bool {
-        let step = wire::Progress {
-            step,
-            done,
+    pub(super) fn step(&self, text: String, done: bool) -> wire::Progress {
+        wire::Progress {
             node_id: self.node.0,
-            ..wire::Progress::default()
-        };
+            ..step(text, done)
+        }
+    }
+
+    /// Returns whether the operator still listens.
+    pub(super) async fn send(&self, step: wire::Progress) -> bool {
         self.progress.send(Ok(step)).await.is_ok()
     }
 
-    pub(crate) async fn end(self, outcome: Result<(), Error>) {
+    pub(super) async fn report(&self, text: String, done: bool) -> bool {
+        self.send(self.step(text, done)).await
+    }
+
+    pub(crate) async fn end(&self, outcome: Result<(), Error>) {
         if let Err(error) = outcome {
             let _gone = self.progress.send(Err(error)).await;
         }
+    }
+}
+
+pub(super) fn step(step: String, done: bool) -> wire::Progress {
+    wire::Progress {
+        step,
+        done,
+        ..wire::Progress::default()
     }
 }

@@ -5,11 +5,11 @@ use holdfast_cluster::membership::replace::{self, Plan, Stage};
 use holdfast_context::Cluster;
 use holdfast_ledger::query;
 use holdfast_mail::NodeId;
-use holdfast_operations::{Error, Fix};
+use holdfast_operations::Error;
 use tokio::sync::mpsc;
 
 use super::find_node;
-use super::progress::Steps;
+use super::progress::{Reporter, Steps};
 use crate::Call;
 
 pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<Steps, Error> {
@@ -17,56 +17,35 @@ pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<
     let new = find_node(&cluster, &request.with).map_err(|error| {
         let fix =
             "on a member: holdfast cluster invite; on the new node: holdfast cluster join TOKEN";
-        error.with(Fix::Operator(fix.to_owned()))
+        error.operator_fix(fix)
     })?;
     let dead = find_dead(&cluster, &request.dead)?;
-    let (progress, out) = mpsc::channel(64);
-    if replace::is_done(&cluster, dead, new)? {
-        let done = wire::Progress {
-            step: format!(
-                "{} is no longer a member, and {} votes: nothing is left to do",
-                request.dead, request.with
-            ),
-            done: true,
-            node_id: new.0,
-            ..wire::Progress::default()
-        };
-        // There is room for it.
-        let _gone = progress.try_send(Ok(done));
-        return Ok(out);
-    }
+    let is_done = replace::is_done(&cluster, dead, new)?;
+    let (reporter, steps) = Reporter::new(new);
     let person = call.person.clone();
     tokio::spawn(async move {
-        let (from, to) = (request.dead.clone(), request.with.clone());
-        let dry_run = request.dry_run;
-        let outcome = if request.dry_run {
-            replace::plan(&cluster, dead, new)
-                .await
-                .map(|plan| would(&plan, &request.dead, &request.with))
-        } else {
-            let (stages, reports) = mpsc::channel(16);
-            let forwarding = tokio::spawn(forward_progress(reports, progress.clone(), request));
-            let outcome = replace::replace(&cluster, dead, new, stages).await;
-            let _all_reported = forwarding.await;
-            outcome.map(|()| String::new())
+        let [from, to] = [&request.dead, &request.with];
+        let outcome = async {
+            let last = if is_done {
+                format!("{from} is no longer a member, and {to} votes: nothing is left to do")
+            } else if request.dry_run {
+                would(&replace::plan(&cluster, dead, new).await?, from, to)
+            } else {
+                let (stages, reports) = mpsc::channel(16);
+                let replacing = replace::replace(&cluster, dead, new, stages);
+                tokio::join!(replacing, forward_progress(reports, &reporter, &request)).0?;
+                let note = format!("{from} replaced with {to}");
+                person.notes(&cluster, note).await;
+                // The operator's next command at this node must not find the old member.
+                cluster.read_barrier().await;
+                String::new()
+            };
+            reporter.report(last, true).await;
+            Ok(())
         };
-        if outcome.is_ok() && !dry_run {
-            let done = format!("{from} replaced with {to}");
-            person.notes(&cluster, done).await;
-            // The operator's next command at this node must not find the old member.
-            cluster.read_barrier().await;
-        }
-        let last = outcome
-            .map(|step| wire::Progress {
-                step,
-                done: true,
-                node_id: new.0,
-                ..wire::Progress::default()
-            })
-            .map_err(Error::from);
-        let _gone = progress.send(last).await;
+        reporter.end(outcome.await).await;
     });
-    Ok(out)
+    Ok(steps)
 }
 
 /// The node that is replaced. It may be removed already, so that the command can be typed again.
@@ -86,8 +65,8 @@ fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
 
 async fn forward_progress(
     mut stages: mpsc::Receiver<Stage>,
-    progress: mpsc::Sender<Result<wire::Progress, Error>>,
-    request: wire::NodeReplaceRequest,
+    reporter: &Reporter,
+    request: &wire::NodeReplaceRequest,
 ) {
     let mut missing_most = 0;
     while let Some(stage) = stages.recv().await {
@@ -95,7 +74,7 @@ async fn forward_progress(
             missing_most = missing.max(missing_most);
         }
         let step = sentence(&stage, &request.dead, &request.with, missing_most);
-        if progress.send(Ok(step)).await.is_err() {
+        if !reporter.send(step).await {
             return;
         }
     }
@@ -108,12 +87,14 @@ fn sentence(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wire::Pr
         Stage::NoLeader => "no node leads just now; it goes on as soon as one does".into(),
         Stage::NoAnswer(why) => format!("{new} does not answer ({why}); it goes on when it does"),
         Stage::CatchesUp { have, all } => {
-            (progress.done_units, progress.all_units) = (*have.min(all), *all);
+            progress.done_units = *have.min(all);
+            progress.all_units = *all;
             progress.unit = "entries".into();
             format!("{new} catches up")
         }
         Stage::Fetches { missing } => {
-            (progress.done_units, progress.all_units) = (missing_most - missing, missing_most);
+            progress.done_units = missing_most - missing;
+            progress.all_units = missing_most;
             progress.unit = "bodies".into();
             format!("{new} fetches bodies")
         }
@@ -158,7 +139,7 @@ mod tests {
             progress(Stage::Fetches { missing: 5 }),
             ("n4 fetches bodies".into(), 7, 12, "bodies".into())
         );
-        // It may be ahead of what the asked node has.
+        // The new node may be ahead of the node that answers.
         assert_eq!(
             progress(Stage::CatchesUp { have: 9, all: 8 }),
             ("n4 catches up".into(), 8, 8, "entries".into())

@@ -1,8 +1,8 @@
-//! `holdfast cluster rotate-ca`: another certificate authority for a running cluster.
+//! `holdfast cluster rotate-ca`: replaces the certificate authority of a running cluster.
 //!
-//! The new authority is in the ledger, and the nodes move to it by themselves (`node/queue/cluster/src/membership/renewal.rs`).
-//! The command begins the change, reports it and, at the end, drops the old authority. The change goes on if the command
-//! is interrupted or a node fails.
+//! The new authority is in the ledger, and the nodes move to it by themselves (`holdfast_cluster::membership`). The
+//! command begins the rotation, reports it and, at the end, drops the old authority. The rotation goes on if the
+//! command is interrupted or a node fails.
 
 use std::time::Duration;
 
@@ -15,9 +15,9 @@ use holdfast_reports::Pieces;
 use holdfast_reports::status::certificates::{may_finish, names, words};
 use tokio::sync::mpsc;
 
-use crate::Call;
+use super::progress;
+use crate::{Call, pages};
 
-/// How often progress is reported.
 const REPORT_EVERY: Duration = Duration::from_millis(500);
 
 pub(crate) async fn rotate(
@@ -25,8 +25,7 @@ pub(crate) async fn rotate(
     request: wire::RotateCaRequest,
 ) -> Result<Pieces<wire::Progress>, Error> {
     let cluster = call.cluster()?;
-    let (progress, out) = mpsc::channel(64);
-    let end = |text: String| Ok(report(text, true));
+    let end = |text: String| Ok(pages::ready(vec![progress::step(text, true)]));
     let rotation = query::rotation(&cluster.view())?;
     match (rotation, request.finish) {
         (None, true) => return Err(holdfast_ledger::Refusal::NoRotation.into()),
@@ -34,22 +33,19 @@ pub(crate) async fn rotate(
             may_finish(&rotation)?;
             let outdated = outdated(call)?;
             if request.dry_run {
-                let _room = progress.try_send(end(format!(
+                return end(format!(
                     "dry run: nothing was changed. The old authority could be dropped.{outdated}"
-                )));
-                return Ok(out);
+                ));
             }
             let authority = rotation.authority;
             call.propose(Command::RetireAuthority { authority }).await?;
-            let _room = progress.try_send(end(format!(
+            return end(format!(
                 "the old authority is no longer trusted. Invitations from before the rotation are no longer valid.{outdated}"
-            )));
-            return Ok(out);
+            ));
         }
         (Some(rotation), false) if request.dry_run => {
             let text = format!("dry run: nothing was changed. {}", words(&rotation));
-            let _room = progress.try_send(end(text));
-            return Ok(out);
+            return end(text);
         }
         (None, false) if request.dry_run => {
             let silent = silent(&cluster).await;
@@ -61,15 +57,15 @@ pub(crate) async fn rotate(
                     silent.join(", ")
                 )
             };
-            let _room = progress.try_send(end(format!(
+            return end(format!(
                 "dry run: nothing was changed. Every node would first trust a new authority, then get a certificate \
                  of it; the old one stays trusted until --finish. {waits}"
-            )));
-            return Ok(out);
+            ));
         }
         (Some(_), false) => {}
         (None, false) => begin(call, &cluster).await?,
     }
+    let (progress, out) = mpsc::channel(64);
     tokio::spawn(watch(cluster, progress));
     Ok(out)
 }
@@ -77,14 +73,13 @@ pub(crate) async fn rotate(
 async fn begin(call: &Call, cluster: &Cluster) -> Result<(), Error> {
     let known = query::cluster(&cluster.view())?;
     let known = known.ok_or_else(|| Error::unavailable("this node is still catching up"))?;
-    let failed = |e: &dyn std::fmt::Display| Error::broken(e.to_string());
     let old = Authority {
         certificate: known.ca_certificate,
         key: known.ca_key,
     };
-    let (new, cross) = Authority::create_after(&old, known.id).map_err(|e| failed(&e))?;
+    let (new, cross) = Authority::create_after(&old, known.id).map_err(Error::broken)?;
     let authority =
-        holdfast_net::authority::fingerprint(&new.certificate).map_err(|e| failed(&e))?;
+        holdfast_net::authority::fingerprint(&new.certificate).map_err(Error::broken)?;
     call.propose(Command::OfferAuthority {
         authority,
         certificate: new.certificate,
@@ -105,13 +100,13 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
             Err(error) => Err(error.into()),
             Ok(None) if waited == 0 => {
                 // This node has not applied the command yet.
-                Ok(report("the nodes are told".to_owned(), false))
+                Ok(progress::step("the nodes are told".to_owned(), false))
             }
-            Ok(None) => Ok(report(
+            Ok(None) => Ok(progress::step(
                 "the rotation was finished meanwhile".to_owned(),
                 true,
             )),
-            Ok(Some(rotation)) if rotation.not_using.is_empty() => Ok(report(
+            Ok(Some(rotation)) if rotation.not_using.is_empty() => Ok(progress::step(
                 "every node has a certificate of the new authority. End it with: holdfast cluster rotate-ca --finish"
                     .to_owned(),
                 true,
@@ -122,7 +117,7 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
                 } else {
                     ("nodes that trust both authorities", &rotation.not_trusting)
                 };
-                // The question takes two seconds if a node does not answer, so it is not asked each time.
+                // Asking the nodes takes two seconds if one is down, so only every tenth report does it.
                 if waited % 10 == 9 {
                     silent = self::silent(&cluster).await;
                 }
@@ -138,7 +133,7 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
                     done_units: all - (behind.len() as u64).min(all),
                     all_units: all,
                     unit: format!("(waiting for {}{hint})", names(behind)),
-                    ..report(text.to_owned(), false)
+                    ..progress::step(text.to_owned(), false)
                 })
             }
         };
@@ -148,14 +143,6 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
         }
         waited = waited.saturating_add(1);
         tokio::time::sleep(REPORT_EVERY).await;
-    }
-}
-
-fn report(step: String, done: bool) -> wire::Progress {
-    wire::Progress {
-        step,
-        done,
-        ..wire::Progress::default()
     }
 }
 

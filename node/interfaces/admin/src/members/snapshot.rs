@@ -1,4 +1,4 @@
-//! `holdfast snapshot save`: a copy of everything that this node has. And what is different in a restored cluster.
+//! `holdfast snapshot save`, which streams a backup of this node, and `cluster nodes-back`, which ends a restore.
 
 use std::io::{self, Write};
 
@@ -11,7 +11,6 @@ use tokio::sync::mpsc;
 
 use crate::Call;
 
-/// Octets of one piece.
 const PIECE_BYTES: usize = 256 << 10;
 
 /// Refuses a copy of a node that is cut off or behind, because it would lack mail that the other nodes have accepted.
@@ -19,23 +18,22 @@ fn is_complete_here(cluster: &Cluster) -> Result<(), Error> {
     if cluster.has_quorum() && cluster.is_current() {
         return Ok(());
     }
-    Err(Error::conflict(
-        "this node has no leader or is behind, so its backup could lack mail that was accepted\n\
-         fix: ask another node (--node); or stop this node and copy what it has: holdfast snapshot save --stopped",
-    ))
+    let why =
+        "this node has no leader or is behind, so its backup could lack mail that was accepted";
+    let fix = "ask another node (--node); or stop this node and copy what it has: holdfast snapshot save --stopped";
+    Err(Error::conflict(why).operator_fix(fix))
 }
 
-/// `holdfast cluster nodes-back`
+/// Ends the wait for nodes after a restore, so that customers get advice about their DNS zones again.
 pub(crate) async fn nodes_back(call: &Call) -> Result<wire::NodesBackReply, Error> {
     is_no_rehearsal(&call.cluster()?)?;
     let cluster = call.cluster()?;
     let restored = query::restored(&cluster.view())?;
     let was_waiting = restored.is_some_and(|it| it.awaits_nodes(cluster.time()));
     if was_waiting && cluster.level() < level::RECOVERY_ENDS {
-        return Err(Error::conflict(
-            "the backup is from an older version, and the upgrade is not finalized\n\
-             fix: holdfast cluster finalize-upgrade; or wait until a day after the restore",
-        ));
+        let why = "the backup is from an older version, and the upgrade is not finalized";
+        let fix = "holdfast cluster finalize-upgrade; or wait until a day after the restore";
+        return Err(Error::conflict(why).operator_fix(fix));
     }
     if was_waiting {
         call.propose(Command::EndRecovery).await?;

@@ -1,10 +1,11 @@
 //! `holdfast cluster finalize-upgrade`: raising the feature level when every node knows the new one.
 
 use holdfast_admin_proto as wire;
-use holdfast_cluster::NodeReport;
 use holdfast_ledger::Command;
+use holdfast_mail::Advised;
 use holdfast_operations::Error;
 
+use super::conflict;
 use crate::Call;
 
 /// Raises the cluster's feature level to the highest that any member knows, if all do.
@@ -20,19 +21,15 @@ pub(crate) async fn finalize(
         .iter()
         .map(|member| {
             let found = reports.iter().find(|report| report.member.id == member.id);
-            let level = match found {
-                Some(NodeReport {
-                    status: Ok(status), ..
-                }) => Ok(status.level.max(1)),
-                Some(NodeReport {
-                    status: Err(why), ..
-                }) => Err(why.clone()),
+            let level = match found.map(|report| &report.status) {
+                Some(Ok(status)) => Ok(status.level.max(1)),
+                Some(Err(why)) => Err(why.clone()),
                 None => Err("it has joined and is not in the log yet".to_owned()),
             };
             (member.name.clone(), level)
         })
         .collect();
-    let level = all_know(&known, before).map_err(Error::conflict)?;
+    let level = all_know(&known, before).map_err(conflict)?;
     if level > before && !request.dry_run {
         let command = Command::RaiseLevel {
             level,
@@ -44,7 +41,7 @@ pub(crate) async fn finalize(
 }
 
 /// The highest level, if every member knows it; otherwise an error says which do not.
-fn all_know(members: &[(String, Result<u32, String>)], before: u32) -> Result<u32, String> {
+fn all_know(members: &[(String, Result<u32, String>)], before: u32) -> Result<u32, Advised> {
     let newest = members
         .iter()
         .filter_map(|(_, level)| level.as_ref().ok())
@@ -61,11 +58,13 @@ fn all_know(members: &[(String, Result<u32, String>)], before: u32) -> Result<u3
     if behind.is_empty() {
         return Ok(newest);
     }
-    Err(format!(
+    let why = format!(
         "not every node knows feature level {newest}: {}. The cluster stays at level {before}, which is safe for as \
-         long as it takes\nfix: upgrade or bring back these nodes, and then try again",
+         long as it takes",
         behind.join(", ")
-    ))
+    );
+    let fix = "upgrade or bring back these nodes, and then try again";
+    Err(Advised::new(why, fix))
 }
 
 #[cfg(test)]
@@ -83,7 +82,9 @@ mod tests {
         };
         assert_eq!(all_know(&of(&[Ok(3), Ok(3), Ok(3)]), 2), Ok(3));
         assert_eq!(all_know(&of(&[Ok(2), Ok(2)]), 2), Ok(2));
-        let why = all_know(&of(&[Ok(3), Ok(2), Err("no route")]), 2).unwrap_err();
+        let why = all_know(&of(&[Ok(3), Ok(2), Err("no route")]), 2)
+            .unwrap_err()
+            .text();
         assert!(
             why.contains("n2 knows level 2 only, n3 does not answer (no route)"),
             "{why}"

@@ -1,17 +1,17 @@
-//! Accepted and delivered messages over time, as pairs of bars in SVG. The labels are HTML, so that they keep their size
-//! on a phone.
+//! Accepted and delivered messages over time, as pairs of bars in SVG. The labels are HTML, so that they keep their
+//! size on a phone.
 
 use askama::Template;
 use holdfast_mail::readable::grouped;
 
-/// The room of a pair of bars, and the height of the chart, in units of the SVG.
+/// The width of a pair of bars, and the height of the chart, in units of the SVG.
 const SLOT: usize = 10;
 const HEIGHT: u64 = 1000;
 
-/// One message is visible beside thousands.
+/// The least height of a bar, so that one message is visible beside thousands.
 const BAR_MIN: u64 = 8;
 
-/// Parts into which the labels divide the time.
+/// The labels divide the time axis into this many parts.
 const PARTS: usize = 4;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,27 +34,28 @@ impl Flow {
 pub(super) struct Chart {
     width: usize,
     bars: Vec<Bars>,
-    /// From the top.
+    /// The labels of the vertical axis, from the top.
     counts: [String; 3],
     times: Vec<String>,
     accepted: String,
     delivered: String,
     /// The beginning and the width of each shaded time.
     shades: Vec<(usize, usize)>,
-    /// What the shade means.
+    /// The legend of the shaded times.
     shade: &'static str,
 }
 
 struct Bars {
     x: usize,
-    /// The heights.
+    /// The heights of the two bars.
     accepted: u64,
     delivered: u64,
     title: String,
 }
 
 impl Chart {
-    /// `time` names the beginning of a slot, and the end of the last one.
+    /// Draws one pair of bars for each flow. `time(n)` is the label for the start of pair `n`, and is also called for
+    /// the end of the last pair.
     pub(super) fn of(flows: &[Flow], time: impl Fn(usize) -> String) -> Self {
         let most = flows.iter().map(|it| it.accepted.max(it.delivered)).max();
         let top = round_up(most.unwrap_or(0));
@@ -108,7 +109,7 @@ impl Chart {
     }
 }
 
-/// The next round number whose half is whole.
+/// The top of the vertical axis: a round, even number that is at least `most`.
 fn round_up(most: u64) -> u64 {
     let unit = 10_u64.pow(most.max(1).ilog10());
     let steps = [2, 4, 6, 8, 10].map(|step: u64| step.saturating_mul(unit));

@@ -1,4 +1,5 @@
-//! All domains, with search and filters. The list is that of the last survey, so no request reads all states.
+//! The list of all domains, with search and filters. It shows the last survey (the node's periodic reading of all
+//! domains' states), so that no request has to read them all.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,7 +37,7 @@ struct Page {
     frame: Frame,
     asked: Asked,
     colours: Vec<Facet>,
-    /// The word of each state, and its name.
+    /// The value and the label of each option of the filter by state.
     states: Vec<(&'static str, String)>,
     plans: Vec<String>,
     found: Found,
@@ -53,7 +54,7 @@ pub(super) struct Facet {
 }
 
 struct Found {
-    /// Which rows these are, and how many there are.
+    /// For example `1 to 50 of 120 domains`.
     says: String,
     rows: Vec<Row>,
     previous: Option<String>,
@@ -137,7 +138,7 @@ impl Asked {
         all.iter().filter(is_meant).collect()
     }
 
-    /// The gravest colour first. The link of the chosen one ends the choice.
+    /// Counts the domains of each colour, the gravest first. The link of the selected colour removes the filter.
     fn facets(&self, domains: &[&Surveyed]) -> Vec<Facet> {
         let facet = |colour: Colour| {
             let is_chosen = self.state == colour.word();
@@ -174,7 +175,7 @@ impl Asked {
     }
 
     fn link(&self, state: &str, page: usize) -> String {
-        let (q, state, plan) = (encoded(&self.q), encoded(state), encoded(&self.plan));
+        let [q, state, plan] = [&*self.q, state, &*self.plan].map(encoded);
         format!("/domains?q={q}&state={state}&plan={plan}&page={page}")
     }
 }
@@ -222,10 +223,9 @@ mod tests {
             ("example", "basic", 1),
             ("org", NO_PLAN, 0),
         ] {
-            let (q, plan) = (q.to_owned(), plan.to_owned());
             let asked = Asked {
-                q,
-                plan,
+                q: q.to_owned(),
+                plan: plan.to_owned(),
                 ..Asked::default()
             };
             assert_eq!(asked.by_name_and_plan(&all).len(), found, "{}", asked.q);
@@ -243,10 +243,9 @@ mod tests {
             ),
             ("99", "101 to 120 of 120 domains", None),
         ] {
-            let (q, page) = ("d".to_owned(), page.to_owned());
             let asked = Asked {
-                q,
-                page,
+                q: "d".to_owned(),
+                page: page.to_owned(),
                 ..Asked::default()
             };
             let found = asked.page_of(&asked.by_name_and_plan(&all));

@@ -25,7 +25,7 @@ use crate::web::Problem;
 /// Pairs of bars in the chart of a report, at most.
 const BARS_MAX: usize = 80;
 
-/// What the form asks for.
+/// The fields of the form that plans a drill.
 #[derive(Default, serde::Deserialize)]
 #[serde(default)]
 pub(super) struct Asked {
@@ -39,7 +39,7 @@ pub(super) struct Asked {
 #[template(path = "console/drills.html")]
 struct List {
     frame: Frame,
-    /// The word of each kind, and its name.
+    /// The value and the label of each kind of drill.
     kinds: Vec<(&'static str, String)>,
     nodes: Vec<String>,
     regions: BTreeSet<String>,
@@ -54,7 +54,7 @@ struct Summary {
     began: String,
     colour: &'static str,
     result: String,
-    /// The longest time without an accepted canary.
+    /// The longest time in which no test message (canary) was accepted.
     gap: String,
     lost: String,
     is_running: bool,
@@ -93,7 +93,8 @@ struct Report {
 }
 
 pub(super) async fn list(State(console): State<Arc<Console>>, who: SignedIn) -> Answer {
-    let (known, members) = (drill::list(&console.cluster)?, console.cluster.members());
+    let known = drill::list(&console.cluster)?;
+    let members = console.cluster.members();
     render(&List {
         frame: Frame::of(&who, "/drills"),
         kinds: KINDS.map(|(_, word)| (word, label(word))).into(),
@@ -109,10 +110,8 @@ pub(super) async fn report(
     who: SignedIn,
     Path(id): Path<String>,
 ) -> Answer {
-    let drill = drill::list(&console.cluster)?
-        .drills
-        .into_iter()
-        .find(|it| it.id == id);
+    let all = drill::list(&console.cluster)?.drills;
+    let drill = all.into_iter().find(|it| it.id == id);
     let missing = "There is no such drill. The cluster keeps only the last ones.";
     let drill = drill.ok_or_else(|| Refusal::new(StatusCode::NOT_FOUND, missing))?;
     let report = drill.report.as_ref();
@@ -136,7 +135,8 @@ pub(super) async fn report(
     })
 }
 
-/// Says what would fail. The form on the page names just that, so that the cluster does not choose again.
+/// Shows what would fail, and asks for confirmation. The form names the planned node or region, so that the cluster
+/// does not choose another one at the start.
 pub(super) async fn ask(
     State(console): State<Arc<Console>>,
     who: SignedIn,

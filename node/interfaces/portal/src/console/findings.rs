@@ -1,6 +1,6 @@
-//! What is wrong now: the bad news of `holdfast events`, by kind, with their runbooks.
+//! The page "Problems": the faults that `holdfast events` reports, grouped by kind, with their runbooks.
 //!
-//! The operation reads all domains. So all pages share one answer, and the node asks again only while a page is open.
+//! A search for problems reads all domains. So all pages share one result, and the node searches only when a page asks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,20 +19,20 @@ use tokio::time::{Instant, sleep, timeout};
 use super::markdown::Prose;
 use super::page::{Answer, Frame, label, render, time_of_day};
 use super::session::SignedIn;
-use super::{Console, domain_page, runbooks};
+use super::{Console, runbooks};
 
-/// A younger answer is used again.
+/// A result of less than this age is reused without a new search.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// If the operation takes no longer, a page waits for a new answer.
+/// If the last search took longer than this, a page shows the last result and does not wait for a new one.
 const QUICK: Duration = Duration::from_millis(200);
 
-/// A page also waits if the last answer is older, but only for [`WAIT_MAX`].
+/// A result of this age is never shown. The page waits up to [`WAIT_MAX`] for a new one.
 const OLD: Duration = Duration::from_secs(60);
 const WAIT_MAX: Duration = Duration::from_secs(5);
 
-/// The delay after the operation is so many times as long as the operation, within a limit.
-const SHARE: u32 = 8;
+/// After a search the node pauses this many times as long as the search took, up to [`DELAY_MAX`].
+const DELAY_FACTOR: u32 = 8;
 const DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// Findings of one kind that are listed.
@@ -68,7 +68,7 @@ const TITLES: [(&str, &str); 13] = [
     ("mail_given_back", "Mail has bounced"),
 ];
 
-/// Runs the operation for the pages.
+/// Searches for problems when a page asks, and caches the result.
 #[derive(Default)]
 pub(super) struct Finder {
     wanted: Notify,
@@ -76,9 +76,9 @@ pub(super) struct Finder {
 }
 
 pub(super) struct Findings {
-    /// Those of the cluster first.
+    /// Problems of the cluster come before those of domains.
     pub(super) groups: Vec<Group>,
-    /// Why nothing is known. Empty: the groups are complete.
+    /// Why the search failed. Empty: the groups are complete.
     pub(super) error: String,
     at: Timestamp,
     ended: Instant,
@@ -89,7 +89,7 @@ pub(super) struct Findings {
 pub(super) struct Group {
     kind: String,
     pub(super) title: String,
-    /// Empty: there is no runbook.
+    /// The name of the alert and of its runbook. Empty: there is none.
     pub(super) alert: String,
     pub(super) is_of_domains: bool,
     count: u64,
@@ -98,7 +98,7 @@ pub(super) struct Group {
 
 pub(super) struct Finding {
     pub(super) text: Prose,
-    /// Empty: it is about no domain.
+    /// Empty if the finding is not about a domain.
     domain: String,
 }
 
@@ -123,7 +123,7 @@ impl Finder {
             let began = Instant::now();
             let findings = Findings::of(find(console).await, began);
             self.last.send_replace(Some(Arc::new(findings)));
-            sleep((began.elapsed() * SHARE).min(DELAY_MAX)).await;
+            sleep((began.elapsed() * DELAY_FACTOR).min(DELAY_MAX)).await;
         }
     }
 
@@ -170,8 +170,8 @@ fn add(groups: &mut Vec<Group>, event: Event) {
     if event.good {
         return;
     }
-    let is_its = |group: &Group| group.kind == event.kind && group.alert == event.alert;
-    let at = groups.iter().position(is_its).unwrap_or_else(|| {
+    let is_same_kind = |group: &Group| group.kind == event.kind && group.alert == event.alert;
+    let at = groups.iter().position(is_same_kind).unwrap_or_else(|| {
         let title = TITLES.iter().find(|(kind, _)| *kind == event.kind);
         groups.push(Group {
             title: title.map_or_else(|| label(&event.kind), |(_, title)| (*title).to_owned()),
@@ -186,8 +186,10 @@ fn add(groups: &mut Vec<Group>, event: Event) {
     let group = &mut groups[at];
     group.count += 1;
     if group.listed.len() < LISTED_MAX {
-        let (text, domain) = (Prose::with_commands(&event.text), event.domain);
-        group.listed.push(Finding { text, domain });
+        group.listed.push(Finding {
+            text: Prose::with_commands(&event.text),
+            domain: event.domain,
+        });
     }
 }
 
@@ -220,12 +222,6 @@ impl Group {
     fn unlisted(&self) -> Option<String> {
         let more = self.count - self.listed.len() as u64;
         (more > 0).then(|| grouped(more))
-    }
-}
-
-impl Finding {
-    fn link(&self) -> String {
-        domain_page::link(&self.domain)
     }
 }
 

@@ -1,4 +1,6 @@
 //! Reads the part of Markdown that the runbooks use. The templates escape all text.
+//!
+//! `pulldown-cmark` would save nothing: turning its events into the console's elements and links takes as many lines.
 
 use askama::Template;
 use holdfast_reports::plain;
@@ -33,7 +35,8 @@ impl Prose {
     /// For a sentence that may quote another server. It marks commands, and cannot make a link.
     pub(super) fn with_commands(text: &str) -> Self {
         let text = plain(text);
-        let (mut spans, mut rest) = (Vec::new(), text.as_str());
+        let mut spans = Vec::new();
+        let mut rest = text.as_str();
         while let Some((before, after)) = rest.split_once('`')
             && let Some((code, after)) = after.split_once('`')
         {
@@ -45,7 +48,8 @@ impl Prose {
     }
 
     fn read(text: &str) -> Self {
-        let (mut spans, mut rest) = (Vec::new(), text);
+        let mut spans = Vec::new();
+        let mut rest = text;
         while let Some(at) = rest.find(['`', '*', '[']) {
             let (before, marked) = rest.split_at(at);
             let unmarked = || (Span::Text(marked[..1].to_owned()), &marked[1..]);

@@ -1,7 +1,7 @@
 //! The operators' console: the cluster, its problems and its domains in a browser, on an address of its own.
 //!
-//! The pages show the reports of `holdfast_admin`, and the states of the domains. They work without
-//! scripts. No page reads a message, so operators see no subject, header or body.
+//! The pages call `holdfast_operations` and `holdfast_reports`. They work without scripts. No page reads a message, so
+//! operators see no subject, header or body.
 //!
 //! A page needs a `page::Frame`, and only a signed-in operator has one (`session.rs`).
 
@@ -36,16 +36,15 @@ use holdfast_system::compute::Pool;
 use tokio_util::sync::CancellationToken;
 
 use crate::costs::{self, PUBLIC, PUBLIC_FORM};
-use crate::web::cost::{Cost, Meter, Remedies};
+use crate::web::cost::{Cost, Meter, Revocations};
 use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, with_headers};
 use findings::Finder;
 use page::{Answer, Refusal};
 use traffic::Traffic;
 
-/// Answers all requests. A search reads the names of all domains, so it does not run on the threads that carry mail.
+/// The threads for requests. A search reads the names of all domains, and must not delay the threads that carry mail.
 static REQUESTS: Pool = Pool::new(2, CONNECTIONS_MAX);
 
-/// What all pages use.
 struct Console {
     cluster: Cluster,
     surveys: Arc<Surveys>,
@@ -96,6 +95,12 @@ const FORM: Cost = Cost {
     ..costs::FORM
 };
 
+/// For the forms that stop a drill or end a session. No rate limit refuses them.
+const REVOCATION: Cost = Cost {
+    revocations: Revocations::All,
+    ..FORM
+};
+
 fn router(console: Arc<Console>) -> Router {
     let pages = Routes::new()
         .route("/", get(overview::show), PAGE)
@@ -106,28 +111,14 @@ fn router(console: Arc<Console>) -> Router {
         .route("/drills", get(drills::list), PAGE)
         .route("/drills/start", get(drills::ask), PAGE)
         .route("/drills/start", post(drills::start), FORM)
-        .route(
-            "/drills/stop",
-            post(drills::stop),
-            Cost {
-                remedies: Remedies::All,
-                ..FORM
-            },
-        )
+        .route("/drills/stop", post(drills::stop), REVOCATION)
         .route("/drills/{id}", get(drills::report), PAGE)
         .route("/runbooks", get(runbooks::list), PAGE)
         .route("/runbooks/{name}", get(runbooks::show), PAGE)
         .route("/sandbox/{key}/{account}", get(session::of_sandbox), PUBLIC)
         .route("/sign-in", get(session::form), PUBLIC)
         .route("/sign-in", post(session::sign_in), PUBLIC_FORM)
-        .route(
-            "/sign-out",
-            post(session::sign_out),
-            Cost {
-                remedies: Remedies::All,
-                ..FORM
-            },
-        );
+        .route("/sign-out", post(session::sign_out), REVOCATION);
     let files = Routes::new()
         .route("/console.css", get(page::style), PUBLIC)
         .route("/console.js", get(page::script), PUBLIC);
@@ -142,7 +133,7 @@ fn router(console: Arc<Console>) -> Router {
         .with_state(console)
 }
 
-/// Puts a refusal that came before the handler into the console's frame.
+/// Renders the error of a middleware as a page of the console.
 async fn show_problem(mut response: Response) -> Response {
     match response.extensions_mut().remove::<Problem>() {
         Some(problem) => Refusal::from(problem).into_response(),

@@ -16,20 +16,17 @@ pub(super) struct Region {
 }
 
 pub(super) struct Node {
-    pub(super) name: String,
-    pub(super) smtp_name: String,
+    pub(super) status: NodeStatus,
     pub(super) role: String,
-    pub(super) is_leader: bool,
     pub(super) colour: &'static str,
     pub(super) state: &'static str,
-    /// Why it does not answer. Then the fields below are not known.
+    /// Why the node does not answer. If this is set, the fields below are unknown.
     pub(super) silent: Option<String>,
     pub(super) lag: String,
     pub(super) copies: String,
     pub(super) disk_percent: u64,
     pub(super) disk: String,
     pub(super) round_trip: String,
-    pub(super) version: String,
 }
 
 pub(super) fn regions(nodes: &[NodeStatus]) -> Vec<Region> {
@@ -67,10 +64,8 @@ impl Node {
         let (_, colour, state) = fault.unwrap_or((false, "green", "Up"));
         let used = node.disk_total_bytes.saturating_sub(node.disk_free_bytes);
         Self {
-            name: node.name.clone(),
-            smtp_name: node.smtp_name.clone(),
+            status: node.clone(),
             role: capital(&node.role),
-            is_leader: node.role == "leader",
             colour,
             state,
             silent: (!node.reachable).then(|| plain(&node.error)),
@@ -87,7 +82,6 @@ impl Node {
                 bytes(node.disk_total_bytes)
             ),
             round_trip: format!("{:.1} ms", node.rtt_micros as f64 / 1000.0),
-            version: node.version.clone(),
         }
     }
 }

@@ -48,7 +48,7 @@ struct Page {
     counted: String,
     regions: Vec<Region>,
     queues: Vec<Queue>,
-    queues_more: String,
+    queues_more: Option<String>,
 }
 
 struct Figure {
@@ -104,11 +104,7 @@ pub(super) async fn show(
             .take(QUEUES_SHOWN)
             .map(|it| queue(&console, it))
             .collect(),
-        queues_more: if more > 0 {
-            count(more, "more domain")
-        } else {
-            String::new()
-        },
+        queues_more: (more > 0).then(|| count(more, "more domain")),
     })
 }
 
@@ -116,7 +112,7 @@ pub(super) async fn show(
 fn banner(status: &StatusReply, health: Health) -> (&'static str, &'static str, String) {
     let all = health.to_string();
     match health.verdict {
-        // The other nodes may have one.
+        // The headline speaks only of this node: the other nodes may have a quorum.
         _ if !status.quorum => ("red", "This node has no quorum", all),
         _ if status.stalled || status.no_room => ("red", "No mail is accepted", all),
         Verdict::Healthy => ("green", "The cluster is healthy", health.details),
@@ -166,15 +162,11 @@ fn figures(status: &StatusReply) -> [Figure; 4] {
 }
 
 fn queue(console: &Console, of: &DomainStatus) -> Queue {
-    let record = Domain::from_stored(&of.domain)
-        .map(|it| query::accepting_domain(&console.cluster.view(), &it));
+    let name = Domain::from_stored(&of.domain).ok();
+    let record = name.and_then(|it| query::accepting_domain(&console.cluster.view(), &it).ok()?);
     Queue {
-        // An external domain has no page.
-        link: record
-            .ok()
-            .and_then(Result::ok)
-            .flatten()
-            .map(|it| domain_page::link(it.name.as_str())),
+        // Only customers' domains have a page, not the domains that customers send mail to.
+        link: record.map(|it| domain_page::link(it.name.as_str())),
         domain: to_unicode(&of.domain).into_owned(),
         messages: grouped(of.messages),
         oldest: age(of.oldest_ms),

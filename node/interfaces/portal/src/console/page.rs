@@ -20,7 +20,7 @@ const STYLE: &str = include_str!("console.css");
 const SCRIPT: &str = include_str!("console.js");
 
 /// The address of each part of the console, its name, and the SVG path of its icon.
-const SECTIONS: [(&str, &str, &str); 6] = [
+pub(super) const SECTIONS: [(&str, &str, &str); 6] = [
     (
         "/",
         "Overview",
@@ -51,43 +51,30 @@ pub(super) type Answer = Result<Response, Refusal>;
 pub(super) struct Frame {
     pub(super) who: String,
     pub(super) may_act: bool,
-    /// The session's key for forms.
+    /// The session's CSRF token.
     pub(super) key: String,
     /// The node that answers.
     pub(super) node: String,
     /// When the page was made.
     pub(super) at: String,
-    pub(super) sections: Vec<Section>,
-}
-
-pub(super) struct Section {
-    pub(super) path: &'static str,
-    pub(super) name: &'static str,
-    pub(super) icon: &'static str,
-    pub(super) is_open: bool,
+    /// The address of the page's section.
+    pub(super) open: &'static str,
 }
 
 impl Frame {
-    /// `open`: the address of the page's section.
-    pub(super) fn of(who: &SignedIn, open: &str) -> Self {
-        let section = |(path, name, icon)| Section {
-            path,
-            name,
-            icon,
-            is_open: path == open,
-        };
+    pub(super) fn of(who: &SignedIn, open: &'static str) -> Self {
         Self {
             who: who.session.account.name.clone(),
             may_act: who.may_act().is_ok(),
             key: who.session.form_key.clone(),
             node: who.node.clone(),
             at: time_of_day(now()),
-            sections: SECTIONS.map(section).into(),
+            open,
         }
     }
 }
 
-/// Changes with the style and the script.
+/// A hash of the style and the script for their URLs, so that browsers may cache both for ever.
 pub(super) fn version() -> &'static str {
     static VERSION: LazyLock<String> = LazyLock::new(|| {
         let hash = blake3::hash([STYLE, SCRIPT].concat().as_bytes());
@@ -100,12 +87,12 @@ pub(super) fn render(template: &impl Template) -> Answer {
     Ok(web::render(template)?)
 }
 
-/// Why a request has no normal answer.
+/// An error page.
 #[derive(Debug, Template)]
 #[template(path = "console/refusal.html")]
 pub(super) struct Refusal {
     pub(super) status: StatusCode,
-    /// Sentences.
+    /// The reason and, if there is one, the fix.
     pub(super) lines: Vec<String>,
 }
 
@@ -138,7 +125,7 @@ impl From<KvError> for Refusal {
     }
 }
 
-/// The console has few forms. For all else, its operators have the command line.
+/// The fix may name a command: the console has few forms, and its users also have the command line.
 impl From<Error> for Refusal {
     fn from(error: Error) -> Self {
         let code = match error.kind {
@@ -214,7 +201,7 @@ pub(super) fn capital(text: &str) -> String {
     first.into_iter().chain(letters).collect()
 }
 
-/// A text that begins with a name, such as that of a node, keeps its first letter.
+/// Adds a capital letter and a full stop. A first word that looks like a name, such as `n2`, stays as it is.
 fn sentence(text: &str) -> String {
     let first = text.split([' ', ':', ',']).next().unwrap_or_default();
     let text = if first.bytes().all(|letter| letter.is_ascii_alphabetic()) {
@@ -225,7 +212,7 @@ fn sentence(text: &str) -> String {
     format!("{}.", plain(text.trim_end_matches('.')))
 }
 
-/// A value for the query of an address.
+/// Percent-encodes a value for a URL.
 pub(super) fn encoded(value: &str) -> String {
     let octet = |octet: u8| {
         if octet.is_ascii_alphanumeric() || b"-._".contains(&octet) {

@@ -38,13 +38,13 @@ pub(super) struct SignedIn {
     client: Client,
 }
 
-/// A form of a signed-in operator.
+/// A form of a signed-in operator, with a valid CSRF token.
 pub(super) struct Posted {
     pub(super) who: SignedIn,
     pub(super) fields: Fields,
 }
 
-#[derive(Template)]
+#[derive(Default, Template)]
 #[template(path = "console/sign_in.html")]
 struct Page<'a> {
     name: &'a str,
@@ -56,7 +56,7 @@ fn is_admitted(account: &Account) -> bool {
 }
 
 impl Console {
-    /// Derived each time, because the cluster can get another authority.
+    /// The key is derived for each request, because the cluster's certificate authority can be rotated.
     fn session_key(&self) -> Result<SessionKey, Problem> {
         let known = query::cluster(&self.cluster.view())?.ok_or_else(|| {
             Problem::Unable("this node has just joined, and does not have all data yet".to_owned())
@@ -66,6 +66,17 @@ impl Console {
 }
 
 impl SignedIn {
+    fn of(console: &Console, parts: &Parts) -> Result<Self, Refusal> {
+        let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
+        let session = console.session_key()?.read(&console.cluster, text, now())?;
+        let session = session.filter(|session| is_admitted(&session.account));
+        Ok(Self {
+            session: session.ok_or(Problem::NotSignedIn)?,
+            node: console.cluster.me().name.clone(),
+            client: Client::of(parts)?,
+        })
+    }
+
     pub(super) fn person(&self) -> Person {
         Person {
             who: self.session.account.name.clone(),
@@ -84,7 +95,7 @@ impl SignedIn {
     }
 }
 
-/// Each operator is charged alone.
+/// The party that a request counts against in the rate limits. Each operator has separate limits.
 pub(super) fn party(console: &Console, parts: &Parts) -> Option<Party> {
     let person = SignedIn::of(console, parts).ok()?.session.account.name;
     Some(Party {
@@ -101,19 +112,6 @@ impl FromRequestParts<Arc<Console>> for SignedIn {
         console: &Arc<Console>,
     ) -> Result<Self, Refusal> {
         Self::of(console, parts)
-    }
-}
-
-impl SignedIn {
-    fn of(console: &Console, parts: &Parts) -> Result<Self, Refusal> {
-        let text = cookie(&parts.headers, COOKIE).ok_or(Problem::NotSignedIn)?;
-        let session = console.session_key()?.read(&console.cluster, text, now())?;
-        let session = session.filter(|session| is_admitted(&session.account));
-        Ok(Self {
-            session: session.ok_or(Problem::NotSignedIn)?,
-            node: console.cluster.me().name.clone(),
-            client: Client::of(parts)?,
-        })
     }
 }
 
@@ -137,8 +135,7 @@ pub(super) async fn form(who: Result<SignedIn, Refusal>) -> Answer {
     if who.is_ok() {
         return Ok(Redirect::to("/").into_response());
     }
-    let (name, problem) = ("", String::new());
-    render(&Page { name, problem })
+    render(&Page::default())
 }
 
 pub(super) async fn sign_in(
@@ -190,8 +187,10 @@ fn begin(console: &Console, account: &Account) -> Answer {
 /// Ends all sessions of the account. This browser forgets its session also if the cluster has no quorum.
 pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted) -> Response {
     let person = posted.who.person();
-    let (name, change) = (person.who.clone(), AccountChange::SignOut);
-    let command = Command::OfAccount { name, change };
+    let command = Command::OfAccount {
+        name: person.who.clone(),
+        change: AccountChange::SignOut,
+    };
     let until = Instant::now() + SIGN_OUT_TIME_MAX;
     let why = match commit(&console.cluster, person.gives(command), until).await {
         Ok(_) => return with_cookie("", Duration::ZERO, Redirect::to("/sign-in")),

@@ -91,14 +91,15 @@ pub(super) async fn show(
         }
         Err(error) => {
             let refusal = Refusal::from(error);
-            (page.notes, page.is_asked) = (refusal.lines, false);
+            page.notes = refusal.lines;
+            page.is_asked = false;
             Ok((refusal.status, render(&page)?).into_response())
         }
     }
 }
 
 impl Asked {
-    /// An id needs no other field. `None`: the form is empty.
+    /// If the form has an id, its other fields are ignored. `None`: the form is empty.
     fn request(&self) -> Option<MailTraceRequest> {
         let [id, from, to] = [&self.id, &self.from, &self.to].map(|it| it.trim().to_owned());
         if !id.is_empty() {
@@ -165,11 +166,12 @@ fn step(event: &Traced) -> Step {
 
 /// A row for each message, and for each event without one. The oldest first.
 fn messages(story: &[Traced]) -> Vec<Message> {
-    let (mut rows, mut places) = (Vec::<Message>::new(), HashMap::new());
+    let mut rows = Vec::<Message>::new();
+    let mut row_of = HashMap::new();
     for event in story {
         let at = match event.id.as_str() {
             "" => rows.len(),
-            id => *places.entry(id).or_insert(rows.len()),
+            id => *row_of.entry(id).or_insert(rows.len()),
         };
         if at == rows.len() {
             rows.push(Message {

@@ -7,7 +7,7 @@ use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_system::ticker::Ticker;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
 
 use super::chart::{Chart, Flow};
 
@@ -18,7 +18,7 @@ const MINUTES_KEPT: u64 = 24 * 60;
 /// The time that a chart shows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Period {
-    /// As in the address of the page.
+    /// The value of `period` in the URL.
     pub(super) word: &'static str,
     pub(super) name: &'static str,
     pub(super) bars: u64,
@@ -60,22 +60,19 @@ struct Counts {
 impl Traffic {
     /// Never returns.
     pub(super) async fn keep(&self, cluster: &Cluster) {
-        let mut rounds = Ticker::of("traffic");
+        let mut ticker = Ticker::of("traffic");
         loop {
             let reports = cluster.reports().await.into_iter();
             let totals = reports.filter_map(|report| {
                 let tally = report.status.ok()?.tally?;
-                let (accepted, delivered) = (tally.accepted, tally.delivered);
-                Some((
-                    report.member.id,
-                    Flow {
-                        accepted,
-                        delivered,
-                    },
-                ))
+                let flow = Flow {
+                    accepted: tally.accepted,
+                    delivered: tally.delivered,
+                };
+                Some((report.member.id, flow))
             });
-            self.counts().note(now(), totals);
-            rounds.after(tokio::time::sleep(ASK_EVERY)).await;
+            self.0.lock().note(now(), totals);
+            ticker.after(tokio::time::sleep(ASK_EVERY)).await;
         }
     }
 
@@ -83,7 +80,7 @@ impl Traffic {
         let step = period.minutes_per_bar;
         let first = (now.0 / MINUTE_MS / step + 1).saturating_sub(period.bars) * step;
         let begin = |slot: usize| first + slot as u64 * step;
-        let counts = self.counts();
+        let counts = self.0.lock();
         let of = |slot: usize| {
             let minutes = counts.minutes.range(begin(slot)..begin(slot + 1));
             minutes.map(|(_, flow)| *flow).reduce(Flow::plus)
@@ -96,12 +93,8 @@ impl Traffic {
 
     /// The first minute that was counted, and is still kept.
     pub(super) fn since(&self) -> Option<Timestamp> {
-        let first = self.counts().minutes.keys().next().copied();
+        let first = self.0.lock().minutes.keys().next().copied();
         first.map(|minute| Timestamp(minute * MINUTE_MS))
-    }
-
-    fn counts(&self) -> MutexGuard<'_, Counts> {
-        self.0.lock()
     }
 }
 
@@ -110,7 +103,7 @@ impl Counts {
         let minute = at.0 / MINUTE_MS;
         let sum = self.minutes.entry(minute).or_default();
         for (node, total) in totals {
-            // A node's first answer does not say when its mail came.
+            // A node's first total is only the baseline, because it does not say when the mail arrived.
             let before = self.totals.insert(node, total).unwrap_or(total);
             let has_restarted =
                 total.accepted < before.accepted || total.delivered < before.delivered;

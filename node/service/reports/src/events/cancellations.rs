@@ -1,4 +1,4 @@
-//! Events about the end of a cancellation.
+//! Events about cancelled domains. At the end of its cancellation a domain is retired: only its finished mail is kept.
 
 use std::collections::BTreeSet;
 

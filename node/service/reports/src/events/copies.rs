@@ -33,9 +33,10 @@ impl Copies {
 
 impl Events {
     pub(super) fn of_copies(&mut self, was: &Copies, is: &Copies) {
-        let (fewest, nodes) = (is.fewest.unwrap_or_default(), is.fetching.join(", "));
+        let fewest = is.fewest.unwrap_or_default();
+        let nodes = is.fetching.join(", ");
         self.of_fault(Fault {
-            // Each copy less is news.
+            // Each further lost copy is reported as a new fault.
             was: was.fewest.is_some_and(|was| is.fewest.is_none_or(|is| was <= is)),
             is: is.fewest.is_some(),
             begins: (

@@ -12,7 +12,7 @@ use holdfast_operations::domains::state::{DomainState, Problem, QUEUED_AFTER, Se
 
 use super::{Events, Fault, messages, problems};
 
-/// As the alert HoldfastMailHeldLong.
+/// The threshold of the alert HoldfastMailHeldLong.
 const QUEUED_LONG: Duration = Duration::from_secs(3 * 86_400);
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,19 +21,19 @@ pub(super) struct Domain {
     pub(super) queued: Option<Timestamp>,
     pub(super) is_queued_long: bool,
     pub(super) messages: u64,
-    /// Messages whose hold has ended since the nodes started.
+    /// Messages that expired and bounced since the nodes started.
     pub(super) returned: u64,
-    /// The last of them. The first look reports only what happened lately.
+    /// The last of these bounces is too old for the first pass to report.
     pub(super) was_returned_long_ago: bool,
     /// Finished messages that are listed as not delivered.
     pub(super) listed_undelivered: u64,
     /// Messages that ended without delivery since mail was reported as queued: by the lists, and by the effects.
     pub(super) undelivered: (u64, u64),
-    /// Why its primary does not learn the original clients of its mail, although the route says so.
+    /// Why XCLIENT or PROXY fails at the primary, although the route asks for it.
     pub(super) client_unknown: Option<String>,
-    /// Its primary knows the nodes by their addresses.
+    /// The primary allows the nodes by their addresses.
     pub(super) knows_addresses: bool,
-    /// Only those that an event tells of.
+    /// Only the problems that cause events.
     pub(super) problems: Vec<Problem>,
 }
 
@@ -44,7 +44,8 @@ impl Domain {
         service: &Service,
         at: Timestamp,
     ) -> Result<BTreeMap<String, Self>, KvError> {
-        let (mut all, mut states) = (BTreeMap::new(), States::new(view, service, at));
+        let mut all = BTreeMap::new();
+        let mut states = States::new(view, service, at);
         for record in domains::all(view) {
             let record = record?;
             let state = states.of(&record.name)?;
@@ -61,13 +62,10 @@ impl Domain {
     ) -> Result<Self, KvError> {
         let name = &record.name;
         let finished = query::finished_counts(view, name)?;
+        let waited = |time| state.oldest.filter(|since| at.since(*since) >= time);
         Ok(Self {
-            queued: state
-                .oldest
-                .filter(|since| at.since(*since) >= QUEUED_AFTER),
-            is_queued_long: state
-                .oldest
-                .is_some_and(|since| at.since(since) >= QUEUED_LONG),
+            queued: waited(QUEUED_AFTER),
+            is_queued_long: waited(QUEUED_LONG).is_some(),
             messages: query::counts(view, name)?.messages,
             listed_undelivered: State::UNDELIVERED
                 .iter()
@@ -75,7 +73,7 @@ impl Domain {
                 .sum(),
             knows_addresses: node_addresses::are_known_to(view, record)?,
             problems: (state.problems.into_iter())
-                .filter(|it| problems::is_told(name, it, at))
+                .filter(|it| problems::causes_event(name, it, at))
                 .collect(),
             ..Self::default()
         })
@@ -92,7 +90,7 @@ impl Domain {
         }
     }
 
-    /// `seen`: the messages that were seen to end without delivery since `was`. Some may have passed unseen.
+    /// Adds the messages that ended without delivery since `was`. `seen` is counted from effects, which can be lost.
     pub(super) fn count_undelivered(&mut self, was: &Self, seen: u64) {
         if was.queued.is_some() {
             let listed = self
@@ -102,7 +100,7 @@ impl Domain {
         }
     }
 
-    /// Keeps what only the nodes know.
+    /// Carries over from `known` the facts that come from the nodes' reports and are not in the ledger.
     pub(super) fn keep_reports(&mut self, known: &Self) {
         self.returned = self.returned.max(known.returned);
         if self.client_unknown.is_none() {
@@ -167,7 +165,7 @@ impl Events {
                 );
                 self.add("mail_undelivered", false, text);
             }
-            // If some has bounced, that is reported instead.
+            // If mail has bounced, the event below reports that instead.
             (Some(_), None) if returned == 0 => {
                 let text = format!("no mail of {name} waits for delivery any more");
                 self.add("mail_drained", true, text);
@@ -192,6 +190,16 @@ mod tests {
 
     use super::*;
 
+    fn add_with_hosts(state: &mut TestState, name: &str) {
+        state.add(name);
+        let route = Route {
+            direct: true,
+            ..Route::default()
+        };
+        let domain = ledger::domain(name);
+        state.enter(Command::SetRoute { domain, route });
+    }
+
     fn has(domain: &Domain, is_it: fn(&Kind) -> bool) -> bool {
         domain.problems.iter().any(|it| is_it(&it.kind))
     }
@@ -199,13 +207,7 @@ mod tests {
     #[test]
     fn mail_for_hosts_below_a_domain_fills_its_quota() {
         let mut state = TestState::at_level(level::NEWEST);
-        state.add("example.org");
-        let route = Route {
-            direct: true,
-            ..Route::default()
-        };
-        let domain = ledger::domain("example.org");
-        state.enter(Command::SetRoute { domain, route });
+        add_with_hosts(&mut state, "example.org");
         let quota_messages = Some(1);
         state.set(
             "example.org",
@@ -227,25 +229,14 @@ mod tests {
         let rows_read = |domains: usize| {
             let mut state = TestState::at_level(level::NEWEST);
             for name in (0..domains).map(|number| format!("d{number}.example")) {
-                let domain = || ledger::domain(&name);
-                state.add(&name);
-                let route = Route {
-                    direct: true,
-                    ..Route::default()
-                };
-                state.enter(Command::SetRoute {
-                    domain: domain(),
-                    route,
-                });
+                add_with_hosts(&mut state, &name);
                 state.accept(&format!("pc.{name}"));
                 let change = PolicyChange {
                     hold_ms: Some(3_600_000),
                     ..PolicyChange::default()
                 };
-                state.enter(Command::SetPolicy {
-                    domain: domain(),
-                    change,
-                });
+                let domain = ledger::domain(&name);
+                state.enter(Command::SetPolicy { domain, change });
             }
             let view = Counting::new(&state.kv);
             let all = Domain::all(&view, &Service::default(), state.now).unwrap();

@@ -9,12 +9,11 @@ use holdfast_operations::Error;
 use holdfast_report_proto as report;
 
 use super::Events;
-use crate::drills;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Drill {
     pub(super) kind: String,
-    /// When something was last noted of it.
+    /// The time of the drill's last event.
     pub(super) at: Timestamp,
     /// What fails, in words.
     pub(super) what: String,
@@ -31,24 +30,19 @@ pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error
 }
 
 fn of(drill: &report::Drill) -> Drill {
-    let nodes = if drill.nodes.is_empty() {
-        String::new()
-    } else {
-        format!(" of {}", drill.nodes.join(", "))
-    };
     let report = drill.report.as_ref();
     let noted_ms = drill.events.last().map_or(0, |event| event.at_ms);
     Drill {
         kind: drill.kind.clone(),
         at: Timestamp(drill.began_at_ms.saturating_add(noted_ms)),
-        what: format!("{}{nodes}", drill.kind),
+        what: crate::drill::failure(drill),
         ended: report.map(|report| (report.verdict(), report.why.clone())),
         under_way: drill.under_way,
     }
 }
 
-/// The drills that the first look does not report: neither running, nor failed without a later success.
-pub(super) fn that_are_old_news(drills: &BTreeMap<String, Drill>) -> BTreeMap<String, Drill> {
+/// The drills that the first pass leaves out: all but a running one, and those that failed without a later success.
+pub(super) fn settled(drills: &BTreeMap<String, Drill>) -> BTreeMap<String, Drill> {
     let failed = failed_last(drills);
     let is_old =
         |(id, drill): &(&String, &Drill)| !drill.under_way && !failed.contains(&id.as_str());

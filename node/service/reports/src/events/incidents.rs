@@ -4,7 +4,7 @@ use holdfast_report_proto::Incident;
 
 use super::Events;
 
-/// The text about a member may change while the incident lasts.
+/// Incidents about a member are compared by node and kind, because their text may change while they last.
 fn has(incidents: &[Incident], one: &Incident) -> bool {
     let is_same = |other: &Incident| {
         other == one || !one.node.is_empty() && other.node == one.node && other.kind == one.kind
@@ -16,9 +16,10 @@ impl Events {
     pub(super) fn of_incidents(&mut self, was: &[Incident], is: &[Incident]) {
         for new in is.iter().filter(|it| !has(was, it)) {
             let event = self.add(&new.kind, false, new.text.clone());
-            (event.node, event.alert) = (new.node.clone(), new.alert.clone());
+            event.node = new.node.clone();
+            event.alert = new.alert.clone();
         }
-        // One without an alert was over when it was told.
+        // An incident without an alert is a single occurrence, and has no end to report.
         for over in was.iter().filter(|it| !has(is, it) && !it.alert.is_empty()) {
             let text = format!("no longer reported: {}", over.text);
             self.add(&format!("{}_no_more", over.kind), true, text).node = over.node.clone();

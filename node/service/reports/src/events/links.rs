@@ -8,7 +8,7 @@ use holdfast_report_proto as report;
 
 use super::Events;
 
-/// A link must work for this time before its problem is over. So one that flaps makes one problem.
+/// A link must work for this time before its problem is over, so that a flapping link is reported once.
 const STEADY: Duration = Duration::from_secs(60);
 
 /// By the names of the calling and of the answering node: what is wrong, and when that was last seen.
@@ -20,7 +20,7 @@ impl Links {
         let mut links = before.cloned().unwrap_or_default().0;
         let is_silent = |name: &str| nodes.iter().any(|it| it.name == name && !it.reachable);
         links.retain(|(from, to), (_, seen)| {
-            // Nothing shows that the link works.
+            // While either node is down, the link cannot be seen to work, so its problem stays open.
             if is_silent(from) || is_silent(to) {
                 *seen = at;
             }
@@ -40,7 +40,8 @@ impl Events {
     pub(super) fn of_links(&mut self, Links(was): &Links, Links(is): &Links) {
         for ((from, _), (text, _)) in is.iter().filter(|(link, _)| !was.contains_key(link)) {
             let event = self.add("link_broken", false, text.clone());
-            (event.node, event.alert) = (from.clone(), "HoldfastLinkBroken".into());
+            event.node = from.clone();
+            event.alert = "HoldfastLinkBroken".into();
         }
         for (from, to) in was.keys().filter(|link| !is.contains_key(link)) {
             let text = format!("the link from {from} to {to} has had no fault for a minute");

@@ -1,8 +1,8 @@
-//! What changes in the cluster, as it changes: for an operator who watches.
+//! `holdfast events`: what changes in the cluster, as it changes.
 //!
-//! Every second, the node that is asked looks at the whole cluster and tells what differs from the look before. The
-//! first look is compared with a cluster in which all is well. `kind` in an event is a word for programs and stays
-//! as it is.
+//! In each pass, the node that is asked reads the state of the whole cluster, and reports what differs from the pass
+//! before. The first pass is compared with a cluster in which all is well, so it reports all current problems. Programs
+//! read the `kind` of an event, so a released kind never changes.
 
 mod cancellations;
 mod copies;
@@ -43,16 +43,16 @@ use links::Links;
 use node::Node;
 use undelivered::{ByDomain, Watch};
 
-/// The delay between two looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The least pause between two passes.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
-/// Looking at many domains takes time. At most one part in so many of all time is spent on it.
-const SHARE: u32 = 20;
+/// A pass over many domains is slow. The pause after a pass is at least this many times as long as the pass.
+const PAUSE_FACTOR: u32 = 20;
 
-/// Messages that were given back to their senders within this time are reported by the first look.
+/// The first pass reports mail that bounced within this time.
 const RETURNED_LATELY: Duration = Duration::from_secs(86_400);
 
-/// The cluster at one moment, as far as events tell of it.
+/// The facts about the cluster whose changes cause events.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct ClusterState {
     at: Timestamp,
@@ -61,7 +61,7 @@ struct ClusterState {
     quorum: bool,
     /// There is a quorum, and entries do not commit.
     is_stalled: bool,
-    /// Before the quorum is lost.
+    /// How many voters may fail before the quorum is lost.
     nodes_may_fail: u32,
     copies: Copies,
     links: Links,
@@ -73,7 +73,7 @@ struct ClusterState {
     /// The stored drills by id, the newest last.
     drills: BTreeMap<String, Drill>,
     nodes: BTreeMap<String, Node>,
-    /// The name of the record with the nodes' addresses.
+    /// The name of the SPF record with the nodes' addresses.
     published: String,
     domains: BTreeMap<String, Domain>,
     /// Messages that expired without a notification. Also those of external domains.
@@ -81,7 +81,7 @@ struct ClusterState {
     cancellations: Cancellations,
 }
 
-/// The certificate authority.
+/// The stage of a rotation of the certificate authority.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 enum Authority {
     #[default]
@@ -99,7 +99,7 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<r
         let mut before: Option<ClusterState> = None;
         loop {
             let began = Instant::now();
-            let mut state = match look(&cluster, &surveys, before.as_ref()).await {
+            let mut state = match read_state(&cluster, &surveys, before.as_ref()).await {
                 Ok(state) => state,
                 Err(error) => {
                     let _gone = out.send(Err(error)).await;
@@ -121,7 +121,7 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<r
                 return;
             }
             tokio::select! {
-                () = sleep(LOOK_EVERY.max(began.elapsed() * SHARE)) => {}
+                () = sleep(PAUSE_MIN.max(began.elapsed() * PAUSE_FACTOR)) => {}
                 () = out.closed() => return,
             }
         }
@@ -129,7 +129,7 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<r
     events
 }
 
-async fn look(
+async fn read_state(
     cluster: &Cluster,
     surveys: &Surveys,
     before: Option<&ClusterState>,
@@ -140,7 +140,8 @@ async fn look(
     let nodes = status.nodes.iter();
     let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
     let missed = missed.await?.into_iter();
-    let (at, service) = (now(), cluster.service());
+    let at = now();
+    let service = cluster.service();
     let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
     let mut state = ClusterState {
         at,
@@ -148,7 +149,7 @@ async fn look(
         term: status.term,
         quorum: status.quorum,
         is_stalled: status.stalled,
-        nodes_may_fail: health::spare_voters(&status.nodes),
+        nodes_may_fail: health::Tolerance::of(&status.nodes, None).nodes,
         copies: Copies::of(&status),
         links: Links::of(&status.nodes, before.map(|it| &it.links), at),
         incidents: status.incidents.clone(),
@@ -195,7 +196,7 @@ fn authority(rotation: Option<&report::Rotation>) -> Authority {
 }
 
 impl ClusterState {
-    /// The state that the first look is compared with.
+    /// The state that the first pass is compared with.
     fn if_all_were_well(&self) -> Self {
         let nodes = self.nodes.iter();
         let domains = self.domains.iter();
@@ -205,7 +206,7 @@ impl ClusterState {
             copies: Copies::default(),
             links: Links::default(),
             incidents: Vec::new(),
-            drills: drill::that_are_old_news(&self.drills),
+            drills: drill::settled(&self.drills),
             nodes_may_fail: self.nodes_may_fail.max(1),
             nodes: nodes
                 .map(|(name, node)| (name.clone(), node.if_all_were_well()))
@@ -220,7 +221,7 @@ impl ClusterState {
     }
 
     /// Some facts are known only to the node that saw them. While a node does not answer, its last report counts.
-    /// Otherwise the same mail would be reported as given back again when the node answers.
+    /// Otherwise the same bounces would be reported again when the node answers.
     fn keep_reports_of_silent_nodes(&mut self, before: &Self) {
         if self.nodes.values().all(|node| node.silent.is_none()) {
             return;
@@ -232,7 +233,7 @@ impl ClusterState {
         }
     }
 
-    /// `ended`: the messages that were seen to end without delivery since the look before.
+    /// `ended`: the messages that were seen to end without delivery since the pass before.
     fn count_undelivered(&mut self, before: &Self, ended: &ByDomain) {
         for (name, domain) in &mut self.domains {
             if let Some(was) = before.domains.get(name) {
@@ -248,13 +249,13 @@ impl ClusterState {
     }
 }
 
-/// Collects the events of one look.
+/// Collects the events of one pass.
 struct Events {
     at: Timestamp,
     list: Vec<report::Event>,
 }
 
-/// A fault of a node or a domain, and the event for its begin and for its end.
+/// Whether a fault existed in the pass before and exists now, and the events for its beginning and its end.
 struct Fault {
     was: bool,
     is: bool,
@@ -277,7 +278,7 @@ impl Events {
         &mut self.list[last]
     }
 
-    /// The event, if the fault has just begun or ended.
+    /// Adds and returns an event if the fault has just begun or ended.
     fn of_fault(&mut self, fault: Fault) -> Option<&mut report::Event> {
         match (fault.was, fault.is) {
             (false, true) => {
@@ -374,7 +375,7 @@ impl Events {
         self.add(kind, true, text.into());
     }
 
-    /// Customers' servers that know the nodes by address have to know of a change.
+    /// When a node joins or leaves, names the domains whose servers allow the nodes by address.
     fn of_addresses(&mut self, was: &ClusterState, is: &ClusterState) {
         let (old, new) = (was.hosts(), is.hosts());
         if old == new {
@@ -394,7 +395,7 @@ impl Events {
     }
 }
 
-/// What differs, the cluster first.
+/// The events between two states. Those of the cluster come before those of nodes and domains.
 fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event> {
     let mut events = Events {
         at: after.at,
@@ -442,7 +443,6 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
     events.list
 }
 
-/// `1 message`, `2 messages`.
 fn messages(number: u64) -> String {
     count(number, "message")
 }

@@ -5,27 +5,25 @@ use holdfast_report_proto as report;
 use super::{Events, Fault};
 use crate::status::{blocked, is_joining};
 
-/// Operators are told when less than so many per cent of a disk are free. The alerts have the same figure.
+/// The threshold of the alert HoldfastDiskFilling: free disk space, in per cent.
 const DISK_FREE_MIN: u64 = 15;
 
-/// As in the alerts.
+/// The threshold of the alert HoldfastClockWrong.
 const CLOCK_OFF_MAX_MS: u64 = 1000;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Node {
     pub(super) is_voter: bool,
-    /// The name under which it sends and receives mail.
     pub(super) smtp_name: String,
-    /// Why it does not answer.
+    /// Why the node does not answer.
     pub(super) silent: Option<String>,
-    /// It takes no new mail.
     pub(super) disk_is_full: bool,
     pub(super) disk_fills: bool,
     pub(super) clock_is_wrong: bool,
     pub(super) is_drained: bool,
     pub(super) is_behind: bool,
     pub(super) is_cut_off: bool,
-    /// Which servers take no mail from it, and what to do.
+    /// Which servers take no mail from the node, and what to do.
     pub(super) blocked: Option<String>,
     /// Its certificate should have been renewed long ago.
     pub(super) certificate_is_late: bool,
@@ -62,7 +60,7 @@ impl Node {
         }
     }
 
-    /// Of a node that does not answer, the disk, the clock and the version are not known.
+    /// The faults that are known only while the node answers.
     fn faults(&self, was: &Self, name: &str) -> [Fault; 7] {
         [
             Fault {
@@ -155,20 +153,19 @@ impl Events {
         if was == is {
             return;
         }
+        let first = self.list.len();
         match (&was.silent, &is.silent) {
             (None, Some(why)) => {
                 let text = format!("{name} does not answer: {why}");
-                let event = self.add("node_unreachable", false, text);
-                event.alert = "HoldfastNodeDown".into();
-                event.node = name.into();
+                self.add("node_unreachable", false, text).alert = "HoldfastNodeDown".into();
             }
             (Some(_), None) => {
                 let text = format!("{name} answers again");
-                self.add("node_reachable", true, text).node = name.into();
+                self.add("node_reachable", true, text);
             }
             _ => {}
         }
-        let drained = Fault {
+        self.of_fault(Fault {
             was: was.is_drained,
             is: is.is_drained,
             begins: (
@@ -177,25 +174,22 @@ impl Events {
                 format!("{name} is drained: it accepts and delivers no mail"),
             ),
             ends: ("node_undrained", format!("{name} is in service again")),
-        };
-        if let Some(event) = self.of_fault(drained) {
-            event.node = name.into();
-        }
-        if is.silent.is_some() || was.silent.is_some() {
-            return;
-        }
-        if !was.is_voter && is.is_voter {
-            let text = format!("{name} is a voter now");
-            self.add("node_voter", true, text).node = name.into();
-        }
-        for fault in is.faults(was, name) {
-            if let Some(event) = self.of_fault(fault) {
-                event.node = name.into();
+        });
+        if is.silent.is_none() && was.silent.is_none() {
+            if !was.is_voter && is.is_voter {
+                let text = format!("{name} is a voter now");
+                self.add("node_voter", true, text);
+            }
+            for fault in is.faults(was, name) {
+                self.of_fault(fault);
+            }
+            if was.version != is.version {
+                let text = format!("{name} runs version {} (was {})", is.version, was.version);
+                self.add("node_version", true, text);
             }
         }
-        if was.version != is.version {
-            let text = format!("{name} runs version {} (was {})", is.version, was.version);
-            self.add("node_version", true, text).node = name.into();
+        for event in &mut self.list[first..] {
+            event.node = name.into();
         }
     }
 }

@@ -13,18 +13,18 @@ use holdfast_operations::watch::{self, Change};
 
 use super::{Events, messages};
 
-/// The first check of a new domain takes a moment.
+/// A domain's DNS is reported as unchecked only after this time, because every new domain begins unchecked.
 const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
 
-/// Events come in the order of their topics.
+/// Identifies a problem from one pass to the next. Events come in the order of these variants.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Topic {
     Down,
     Expiring,
     Demands,
-    /// The state's own words are used. Has the kind of the event.
+    /// The event has this kind, and the problem's usual text.
     Other(&'static str),
-    /// A second slip is news while the first one lasts, so each has its time.
+    /// This and the next variant have the time of the mistaken change, so that a second such change is reported too.
     Shortened(Timestamp),
     LostRecipients(Option<Timestamp>),
     OnHold,
@@ -64,22 +64,22 @@ impl Topic {
                 Bound::Bounces(_) => "bounces_wait",
                 Bound::Notices => "notices_limited",
             }),
-            // An operator or a billing system knows of these.
+            // An operator or a billing system has caused these, and needs no event.
             Kind::Unproven(_) | Kind::Cancelled(_) | Kind::Suspended => return None,
-            // The events of the cluster, of missed mail and of the queue tell these.
+            // Other events report these: those of the cluster, of expired mail and of the queue.
             Kind::NotAccepting(_) | Kind::Missed { .. } | Kind::Waiting { .. } => return None,
         })
     }
 
-    /// It is told before the events of the queue.
+    /// Whether the problem explains why mail is queued, and so is reported before the events of the queue.
     pub(super) fn is_cause(self) -> bool {
         self == Self::Down
     }
 }
 
-pub(super) fn is_told(name: &Domain, problem: &Problem, at: Timestamp) -> bool {
+pub(super) fn causes_event(name: &Domain, problem: &Problem, at: Timestamp) -> bool {
     match problem.kind {
-        // A drill's domain is in no zone.
+        // The test domain of a drill has no MX records.
         Kind::Unprotected { .. } => name.as_str() != DRILL_DOMAIN,
         Kind::Unchecked { .. } => problem
             .since
@@ -90,7 +90,8 @@ pub(super) fn is_told(name: &Domain, problem: &Problem, at: Timestamp) -> bool {
 
 pub(super) fn changes<'a>(was: &[Problem], is: &'a [Problem]) -> Vec<(Topic, Change<'a>)> {
     let mut changes = watch::changes(was.iter().filter_map(Topic::of), is, Topic::of);
-    // A slip that gives way to another one is not over.
+    // If a mistaken change is followed by another of the same kind, the problem goes on. So report no end for the
+    // first.
     let lasts = |topic: &Topic| {
         is.iter()
             .filter_map(Topic::of)
@@ -135,7 +136,8 @@ impl Events {
                 ("mail_expires", "HoldfastMailGivenBackSoon", text)
             }
             (Kind::RefusesNodes { demand, reply }, _) => {
-                let (meaning, fix) = (demand.meaning(), demand.fix());
+                let meaning = demand.meaning();
+                let fix = demand.fix();
                 let text = format!(
                     "mail of {name} waits: the primary {meaning}. To have it delivered, {fix}. Its answer: {reply}"
                 );
@@ -201,27 +203,19 @@ impl Events {
                 let (Topic::Other(kind), Ok(domain)) = (topic, Domain::from_stored(name)) else {
                     return;
                 };
-                let is_lost = matches!(
-                    other,
+                let alert = match other {
                     Kind::Unprotected {
                         was_protected: true,
                         ..
-                    }
-                );
+                    } => "HoldfastDomainsUnprotected",
+                    _ => "",
+                };
                 let text = format!(
                     "{name}: {} {}",
                     other.what(self.at),
                     other.fix(&domain, Audience::Operator)
                 );
-                (
-                    kind,
-                    if is_lost {
-                        "HoldfastDomainsUnprotected"
-                    } else {
-                        ""
-                    },
-                    text,
-                )
+                (kind, alert, text)
             }
         };
         let since = problem
@@ -229,7 +223,8 @@ impl Events {
             .filter(|_| matches!(topic, Topic::Down | Topic::Other(_)));
         let at = since.unwrap_or(self.at);
         let event = self.add(kind, false, text);
-        (event.at_ms, event.alert) = (at.0, alert.into());
+        event.at_ms = at.0;
+        event.alert = alert.into();
     }
 
     fn ended(&mut self, name: &str, topic: Topic) {

@@ -17,21 +17,17 @@ fn state() -> ClusterState {
         leader: "n1".into(),
         term: 1,
         quorum: true,
-        is_stalled: false,
         nodes_may_fail: 1,
-        copies: Copies::default(),
-        links: Links::default(),
-        incidents: Vec::new(),
         level: 1,
-        next_level: None,
-        authority: Authority::Stays,
-        drills: BTreeMap::new(),
         nodes: names.into_iter().map(|name| (name, node())).collect(),
         published: "nodes.ours.example".into(),
         domains: BTreeMap::from([("example.org".to_owned(), Domain::default())]),
-        missed: ByDomain::new(),
-        cancellations: Cancellations::default(),
+        ..ClusterState::default()
     }
+}
+
+fn example(state: &mut ClusterState) -> &mut Domain {
+    state.domains.get_mut("example.org").unwrap()
 }
 
 fn kinds(before: &ClusterState, after: &ClusterState) -> Vec<String> {
@@ -57,13 +53,7 @@ fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
     let events = differences(&state(), &down);
     let said: Vec<(&str, &str, &str)> = events
         .iter()
-        .map(|event| {
-            (
-                event.kind.as_str(),
-                event.text.as_str(),
-                event.alert.as_str(),
-            )
-        })
+        .map(|event| (&*event.kind, &*event.text, &*event.alert))
         .collect();
     assert_eq!(
         said,
@@ -84,7 +74,7 @@ fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
     let mut back = state();
     (back.leader, back.term) = ("n2".into(), 2);
     assert_eq!(kinds(&down, &back), ["tolerance", "node_reachable"]);
-    // The first look reports what is not well.
+    // The first pass reports what is not well.
     assert_eq!(
         kinds(&down.if_all_were_well(), &down),
         ["no_tolerance", "node_unreachable"]
@@ -116,21 +106,21 @@ fn a_disk_that_fills_and_a_clock_that_is_wrong_are_reported_with_their_pages() {
 #[test]
 fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     let mut down = state();
-    let domain = down.domains.get_mut("example.org").unwrap();
+    let domain = example(&mut down);
     let why = "connection refused".into();
     domain.problems.push(problem(400, Kind::Down { why }));
     let events = differences(&state(), &down);
     assert_eq!(events[0].at_ms, 400, "when the cluster found it so");
     assert_eq!(events[0].domain, "example.org");
     let mut queued = down.clone();
-    let domain = queued.domains.get_mut("example.org").unwrap();
+    let domain = example(&mut queued);
     (domain.queued, domain.messages) = (Some(Timestamp(500)), 3);
     domain
         .problems
         .push(problem(0, Kind::Full { for_good: false }));
     assert_eq!(kinds(&down, &queued), ["mail_held", "quota_full"]);
     let mut long = queued.clone();
-    long.domains.get_mut("example.org").unwrap().is_queued_long = true;
+    example(&mut long).is_queued_long = true;
     let alerts = |before: &ClusterState| -> Vec<(String, String)> {
         let events = differences(before, &long).into_iter();
         let queued = events.filter(|event| event.kind.starts_with("mail_held"));
@@ -141,10 +131,7 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     assert_eq!(alerts(&long.if_all_were_well()), with("mail_held"));
     assert!(alerts(&long).is_empty());
     let mut refused = state();
-    refused
-        .domains
-        .get_mut("example.org")
-        .unwrap()
+    example(&mut refused)
         .problems
         .push(problem(0, Kind::Refused { is_retried: false }));
     assert_eq!(
@@ -157,7 +144,7 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
 #[test]
 fn a_primary_that_does_not_learn_the_clients_of_its_mail_is_reported_once_each_way() {
     let mut unknown = state();
-    let domain = unknown.domains.get_mut("example.org").unwrap();
+    let domain = example(&mut unknown);
     domain.client_unknown = Some("it does not offer XCLIENT".into());
     let events = differences(&state(), &unknown);
     assert_eq!(events.len(), 1, "{events:?}");
@@ -167,24 +154,12 @@ fn a_primary_that_does_not_learn_the_clients_of_its_mail_is_reported_once_each_w
 }
 
 #[test]
-fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered() {
+fn mail_that_bounces_is_reported_before_and_after_and_never_as_delivered() {
     let mut waits = state();
-    let domain = waits.domains.get_mut("example.org").unwrap();
+    let domain = example(&mut waits);
     (domain.queued, domain.messages) = (Some(Timestamp(500)), 2);
     let mut soon = waits.clone();
-    soon.domains
-        .get_mut("example.org")
-        .unwrap()
-        .problems
-        .push(problem(
-            0,
-            Kind::Expiring(Expiring {
-                messages: 2,
-                unnotified: 0,
-                first: Timestamp(1000 + 3_600_000),
-                age: Duration::from_secs(30 * 86_400),
-            }),
-        ));
+    example(&mut soon).problems.push(expiring(2, 0));
     let events = differences(&waits, &soon);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailGivenBackSoon");
@@ -195,7 +170,7 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
         "{events:?}"
     );
     let mut over = state();
-    over.domains.get_mut("example.org").unwrap().returned = 2;
+    example(&mut over).returned = 2;
     let events = differences(&soon, &over);
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(
@@ -203,7 +178,7 @@ fn mail_that_is_given_back_is_reported_before_and_after_and_never_as_delivered()
         "2 messages of example.org bounced: the queue lifetime was over"
     );
     assert!(!events[0].good);
-    // The first look reports it too.
+    // The first pass reports it too.
     assert_eq!(kinds(&over.if_all_were_well(), &over), ["mail_given_back"]);
 }
 
@@ -219,6 +194,16 @@ fn problem(since: u64, kind: Kind) -> Problem {
     Problem { since, kind }
 }
 
+fn expiring(messages: u64, unnotified: u64) -> Problem {
+    let soon = Expiring {
+        messages,
+        unnotified,
+        first: Timestamp(1000 + 3_600_000),
+        age: Duration::from_secs(30 * 86_400),
+    };
+    problem(0, Kind::Expiring(soon))
+}
+
 fn waiting() -> Domain {
     Domain {
         queued: Some(Timestamp(500)),
@@ -228,17 +213,9 @@ fn waiting() -> Domain {
 }
 
 #[test]
-fn the_warning_before_mail_expires_says_for_how_many_nobody_is_notified() {
+fn the_warning_before_mail_expires_says_for_how_many_no_sender_is_notified() {
     let soon = with_domain(Domain {
-        problems: vec![problem(
-            0,
-            Kind::Expiring(Expiring {
-                messages: 1_000,
-                unnotified: 2,
-                first: Timestamp(1000 + 3_600_000),
-                age: Duration::from_secs(30 * 86_400),
-            }),
-        )],
+        problems: vec![expiring(1_000, 2)],
         ..waiting()
     });
     let text = &differences(&with_domain(waiting()), &soon)[0].text;
@@ -261,7 +238,7 @@ fn an_empty_queue_is_no_good_news_if_mail_ended_without_delivery() {
     let events = differences(&waits, &dropped);
     assert_eq!((events.len(), &events[0].kind[..]), (1, "mail_undelivered"));
     assert!(!events[0].good && events[0].text.contains("3 messages ended"));
-    // The effect was missed, and the rest of the mail is delivered some looks later.
+    // The effect was missed, and the rest of the mail is delivered some passes later.
     let listed = |domain| Domain {
         listed_undelivered: 1,
         ..domain
@@ -292,8 +269,8 @@ fn mail_that_expired_without_a_notification_is_a_problem_until_a_person_has_seen
 }
 
 #[test]
-fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
-    let slipped = |at| {
+fn each_mistaken_change_is_reported_with_how_to_undo_and_to_confirm_it() {
+    let mistaken = |at| {
         let shorter = Kind::Shortened {
             grace: Grace {
                 since: Timestamp(at),
@@ -311,7 +288,7 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
             ..Domain::default()
         })
     };
-    let first = slipped(1000);
+    let first = mistaken(1000);
     let events = differences(&first.if_all_were_well(), &first);
     let says = [
         &[
@@ -329,7 +306,7 @@ fn each_slip_is_reported_with_the_way_back_and_the_way_on() {
         assert!(parts.iter().all(|it| event.text.contains(it)), "{event:?}");
     }
     let both = ["lifetime_shortened", "recipients_lost"];
-    assert_eq!(kinds(&first, &slipped(2000)), both);
+    assert_eq!(kinds(&first, &mistaken(2000)), both);
     let over = ["lifetime_grace_over", "recipients_lost_no_more"];
     assert_eq!(kinds(&first, &state()), over);
 }
@@ -372,11 +349,11 @@ fn mail_on_hold_is_not_forgotten() {
     assert_eq!(kinds(&held, &state()), ["mail_on_hold_no_more"]);
 }
 
-/// The node that gave the mail back does not answer for a moment.
+/// The node that bounced the mail does not answer for a moment.
 #[test]
-fn mail_that_was_given_back_is_reported_once() {
+fn mail_that_bounced_is_reported_once() {
     let mut first = state();
-    let domain = first.domains.get_mut("example.org").unwrap();
+    let domain = example(&mut first);
     (domain.returned, domain.client_unknown) = (5, Some("it does not offer XCLIENT".into()));
     let mut silent = state();
     silent.nodes.get_mut("n2").unwrap().silent = Some("no answer within 2 s".into());
@@ -388,13 +365,13 @@ fn mail_that_was_given_back_is_reported_once() {
     restarted.keep_reports_of_silent_nodes(&silent);
     assert_eq!(restarted.domains["example.org"].returned, 0);
 
-    // Long after the last message, one more is one.
-    let domain = first.domains.get_mut("example.org").unwrap();
+    // A bounce long after the earlier ones is counted alone.
+    let domain = example(&mut first);
     domain.was_returned_long_ago = true;
     let all_well = first.if_all_were_well();
     assert_eq!(kinds(&all_well, &first), ["client_unknown"]);
     let mut later = first.clone();
-    later.domains.get_mut("example.org").unwrap().returned = 6;
+    example(&mut later).returned = 6;
     let events = differences(&first, &later);
     assert!(events[0].text.starts_with("1 message of"), "{events:?}");
 }
@@ -495,7 +472,7 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
     };
     let on = with(None);
     assert_eq!(kinds(&state(), &on), ["drill_begun"]);
-    // The first look reports it too, because other faults may be simulated.
+    // The first pass reports it too, because other faults may be simulated.
     assert_eq!(kinds(&on.if_all_were_well(), &on), ["drill_begun"]);
     for (verdict, alert, good) in [
         (DrillVerdict::Passed, "", true),
@@ -508,7 +485,7 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
         assert_eq!(events[0].kind, "drill_ended");
         assert_eq!((events[0].alert.as_str(), events[0].good), (alert, good));
         assert!(kinds(&over, &over).is_empty());
-        // The first look reports a failed drill until one of its kind passes.
+        // The first pass reports a failed drill until one of its kind passes.
         let events = differences(&over.if_all_were_well(), &over);
         let events: Vec<_> = events
             .iter()
@@ -579,11 +556,7 @@ fn customers_whose_servers_know_the_nodes_by_address_are_named_when_a_node_comes
                 ((*host).to_owned(), node)
             })
             .collect();
-        state
-            .domains
-            .get_mut("example.org")
-            .unwrap()
-            .knows_addresses = knows_addresses;
+        example(&mut state).knows_addresses = knows_addresses;
         state
     };
     let two = ["mx1.ours.example", "mx2.ours.example"];

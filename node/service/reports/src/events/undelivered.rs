@@ -14,8 +14,8 @@ use super::{Events, Fault, messages};
 /// Numbers of messages by domain.
 pub(super) type ByDomain = BTreeMap<String, u64>;
 
-/// Counts what ends between two looks. The lists of finished mail do not tell all: below level 6 there are none, and
-/// old mail leaves them while new mail comes.
+/// Counts, from the ledger's effects, the mail that ends undelivered between two passes. The lists of finished mail are
+/// not enough: below level 6 there are none, and old mail leaves them while new mail enters.
 pub(super) struct Watch {
     ended: Arc<Mutex<ByDomain>>,
     _task: AbortOnDropHandle<()>,
@@ -24,7 +24,8 @@ pub(super) struct Watch {
 impl Watch {
     pub(super) fn begin(cluster: &Cluster) -> Self {
         let ended = Arc::new(Mutex::new(ByDomain::new()));
-        let (mut effects, counts) = (cluster.effects(), ended.clone());
+        let mut effects = cluster.effects();
+        let counts = ended.clone();
         let task = tokio::spawn(async move {
             loop {
                 match effects.recv().await {
@@ -52,7 +53,7 @@ impl Watch {
 }
 
 impl Events {
-    /// Mail that expired without a notification. Each further message is news.
+    /// Reports mail that expired without a notification to its sender. Each further message causes another event.
     pub(super) fn of_missed(&mut self, before: &ByDomain, after: &ByDomain) {
         let gone = before.keys().filter(|name| !after.contains_key(*name));
         for name in after.keys().chain(gone) {

@@ -5,7 +5,7 @@ use holdfast_report_proto::{BlockedAt, NodeStatus};
 
 use crate::plain;
 
-/// Servers that are named. `status --json` has all.
+/// A finding names at most this many servers. `status --json` has all.
 const NAMED_MAX: usize = 3;
 
 pub struct Finding {
@@ -13,7 +13,7 @@ pub struct Finding {
     pub fix: String,
 }
 
-/// What is known of `node`, which is one of `nodes`.
+/// Says which servers refuse `node` or cannot be reached from it. `nodes` are all nodes, including that one.
 #[must_use]
 pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
     let name = &node.name;
@@ -50,7 +50,7 @@ pub fn finding(node: &NodeStatus, nodes: &[NodeStatus]) -> Option<Finding> {
     })
 }
 
-/// The first servers, and the reason of the newest.
+/// Lists the first servers. Only the first one, which is the newest, comes with its reason.
 fn named(blocks: &[&BlockedAt]) -> Option<String> {
     let (first, rest) = blocks.split_first()?;
     let mut names = vec![format!("{} ({})", first.destination, first.why)];

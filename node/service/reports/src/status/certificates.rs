@@ -29,12 +29,13 @@ pub fn may_finish(rotation: &Rotation) -> Result<(), Error> {
     if rotation.not_using.is_empty() {
         return Ok(());
     }
-    Err(Error::conflict(format!(
-        "{} still on the old authority, and would be locked out; nothing was changed, both stay trusted\n\
-         fix: wait until `holdfast cluster rotate-ca` says that every node has moved; bring back a node that is \
-         down, or remove it with `holdfast cluster leave`",
+    let why = format!(
+        "{} still on the old authority, and would be locked out; nothing was changed, both stay trusted",
         names(&rotation.not_using)
-    )))
+    );
+    let fix = "wait until `holdfast cluster rotate-ca` says that every node has moved; bring back a node that is \
+               down, or remove it with `holdfast cluster leave`";
+    Err(Error::conflict(why).operator_fix(fix))
 }
 
 pub(super) fn progress(rotation: &Rotation) -> report::Rotation {
@@ -54,7 +55,8 @@ pub(super) fn health(
 ) -> String {
     let mut sentences = Vec::new();
     for node in nodes.iter().filter(|node| node.certificate_late) {
-        let (name, ends) = (&node.name, Timestamp(node.certificate_ends_ms));
+        let name = &node.name;
+        let ends = Timestamp(node.certificate_ends_ms);
         sentences.push(if ends <= now {
             format!(
                 "The certificate of {name} expired at {}: see the runbook HoldfastCertificateEnds.",

@@ -8,7 +8,7 @@ use holdfast_mail::MessageId;
 use holdfast_mail::readable::count;
 use holdfast_report_proto as report;
 
-/// Messages that are named.
+/// The status names at most this many damaged, and this many unreadable, messages.
 const SHOWN: usize = 20;
 
 /// Damaged messages are counted up to this number.
@@ -26,10 +26,7 @@ pub(super) struct Copies {
 
 impl Copies {
     pub(super) fn of(view: &dyn KvRead, reports: &[NodeReport]) -> Result<Self, KvError> {
-        let answered = reports
-            .iter()
-            .filter_map(|report| report.status.as_ref().ok());
-        let unreadable = answered.flat_map(|status| &status.unreadable);
+        let unreadable = super::answers(reports).flat_map(|status| &status.unreadable);
         let unreadable: BTreeSet<_> = unreadable
             .filter_map(|id| MessageId::from_bytes(id))
             .collect();
@@ -43,7 +40,7 @@ impl Copies {
                 domains: envelope.domains().iter().map(ToString::to_string).collect(),
             }));
         }
-        // A node may not have heard of the mark yet.
+        // A node that is behind may still report a message that the ledger has marked as damaged.
         let unmarked = unreadable
             .iter()
             .filter(|id| all.iter().all(|it| it.0 != **id));
@@ -73,13 +70,11 @@ impl Copies {
                 "no node that answers can read message {first}{others}."
             ));
         }
-        let number = u32::try_from(self.damaged_count)
-            .ok()
-            .filter(|it| *it > 0)?;
+        let number = Some(self.damaged_count).filter(|it| *it > 0)?;
         let is_all = self.damaged_count < DAMAGED_COUNTED as u64;
         Some(format!(
             "no node that answers has a good copy of {}{}; other mail goes on.",
-            count(number.into(), "damaged message"),
+            count(number, "damaged message"),
             if is_all { "" } else { " or more" }
         ))
     }

@@ -76,14 +76,9 @@ pub fn is_joining(node: &report::NodeStatus) -> bool {
     node.role == "learner" && node.reachable && !node.disk_low
 }
 
-/// Whether a member that the cluster should be able to count on is no spare.
+/// Whether a member is unfit, so that it does not count for the failure tolerance. Joining nodes are left out.
 pub(crate) fn has_lost_some(nodes: &[report::NodeStatus]) -> bool {
     nodes.iter().any(|node| !node.spare && !is_joining(node))
-}
-
-/// How many more voters may fail before the quorum is lost.
-pub(crate) fn spare_voters(nodes: &[report::NodeStatus]) -> u32 {
-    Tolerance::of(nodes, None).nodes
 }
 
 /// How many more nodes or regions may fail, so that there is still a quorum, and a copy of every message.
@@ -93,7 +88,7 @@ pub(crate) struct Tolerance {
     pub(crate) regions: u32,
     /// No region has a majority of the voters.
     pub(crate) placement_safe: bool,
-    /// The fewest good copies of a message, if they allow less than the quorum does.
+    /// The fewest good copies of a message, if these limit the tolerance more than the quorum does.
     few_copies: Option<u32>,
     /// Some messages have no good copy already.
     pub(crate) has_exceptions: bool,
@@ -112,7 +107,7 @@ impl Tolerance {
             *all_by_region.entry(&voter.region).or_default() += 1;
             *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.spare);
         }
-        // The largest regions fail first.
+        // Assume the worst case: the largest regions fail first.
         let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
         sizes.sort_unstable_by(|a, b| b.cmp(a));
         let by_quorum = u32::try_from(alive.saturating_sub(majority)).unwrap_or(0);
@@ -137,7 +132,7 @@ impl Tolerance {
         }
     }
 
-    /// What the cluster can lose.
+    /// Completes the sentence "The cluster …". `lost_some`: a member is unfit already.
     pub(crate) fn says(self, lost_some: bool) -> String {
         let nodes = count(self.nodes.into(), "node");
         match (self.nodes, self.regions) {
@@ -157,7 +152,7 @@ impl Tolerance {
     }
 }
 
-/// Whether the voters with disk space are no quorum. Then every node answers 452.
+/// Whether too few voters have disk space for a quorum. Then every node answers 452.
 pub(crate) fn lacks_room(nodes: &[report::NodeStatus]) -> bool {
     let voters = || nodes.iter().filter(|node| node.role != "learner");
     let with_room = voters().filter(|node| node.reachable && !node.disk_low);
@@ -171,21 +166,17 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     };
     let down = named(|node| !node.reachable);
     let links = broken_links(nodes);
-    if !quorum && !links.is_empty() {
-        let silent = down.iter().map(|name| format!("{name} does not answer"));
-        return Health::impaired(format!(
-            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {}.",
-            Vec::from_iter(links.into_iter().chain(silent)).join("; ")
-        ));
-    }
     if !quorum {
+        let cause = if !links.is_empty() {
+            let silent = down.iter().map(|name| format!("{name} does not answer"));
+            Vec::from_iter(links.into_iter().chain(silent)).join("; ")
+        } else if down.is_empty() {
+            "Not answering: none; a leader is being elected".to_owned()
+        } else {
+            format!("Not answering: {}", down.join(", "))
+        };
         return Health::impaired(format!(
-            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. Not answering: {}.",
-            if down.is_empty() {
-                "none; a leader is being elected".into()
-            } else {
-                down.join(", ")
-            }
+            "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {cause}."
         ));
     }
     let placement = if tolerance.placement_safe || nodes.len() < 3 {
@@ -193,23 +184,18 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     } else {
         " One region has a majority of the voters: a commit may be on disk in that region only."
     };
-    let drained = named(|node| node.drained);
-    let drained = if drained.is_empty() {
-        String::new()
-    } else {
-        format!(" Drained: {}.", drained.join(", "))
+    let listed = |label: &str, names: &[&str]| match names {
+        [] => String::new(),
+        _ => format!(" {label}: {}.", names.join(", ")),
     };
+    let drained = listed("Drained", &named(|node| node.drained));
     let joining = nodes.iter().filter(|node| is_joining(node));
     let joining: String = joining
         .map(|node| [" ", &node.name, " is joining."].concat())
         .collect();
     let low = named(|node| node.disk_low);
     if lacks_room(nodes) {
-        let silent = if down.is_empty() {
-            String::new()
-        } else {
-            format!(" Not answering: {}.", down.join(", "))
-        };
+        let silent = listed("Not answering", &down);
         return Health::impaired(format!(
             "No disk space: no mail is accepted (senders keep it and try again), delivery goes on, nothing acknowledged \
              is lost. The disk is nearly full at {}.{silent}{placement}{drained}",
@@ -286,6 +272,7 @@ mod tests {
 
     fn node(region: &str, reachable: bool) -> report::NodeStatus {
         report::NodeStatus {
+            name: region.into(),
             region: region.into(),
             reachable,
             current: reachable,
@@ -297,10 +284,7 @@ mod tests {
 
     #[test]
     fn a_cluster_whose_disks_leave_no_quorum_says_that_no_mail_is_taken() {
-        let mut nodes = ["eu", "us", "ap"].map(|region| report::NodeStatus {
-            name: region.into(),
-            ..node(region, true)
-        });
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
         assert!(text(&nodes).starts_with("Healthy. "), "{}", text(&nodes));
         (nodes[0].disk_low, nodes[0].spare) = (true, false);
         let one = text(&nodes);
@@ -362,10 +346,7 @@ mod tests {
 
     #[test]
     fn a_node_can_be_lost_only_if_every_message_has_a_copy_elsewhere() {
-        let mut nodes = ["eu", "us", "ap"].map(|region| report::NodeStatus {
-            name: region.into(),
-            ..node(region, true)
-        });
+        let mut nodes = ["eu", "us", "ap"].map(|region| node(region, true));
         nodes[0].bodies_missing = 20;
         let text = |nodes: &[_], copies| {
             health(true, nodes, Tolerance::of(nodes, Some(copies))).to_string()
@@ -429,52 +410,20 @@ mod tests {
 
     #[test]
     fn three_regions_tolerate_one_and_two_regions_none() {
+        let tolerates = |nodes, regions, placement_safe| Tolerance {
+            nodes,
+            regions,
+            placement_safe,
+            few_copies: None,
+            has_exceptions: false,
+            has_bad_links: false,
+        };
         let three = [node("eu", true), node("us", true), node("ap", true)];
-        assert_eq!(
-            Tolerance::of(&three, None),
-            Tolerance {
-                nodes: 1,
-                regions: 1,
-                placement_safe: true,
-                few_copies: None,
-                has_exceptions: false,
-                has_bad_links: false
-            }
-        );
+        assert_eq!(Tolerance::of(&three, None), tolerates(1, 1, true));
         let two = [node("eu", true), node("eu", true), node("us", true)];
-        assert_eq!(
-            Tolerance::of(&two, None),
-            Tolerance {
-                nodes: 1,
-                regions: 0,
-                placement_safe: false,
-                few_copies: None,
-                has_exceptions: false,
-                has_bad_links: false
-            }
-        );
+        assert_eq!(Tolerance::of(&two, None), tolerates(1, 0, false));
         let degraded = [node("eu", true), node("us", false), node("ap", true)];
-        assert_eq!(
-            Tolerance::of(&degraded, None),
-            Tolerance {
-                nodes: 0,
-                regions: 0,
-                placement_safe: true,
-                few_copies: None,
-                has_exceptions: false,
-                has_bad_links: false
-            }
-        );
-        assert_eq!(
-            Tolerance::of(&[], None),
-            Tolerance {
-                nodes: 0,
-                regions: 0,
-                placement_safe: true,
-                few_copies: None,
-                has_exceptions: false,
-                has_bad_links: false
-            }
-        );
+        assert_eq!(Tolerance::of(&degraded, None), tolerates(0, 0, true));
+        assert_eq!(Tolerance::of(&[], None), tolerates(0, 0, true));
     }
 }

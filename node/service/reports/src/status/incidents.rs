@@ -1,18 +1,18 @@
-//! The nodes' incidents, with the words for programs and the alerts that belong to them.
+//! Incidents that single nodes report, such as a cloned node or differing states, with their event kinds and alerts.
 
 use holdfast_cluster::NodeReport;
 use holdfast_cluster_proto::{Incident, IncidentKind};
 use holdfast_report_proto as report;
 
 pub(crate) fn of(reports: &[NodeReport]) -> Vec<report::Incident> {
-    let to_wire = |incident: Incident| {
+    let describe = |incident: Incident| {
         let (kind, alert) = match incident.kind() {
             IncidentKind::NodeSetBack => ("node_set_back", ""),
             IncidentKind::NodeCloned => ("node_cloned", "HoldfastStrayNode"),
             IncidentKind::FormerNode => ("former_node", "HoldfastStrayNode"),
             IncidentKind::StateDiffers => ("state_differs", "HoldfastStatesDiffer"),
             IncidentKind::DiskEvicts => ("disk_evicts", ""),
-            // Of a newer version.
+            // A newer node has reported a kind that this version does not know.
             IncidentKind::Unknown => ("incident", ""),
         };
         let about = reports.iter().find(|it| it.member.id.0 == incident.node);
@@ -25,11 +25,11 @@ pub(crate) fn of(reports: &[NodeReport]) -> Vec<report::Incident> {
     };
     holdfast_cluster::incidents(reports)
         .into_iter()
-        .map(to_wire)
+        .map(describe)
         .collect()
 }
 
-/// The sentence of `status` about those that need a person.
+/// The sentence of `status` about the incidents that need an operator.
 pub(crate) fn attention(incidents: &[report::Incident]) -> Option<String> {
     let urgent = incidents.iter().filter(|it| !it.alert.is_empty());
     let texts = Vec::from_iter(urgent.map(|it| it.text.as_str()));

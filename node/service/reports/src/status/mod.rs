@@ -13,21 +13,20 @@ use std::time::Duration;
 
 use holdfast_cluster::membership::{self, Fitness, Unfit};
 use holdfast_cluster::{BrokenLink, NodeReport, broken_links, now};
+use holdfast_cluster_proto::MemberStatus;
 use holdfast_context::Cluster;
-use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, level};
+use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::readable::count_is;
 use holdfast_mail::{Domain, NodeId, Timestamp};
-use holdfast_operations::Error;
-use holdfast_operations::domains::state::DomainState;
-use holdfast_operations::mail_search::{Tally, finished};
+use holdfast_operations::mail_search::finished;
 use holdfast_operations::watch::Surveys;
+use holdfast_operations::{Error, Kind};
 use holdfast_report_proto as report;
 
 use super::hex;
 use copies::Copies;
 use health::{Tolerance, has_lost_some, health, lacks_room, stall};
-use oldest_mail::OldestMail;
+use oldest_mail::{OldestMail, Queue};
 
 pub use copies::DAMAGED_COUNTED;
 pub use health::{Health, Verdict, is_joining, judge_for_older_node};
@@ -44,11 +43,7 @@ pub async fn with_health(
     cluster: &Cluster,
     surveys: &Surveys,
 ) -> Result<(report::StatusReply, Health), Error> {
-    let members: BTreeMap<NodeId, _> = cluster
-        .members()
-        .into_iter()
-        .map(|member| (member.id, member))
-        .collect();
+    let members = cluster.members();
     let reports = cluster.reports_with_tries().await;
     let links = broken_links(&reports);
     let Consensus {
@@ -56,31 +51,22 @@ pub async fn with_health(
         quorum,
         stalled,
     } = Consensus::of(cluster, &reports, &links);
-    let newest = reports
-        .iter()
-        .filter_map(|report| report.status.as_ref().ok()?.last_log.as_ref())
-        .map(|log| log.index)
-        .max()
-        .unwrap_or(0);
+    let logs = answers(&reports).filter_map(|status| status.last_log.as_ref());
+    let newest = logs.map(|log| log.index).max().unwrap_or(0);
     let mut term = 0;
     let mut nodes = Vec::new();
     let blocked = membership::blocked(&cluster.view(), &reports)?;
     for (report, fitness) in Fitness::of_all(&reports) {
-        let NodeReport {
-            member: place,
-            status,
-            round_trip: rtt,
-            answered_at: answered,
-            ..
-        } = report;
-        let blocked = blocked.iter().filter(|it| it.node == place.id.0);
-        let member = members.get(&place.id);
-        let from_here = links.iter().filter(|link| link.from.id == place.id);
+        let raft = &report.member;
+        let rtt = report.round_trip;
+        let blocked = blocked.iter().filter(|it| it.node == raft.id.0);
+        let member = members.iter().find(|member| member.id == raft.id);
+        let from_here = links.iter().filter(|link| link.from.id == raft.id);
         let mut node = report::NodeStatus {
-            id: place.id.0,
-            name: place.name.clone(),
-            region: place.region.clone(),
-            role: match (leader == Some(place.id), place.voter) {
+            id: raft.id.0,
+            name: raft.name.clone(),
+            region: raft.region.clone(),
+            role: match (leader == Some(raft.id), raft.voter) {
                 (true, _) => "leader",
                 (false, true) => "voter",
                 (false, false) => "learner",
@@ -91,7 +77,7 @@ pub async fn with_health(
             cluster_address: member
                 .map(|m| m.cluster_address.clone())
                 .unwrap_or_default(),
-            drained: cluster.drained_since(place.id).is_some(),
+            drained: cluster.drained_since(raft.id).is_some(),
             current: fitness.is_current(),
             spare: fitness.is_spare(),
             bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
@@ -99,7 +85,7 @@ pub async fn with_health(
             broken_links: from_here.map(broken_link).collect(),
             ..report::NodeStatus::default()
         };
-        match status {
+        match &report.status {
             Ok(status) => {
                 term = term.max(status.term);
                 node.reachable = true;
@@ -124,8 +110,8 @@ pub async fn with_health(
                 node.disk_low = status.disk_low;
                 node.closed = status.closed;
                 node.cut_off = status.cut_off;
-                if place.id != cluster.me().id {
-                    node.clock_ahead_ms = clock_ahead(status.clock_ms, *answered, *rtt);
+                if raft.id != cluster.me().id {
+                    node.clock_ahead_ms = clock_ahead(status.clock_ms, report.answered_at, rtt);
                 }
             }
             Err(why) => node.error = why.clone(),
@@ -139,10 +125,11 @@ pub async fn with_health(
     let total = query::total(&view)?;
     cluster.note_reports(&reports);
     let service = cluster.service();
-    let held = cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
-    let held = held.await?;
-    let domains = held.domains.into_iter();
-    let domains = domains.map(|of| of_domain(&view, &reports, of));
+    let oldest =
+        cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
+    let oldest = oldest.await?;
+    let domains = oldest.domains.into_iter();
+    let domains = domains.map(|queue| of_domain(&view, &reports, queue));
     let domains = domains.collect::<Result<Vec<_>, _>>()?;
     let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
     let missed = missed.await?.into_iter();
@@ -201,19 +188,19 @@ pub async fn with_health(
         held_messages: total.messages,
         held_bytes: total.bytes,
         domains,
-        domains_more: held.more,
+        domains_more: oldest.more,
         // A message for two domains counts once.
-        waiting_messages: held.waiting.min(total.messages),
+        waiting_messages: oldest.waiting.min(total.messages),
         returned: returned(&reports),
         clients_unknown: clients_unknown(&reports),
         drills: crate::drill::last_of_each(cluster)?,
         placement_safe: tolerance.placement_safe,
         now_ms: now().0,
         level: cluster.level(),
-        protection: survey.map(|it| report::Protection {
-            unprotected: it.unprotected,
-            lost: it.lost,
-            unchecked: it.unchecked,
+        protection: survey.map(|survey| report::Protection {
+            unprotected: survey.unprotected,
+            lost: survey.lost,
+            unchecked: survey.unchecked,
         }),
         finished: has_fates.then_some(finished),
         fates: has_fates.then_some(query::fates(&view)?),
@@ -237,7 +224,7 @@ struct Consensus {
 impl Consensus {
     fn of(cluster: &Cluster, reports: &[NodeReport], links: &[BrokenLink]) -> Self {
         let commits = |report: &NodeReport| report.links.as_ref().map(|row| row.commits);
-        // What such a node knows itself is not true of the cluster.
+        // This node is cut off while other nodes commit, so their reports count instead of its own view.
         if cluster.is_cut_off() {
             let mut committing = reports.iter().filter(|it| commits(it) == Some(true));
             let leader = committing.find_map(|it| Some(NodeId(it.status.as_ref().ok()?.leader)));
@@ -247,8 +234,9 @@ impl Consensus {
                 stalled: false,
             };
         }
-        let (leader, quorum) = (cluster.leader(), cluster.has_quorum());
-        // The leader knows it first. With bad links it knows it before an entry waits.
+        let leader = cluster.leader();
+        let quorum = cluster.has_quorum();
+        // The leader notices a stall first. With broken links it does so even before an entry waits.
         let of_leader = reports.iter().find(|it| Some(it.member.id) == leader);
         let is_stalled = |report: &NodeReport| {
             report.status.as_ref().is_ok_and(|it| it.stalled)
@@ -260,6 +248,10 @@ impl Consensus {
             stalled: cluster.is_stalled() || of_leader.is_some_and(is_stalled),
         }
     }
+}
+
+fn answers(reports: &[NodeReport]) -> impl Iterator<Item = &MemberStatus> {
+    reports.iter().flat_map(|report| &report.status)
 }
 
 fn broken_link(link: &BrokenLink) -> report::BrokenLink {
@@ -283,9 +275,10 @@ fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> report::BlockedAt {
 fn of_domain(
     view: &dyn KvRead,
     reports: &[NodeReport],
-    (oldest, domain, known, tally): (QueueEntry, Domain, DomainState, Tally),
+    queue: Queue,
 ) -> Result<report::DomainStatus, KvError> {
-    let (now, domain) = (now(), &domain);
+    let Queue { oldest, tally, .. } = queue;
+    let domain = &queue.domain;
     let counts = query::counts(view, domain)?;
     // No node tries to deliver for a domain that has only mail on hold.
     let (lease, tried) = if oldest.on_hold {
@@ -293,13 +286,13 @@ fn of_domain(
     } else {
         (query::lease(view, domain)?, Tried::of(reports, domain))
     };
-    let mut state = known.brief(&tally, now);
-    // The cluster keeps no health of the servers of external domains. The nodes know how their tries went.
-    if known.down().is_none() && tried.failed > 0 {
+    let mut state = queue.state.brief(&tally, now());
+    // The ledger records outages only for customers' primaries. For other servers, use the nodes' failed attempts.
+    if queue.state.down().is_none() && tried.failed > 0 {
         let and = if state.is_empty() { "" } else { ", " };
         state = format!("not reached{and}{state}: {}", tried.why);
     }
-    let expiring = known.expiring();
+    let expiring = queue.state.expiring();
     Ok(report::DomainStatus {
         domain: domain.to_string(),
         messages: counts.messages,
@@ -312,7 +305,7 @@ fn of_domain(
         state,
         waiting: tally.queued,
         refused: tally.refused,
-        down_since_ms: known.down().map_or(0, |(since, _)| since.0),
+        down_since_ms: queue.state.down().map_or(0, |(since, _)| since.0),
         tries: tried.failed,
         expiring: expiring.map_or(0, |it| it.messages),
         expires_ms: expiring.map_or(0, |it| it.first.0),
@@ -327,17 +320,14 @@ pub struct Tried {
     pub failed: u32,
     /// The error of the node with the most tries.
     pub why: String,
-    /// 0: now, or not known.
+    /// The time of the next attempt. 0: now, or not known.
     pub next_ms: u64,
 }
 
 impl Tried {
     #[must_use]
     pub fn of(reports: &[NodeReport], domain: &Domain) -> Self {
-        let answered = reports
-            .iter()
-            .filter_map(|report| report.status.as_ref().ok());
-        let all = answered.flat_map(|status| &status.tries);
+        let all = answers(reports).flat_map(|status| &status.tries);
         let tries: Vec<_> = all.filter(|it| it.domain == domain.as_str()).collect();
         let most = tries.iter().max_by_key(|it| it.tries);
         let now = now().0;
@@ -350,42 +340,30 @@ impl Tried {
     }
 }
 
-/// Expired mail that was given back. The domains with the latest expiry come first.
+/// Mail that expired and bounced. The domains with the latest expiry come first.
 fn returned(reports: &[NodeReport]) -> Vec<report::Returned> {
-    let mut of: BTreeMap<&str, (u64, u64)> = BTreeMap::new();
-    let answered = reports
-        .iter()
-        .filter_map(|report| report.status.as_ref().ok());
-    for one in answered.flat_map(|status| &status.returned) {
-        let (messages, last) = of.entry(&one.domain).or_default();
-        *messages += one.messages;
-        *last = one.last_ms.max(*last);
+    let mut by_domain: BTreeMap<&str, report::Returned> = BTreeMap::new();
+    for one in answers(reports).flat_map(|status| &status.returned) {
+        let sum = by_domain.entry(&one.domain).or_default();
+        sum.domain.clone_from(&one.domain);
+        sum.messages += one.messages;
+        sum.last_ms = one.last_ms.max(sum.last_ms);
     }
-    let list = of
-        .into_iter()
-        .map(|(domain, (messages, last_ms))| report::Returned {
-            domain: domain.to_owned(),
-            messages,
-            last_ms,
-        });
-    let mut list: Vec<_> = list.collect();
+    let mut list = Vec::from_iter(by_domain.into_values());
     list.sort_by_key(|one| Reverse(one.last_ms));
     list.truncate(DOMAINS_SHOWN);
     list
 }
 
-/// The primaries that do not learn the original clients of their mail, each with one node's reason.
+/// The primaries at which XCLIENT or PROXY fails, each with one node's reason.
 fn clients_unknown(reports: &[NodeReport]) -> Vec<report::ClientUnknown> {
-    let answered = reports
-        .iter()
-        .filter_map(|report| report.status.as_ref().ok());
-    let all = answered.flat_map(|status| &status.clients_unknown);
+    let all = answers(reports).flat_map(|status| &status.clients_unknown);
     let by_domain: BTreeMap<&str, &str> = all.map(|one| (&*one.domain, &*one.why)).collect();
-    let to_wire = |(domain, why): (&str, &str)| report::ClientUnknown {
+    let describe = |(domain, why): (&str, &str)| report::ClientUnknown {
         domain: domain.to_owned(),
         why: why.to_owned(),
     };
-    by_domain.into_iter().map(to_wire).collect()
+    by_domain.into_iter().map(describe).collect()
 }
 
 /// How far another node's clock is ahead, milliseconds. The node sent its time `theirs`, and the answer came at `at`.
@@ -402,14 +380,9 @@ fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
 
 /// Says that a drill is running, because its failures look like real ones.
 fn running_drill(drill: &report::Drill) -> String {
-    let nodes = if drill.nodes.is_empty() {
-        String::new()
-    } else {
-        format!(" of {}", drill.nodes.join(", "))
-    };
     format!(
-        "A drill is running, {}{nodes}: failures may be part of it (holdfast drill stop ends it).",
-        drill.kind
+        "A drill is running, {}: failures may be part of it (holdfast drill stop ends it).",
+        crate::drill::failure(drill)
     )
 }
 
@@ -417,13 +390,9 @@ fn running_drill(drill: &report::Drill) -> String {
 pub async fn without(cluster: &Cluster, surveys: &Surveys, node: NodeId) -> Result<String, Error> {
     membership::may_go(cluster, node)
         .await
-        .map_err(Error::conflict)?;
-    let now = status(cluster, surveys).await?;
-    let mut nodes: Vec<report::NodeStatus> = now
-        .nodes
-        .into_iter()
-        .filter(|other| other.id != node.0)
-        .collect();
+        .map_err(|why| Error::advised(Kind::Conflict, why))?;
+    let mut nodes = status(cluster, surveys).await?.nodes;
+    nodes.retain(|other| other.id != node.0);
     for (report, fitness) in Fitness::without(&cluster.reports().await, node) {
         if let Some(other) = nodes.iter_mut().find(|it| it.id == report.member.id.0) {
             other.spare = fitness.is_spare();
@@ -431,13 +400,13 @@ pub async fn without(cluster: &Cluster, surveys: &Surveys, node: NodeId) -> Resu
     }
     let tolerance = Tolerance::of(&nodes, None);
     Ok(format!(
-        "dry run: nothing was changed. Without it the cluster {}",
+        "Without it the cluster {}",
         tolerance.says(has_lost_some(&nodes))
     ))
 }
 
-/// Whether the data of a node that has left may be deleted. It may have the last copy of some mail while another node does
-/// not answer or is behind.
+/// Says whether the data of a node that has left may be deleted. That node may have the last copy of some mail while
+/// another node is down or behind.
 pub async fn left(cluster: &Cluster, node: NodeId) -> String {
     let reports = cluster.reports().await;
     let is_whole = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
@@ -456,7 +425,7 @@ mod tests {
 
     #[test]
     fn a_domains_tries_are_those_of_all_nodes() {
-        let place = |id: u64| holdfast_cluster::RaftMember {
+        let raft = |id: u64| holdfast_cluster::RaftMember {
             id: NodeId(id),
             name: format!("n{id}"),
             region: String::new(),
@@ -469,12 +438,12 @@ mod tests {
                 tries,
                 why: why.into(),
             };
-            let status = holdfast_cluster_proto::MemberStatus {
+            let status = MemberStatus {
                 tries: vec![one],
                 ..Default::default()
             };
             NodeReport {
-                member: place(id),
+                member: raft(id),
                 status: Ok(status),
                 links: None,
                 round_trip: Duration::ZERO,

@@ -6,41 +6,48 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::{DomainState, Service, States};
 use holdfast_operations::mail_search::{self, Tally};
 
-/// Domains read from the view at a time.
 const PAGE: usize = 1024;
 
 /// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
 pub(crate) struct OldestMail {
-    /// Each with its oldest message.
-    pub(crate) domains: Vec<(QueueEntry, Domain, DomainState, Tally)>,
+    pub(crate) domains: Vec<Queue>,
     /// How many more domains there are.
     pub(crate) more: u64,
     /// The queued messages of all domains.
     pub(crate) waiting: u64,
 }
 
+pub(super) struct Queue {
+    pub(super) domain: Domain,
+    pub(super) oldest: QueueEntry,
+    pub(super) state: DomainState,
+    pub(super) tally: Tally,
+}
+
 impl OldestMail {
-    /// Reads the queues only of the `limit` domains that are shown, and of those whose counts do not tell enough.
+    /// Reads only the queues of the `limit` domains that are shown, and of domains whose counters do not name their
+    /// oldest message.
     pub(crate) fn of(
         view: &dyn KvRead,
         service: &Service,
         limit: usize,
         now: Timestamp,
     ) -> Result<Self, KvError> {
-        let (mut first, mut after) = (Vec::new(), None);
+        let mut first = Vec::new();
+        let mut after = None;
         let (mut all, mut waiting) = (0, 0);
         loop {
             let page = query::open_mail(view, after.as_ref(), PAGE)?;
             after = page.get(PAGE - 1).map(|mail| mail.domain.clone());
             for mail in page {
                 waiting += mail.queued;
-                let place = match mail.oldest {
+                let rank = match mail.oldest {
                     Some(seq) => Some((false, seq)),
                     None => oldest(view, &mail.domain)?.map(|row| (row.on_hold, row.seq)),
                 };
-                if let Some(place) = place {
+                if let Some(rank) = rank {
                     all += 1;
-                    first.push((place, mail.domain));
+                    first.push((rank, mail.domain));
                 }
             }
             first.sort();
@@ -50,11 +57,16 @@ impl OldestMail {
             }
         }
         let more = all - first.len() as u64;
-        let (mut domains, mut states) = (Vec::new(), States::new(view, service, now));
+        let mut domains = Vec::new();
+        let mut states = States::new(view, service, now);
         for (_, domain) in first {
             if let Some(oldest) = oldest(view, &domain)? {
-                let (state, tally) = (states.of(&domain)?, mail_search::tally(view, &domain)?);
-                domains.push((oldest, domain, state, tally));
+                domains.push(Queue {
+                    state: states.of(&domain)?,
+                    tally: mail_search::tally(view, &domain)?,
+                    oldest,
+                    domain,
+                });
             }
         }
         Ok(Self {
@@ -93,7 +105,7 @@ mod tests {
         }
         let view = Counting::new(&state.kv);
         let found = OldestMail::of(&view, &Service::default(), 2, state.now).unwrap();
-        let names: Vec<_> = found.domains.iter().map(|it| it.1.as_str()).collect();
+        let names: Vec<_> = found.domains.iter().map(|it| it.domain.as_str()).collect();
         assert_eq!(names, ["d3999.example", "d3998.example"]);
         assert_eq!((found.more, found.waiting), (2998, 3000));
         view.calls.get()

@@ -23,21 +23,14 @@ pub async fn trace(
     request: &report::MailTraceRequest,
 ) -> Result<report::MailTraceReply, Error> {
     let at = now();
-    let ago = |ms: u64| Timestamp(at.0.saturating_sub(ms));
+    let ago = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
     let mut ids = BTreeSet::new();
     for id in &request.ids {
         ids.insert(message_id(id)?);
     }
-    if ids.is_empty()
-        && [
-            &request.from,
-            &request.to,
-            &request.client,
-            &request.header_id,
-        ]
-        .iter()
-        .all(|s| s.is_empty())
-    {
+    let has_address = !request.from.is_empty() || !request.to.is_empty();
+    let names_messages = !ids.is_empty() || !request.header_id.is_empty();
+    if !names_messages && !has_address && request.client.is_empty() {
         return Err(Error::wrong(
             "name messages, or whose mail is meant: by sender, recipient, client or Message-ID",
         ));
@@ -48,58 +41,48 @@ pub async fn trace(
         to: request.to.clone(),
         client: request.client.clone(),
         header_id: request.header_id.trim_matches(['<', '>']).to_owned(),
-        since_ms: if request.since_ms == 0 {
-            0
-        } else {
-            ago(request.since_ms).0
-        },
-        until_ms: if request.until_ms == 0 {
-            0
-        } else {
-            ago(request.until_ms).0
-        },
+        since_ms: ago(request.since_ms),
+        until_ms: ago(request.until_ms),
         ..TraceRequest::default()
     };
-    let mut story = Story::default();
-    story.add(cluster.trace_everywhere(&asked).await);
+    let mut timeline = Timeline::default();
+    timeline.add(cluster.trace_everywhere(&asked).await);
     // The search by address has found some events of these messages. All their events are needed, and those of
     // notifications about them.
-    let found: BTreeSet<MessageId> = story.messages().difference(&ids).copied().collect();
+    let found: BTreeSet<MessageId> = timeline.messages().difference(&ids).copied().collect();
     let found: BTreeSet<MessageId> = found.into_iter().take(MESSAGES_MAX).collect();
     if !found.is_empty() {
         let asked = TraceRequest {
             messages: wire_ids(&found),
             ..TraceRequest::default()
         };
-        story.add(cluster.trace_everywhere(&asked).await);
+        timeline.add(cluster.trace_everywhere(&asked).await);
     }
-    // For messages that the request names: why they were queued.
-    if !(ids.is_empty() && request.header_id.is_empty())
-        && let Some(asked) = story.waits()
-    {
-        story.add(cluster.trace_everywhere(&asked).await);
+    // For messages that the request names, add the outages of their primaries, which explain why they were queued.
+    if names_messages && let Some(asked) = timeline.outages() {
+        timeline.add(cluster.trace_everywhere(&asked).await);
     }
-    // No node that answers may have noted an end. The ledger has it as long as the mail is listed.
+    // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
     for message in ids.union(&found) {
         for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
             let is_meant = |end: &_| found.contains(message) || history::is_asked_for(&asked, end);
             let ends = history::ends(&domain, &mail).into_iter();
-            story.listed.extend(ends.filter(is_meant));
+            timeline.listed.extend(ends.filter(is_meant));
         }
     }
     let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
-    // A merged notification is about other messages too.
+    // One bounce can cover several messages. Leave out its events about messages that are not shown.
     let is_shown = |other: MessageId| shown.contains(&other);
-    (story.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
-    let acts = acts(&cluster, &shown)?;
-    Ok(story.into_reply(acts, at))
+    (timeline.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
+    let actions = actions(&cluster, &shown)?;
+    Ok(timeline.into_reply(actions, at))
 }
 
 pub fn message_id(text: &str) -> Result<MessageId, Error> {
     text.parse::<MessageId>().map_err(|_| {
-        Error::wrong(format!(
-            "{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D\nfix: see them: holdfast mail list"
-        ))
+        let why = format!("{text:?} is not a message id, such as 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D");
+        let fix = "see them: holdfast mail list";
+        Error::wrong(why).operator_fix(fix)
     })
 }
 
@@ -107,22 +90,22 @@ fn wire_ids(ids: &BTreeSet<MessageId>) -> Vec<bytes::Bytes> {
     ids.iter().map(|id| id.to_bytes().to_vec().into()).collect()
 }
 
-/// Domains whose primaries are in the story.
+/// A trace shows the outages of at most this many domains.
 const DOMAINS_MAX: usize = 20;
 
 /// The events from all nodes.
 #[derive(Default)]
-struct Story {
+struct Timeline {
     seen: Vec<(String, TraceEvent)>,
-    /// The ends that the lists of finished mail have.
+    /// The fates from the ledger's lists of finished mail.
     listed: Vec<TraceEvent>,
     silent: Vec<report::Silent>,
     cut: BTreeSet<String>,
-    /// By node, because each answer has the node's total.
+    /// The events that each node failed to record. Every answer repeats the node's total, so totals are not added up.
     lost: std::collections::BTreeMap<String, u64>,
 }
 
-impl Story {
+impl Timeline {
     fn add(&mut self, answers: Vec<NodeHistory>) {
         for NodeHistory { node, reply } in answers {
             match reply {
@@ -151,14 +134,10 @@ impl Story {
             .collect()
     }
 
-    /// The question about the primaries that the messages were queued for.
-    fn waits(&self) -> Option<TraceRequest> {
+    /// The request for what happened to the recipients' primaries while the messages were queued.
+    fn outages(&self) -> Option<TraceRequest> {
         let mail = || self.seen.iter().map(|(_, seen)| seen);
-        let of = |address: &String| {
-            address
-                .rsplit_once('@')
-                .map(|(_, domain)| domain.to_owned())
-        };
+        let of = |address: &String| Some(address.rsplit_once('@')?.1.to_owned());
         let domains: BTreeSet<String> = mail().flat_map(|seen| &seen.to).filter_map(of).collect();
         let is_last = |seen: &&TraceEvent| seen.kind == "completed";
         let over = mail().filter(is_last).map(|seen| seen.at_ms).max();
@@ -171,19 +150,20 @@ impl Story {
         .filter(|asked| !asked.domains.is_empty())
     }
 
-    fn into_reply(self, acts: Vec<report::Traced>, at: Timestamp) -> report::MailTraceReply {
+    fn into_reply(self, actions: Vec<report::Traced>, at: Timestamp) -> report::MailTraceReply {
         let seen = self.seen.into_iter();
         let (noted, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
         let ends = noted.into_iter().map(|(_, end)| end).chain(self.listed);
-        // An end belongs to the cluster, not to a node.
-        let ends = once(ends, &seen).into_iter();
+        // A fate belongs to the cluster, so its event names no node.
+        let ends = unique_fates(ends, &seen).into_iter();
         let ends = ends.map(|end| traced(String::new(), end));
         let seen = seen.into_iter().map(|(node, seen)| traced(node, seen));
-        let mut story: Vec<report::Traced> = acts.into_iter().chain(seen).chain(ends).collect();
+        let mut timeline: Vec<report::Traced> =
+            actions.into_iter().chain(seen).chain(ends).collect();
         // The sort is stable: the events of one node stay in their order.
-        story.sort_by_key(|event| event.at_ms);
-        let mut unique: Vec<report::Traced> = Vec::with_capacity(story.len());
-        for event in story {
+        timeline.sort_by_key(|event| event.at_ms);
+        let mut unique: Vec<report::Traced> = Vec::with_capacity(timeline.len());
+        for event in timeline {
             let same_time = unique
                 .iter()
                 .rev()
@@ -202,17 +182,17 @@ impl Story {
     }
 }
 
-/// Each end of a recipient once, although every node and the ledger have it. A delivery is left out if a node has
-/// `seen` the primary's answer.
-fn once(ends: impl Iterator<Item = TraceEvent>, seen: &[(String, TraceEvent)]) -> Vec<TraceEvent> {
+/// Removes duplicate fates, which every node and the ledger report. A delivery is left out if `seen` has the primary's
+/// reply to it.
+fn unique_fates(
+    ends: impl Iterator<Item = TraceEvent>,
+    seen: &[(String, TraceEvent)],
+) -> Vec<TraceEvent> {
     let mut delivered = HashSet::new();
     for (_, answer) in seen.iter().filter(|(_, it)| it.kind == "delivered") {
-        delivered.extend(
-            answer
-                .to
-                .iter()
-                .map(|to| (answer.message.to_vec(), to.clone())),
-        );
+        for to in &answer.to {
+            delivered.insert((answer.message.to_vec(), to.clone()));
+        }
     }
     let mut known = HashSet::new();
     let mut unique = Vec::new();
@@ -254,11 +234,11 @@ fn traced(node: String, seen: TraceEvent) -> report::Traced {
 }
 
 /// What operators and customers did with the messages, from the audit.
-fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Traced>, Error> {
-    let mut acts = Vec::new();
+fn actions(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Traced>, Error> {
+    let mut actions = Vec::new();
     for entry in query::audit(&cluster.view())? {
         for message in entry.messages.iter().filter(|id| ids.contains(id)) {
-            acts.push(report::Traced {
+            actions.push(report::Traced {
                 at_ms: entry.at.0,
                 kind: entry.what.clone(),
                 id: message.to_string(),
@@ -268,7 +248,7 @@ fn acts(cluster: &Cluster, ids: &BTreeSet<MessageId>) -> Result<Vec<report::Trac
             });
         }
     }
-    Ok(acts)
+    Ok(actions)
 }
 
 #[cfg(test)]
@@ -297,7 +277,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_appears_once_whoever_has_it() {
+    fn an_end_appears_once_although_several_nodes_have_it() {
         let end = |at_ms, kind: &str, fate: &str, to: &[&str]| TraceEvent {
             fate: fate.to_owned(),
             to: to.iter().map(|to| (*to).to_owned()).collect(),
@@ -305,20 +285,20 @@ mod tests {
         };
         let bounced = end(5, "expired", "bounced", &["a", "b"]);
         let answer = end(8, "delivered", "", &["a"]);
-        let mut story = Story::default();
-        story.add(vec![
+        let mut timeline = Timeline::default();
+        timeline.add(vec![
             seen("n1", vec![bounced.clone()]),
             seen("n2", vec![bounced, answer]),
         ]);
         // a and b were redelivered. The node that delivered to b does not answer, and no node has noted the end of c.
-        story.listed = vec![
+        timeline.listed = vec![
             end(9, "delivered", "delivered", &["a", "b"]),
             end(5, "expired", "bounced", &["c"]),
         ];
-        let story = story.into_reply(Vec::new(), Timestamp(10)).story;
+        let timeline = timeline.into_reply(Vec::new(), Timestamp(10)).story;
         let words = |it: &report::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
         assert_eq!(
-            story.iter().map(words).collect::<Vec<_>>(),
+            timeline.iter().map(words).collect::<Vec<_>>(),
             [
                 "|expired|a b",
                 "|expired|c",
@@ -330,37 +310,35 @@ mod tests {
 
     #[test]
     fn a_story_is_in_the_order_of_time_says_nothing_twice_and_names_who_is_silent() {
-        let mut story = Story::default();
-        story.add(vec![
+        let silent = || NodeHistory {
+            node: "n3".to_owned(),
+            reply: Err("no answer in time".to_owned()),
+        };
+        let mut timeline = Timeline::default();
+        timeline.add(vec![
             seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
             seen("n2", vec![at(4, "delivered")]),
-            NodeHistory {
-                node: "n3".to_owned(),
-                reply: Err("no answer in time".to_owned()),
-            },
+            silent(),
         ]);
-        assert_eq!(story.messages(), BTreeSet::from([MessageId(7)]));
-        // Found again by the message.
-        story.add(vec![
+        assert_eq!(timeline.messages(), BTreeSet::from([MessageId(7)]));
+        // The second search, by id, finds the same events.
+        timeline.add(vec![
             seen("n1", vec![at(1, "accepted"), at(9, "completed")]),
             seen("n2", vec![]),
-            NodeHistory {
-                node: "n3".to_owned(),
-                reply: Err("no answer in time".to_owned()),
-            },
+            silent(),
         ]);
-        assert_eq!(story.waits(), None, "there is no recipient");
-        story.seen[0].1.to = vec!["a@example.org".to_owned()];
-        let waits = story.waits().unwrap();
-        assert_eq!(waits.domains, ["example.org"]);
-        assert_eq!((waits.since_ms, waits.until_ms), (1, 9));
-        story.seen[0].1.to.clear();
+        assert_eq!(timeline.outages(), None, "there is no recipient");
+        timeline.seen[0].1.to = vec!["a@example.org".to_owned()];
+        let outages = timeline.outages().unwrap();
+        assert_eq!(outages.domains, ["example.org"]);
+        assert_eq!((outages.since_ms, outages.until_ms), (1, 9));
+        timeline.seen[0].1.to.clear();
         let by_hand = report::Traced {
             at_ms: 3,
             kind: "release".to_owned(),
             ..report::Traced::default()
         };
-        let reply = story.into_reply(vec![by_hand], Timestamp(10));
+        let reply = timeline.into_reply(vec![by_hand], Timestamp(10));
         let words: Vec<(u64, &str, &str)> = reply
             .story
             .iter()

@@ -5,7 +5,7 @@ use holdfast_report_proto::{MailTraceReply, Traced};
 
 use crate::plain;
 
-/// Says what may be missing. `narrow` says how to ask for less.
+/// Says why a trace may be incomplete. `narrow` is the advice on how to ask for less.
 #[must_use]
 pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
     let mut notes = Vec::new();
@@ -44,19 +44,16 @@ pub fn words(event: &Traced, size: &str) -> String {
         [only] => format!(" to {only}"),
         [first, rest @ ..] => format!(" to {first} and {} more", rest.len()),
     };
-    let client = match event.client.as_str() {
+    let labelled = |label: &str, value: &str| match value {
         "" => String::new(),
-        client => format!(", client {client}"),
+        _ => format!("{label} {value}"),
     };
-    let server = match (event.primary.as_str(), event.domain.as_str()) {
-        ("", "") => String::new(),
-        ("", domain) => format!(" for {domain}"),
-        (primary, _) => format!(" at {primary}"),
+    let client = labelled(", client", &event.client);
+    let server = match event.primary.as_str() {
+        "" => labelled(" for", &event.domain),
+        primary => format!(" at {primary}"),
     };
-    let text = match event.text.as_str() {
-        "" => String::new(),
-        text => format!(": {text}"),
-    };
+    let text = labelled(":", &event.text);
     match event.kind.as_str() {
         _ if !event.fate.is_empty() => format!("the message{to} was {}", event.text),
         "connected" => format!("connected: {}", event.client),
