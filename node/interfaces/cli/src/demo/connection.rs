@@ -91,3 +91,36 @@ impl Connection {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tokio::net::TcpListener;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn dots_at_the_beginning_of_lines_are_doubled() {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        let client = async {
+            let stream = TcpStream::connect(address).await?;
+            let mut connection = Connection::open(stream, "a.test").await?;
+            let to = ["b@b.test".to_owned()];
+            connection
+                .send("a@a.test", &to, b"a\r\n.\r\n..b.\r\n")
+                .await
+        };
+        let server = async {
+            let (mut stream, _) = listener.accept().await?;
+            for reply in [b"220\r\n", b"250\r\n", b"250\r\n", b"250\r\n"] {
+                stream.write_all(reply).await?;
+                while stream.read_u8().await? != b'\n' {}
+            }
+            stream.write_all(b"354\r\n").await?;
+            let mut content = [0; 17];
+            stream.read_exact(&mut content).await.map(|_| content)
+        };
+        let (_, content) = tokio::join!(client, server);
+        assert_eq!(&content.unwrap(), b"a\r\n..\r\n...b.\r\n.\r\n");
+    }
+}

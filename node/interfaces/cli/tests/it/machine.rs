@@ -1,6 +1,5 @@
 //! A node on its machine: the configuration file, the sockets from systemd, and `holdfast doctor`.
 
-use std::io::{BufRead, BufReader};
 use std::process::Output;
 
 use crate::alone::{Alone, folder, free_port, holdfast, says, serve, text};

@@ -92,7 +92,7 @@ fn users(count: u32) -> String {
 }
 
 /// Each command that shortens the lifetime from 30 days to 5, and the command that it names to undo that.
-const DOORS: [(&str, &str); 5] = [
+const COMMANDS: [(&str, &str); 5] = [
     (
         "domain set a.example --plan cheap",
         "domain set a.example --plan long",
@@ -113,7 +113,7 @@ const DOORS: [(&str, &str); 5] = [
 ];
 
 #[test]
-fn every_door_tells_of_a_shorter_lifetime_and_its_way_back_works() {
+fn every_command_tells_of_a_shorter_lifetime_and_its_way_back_works() {
     let operator = Operator::at("shorter", "");
     operator.has_old_mail();
     operator.write("hold = \"5d\"");
@@ -122,16 +122,20 @@ fn every_door_tells_of_a_shorter_lifetime_and_its_way_back_works() {
         "domain set a.example --plan cheap --follow-plan",
         "domain set a.example --plan long --lifetime 30d",
     );
-    for (door, back) in DOORS.into_iter().chain([follow]) {
-        let foreseen = &operator.json(&format!("{door} --dry-run"))["shortened"];
+    for (shortening, back) in COMMANDS.into_iter().chain([follow]) {
+        let foreseen = &operator.json(&format!("{shortening} --dry-run"))["shortened"];
         for key in ["messages", "domains", "in_grace"] {
-            assert_eq!(foreseen[key], 1, "{door}: {foreseen}");
+            assert_eq!(foreseen[key], 1, "{shortening}: {foreseen}");
         }
-        assert_eq!(grace(), Value::Null, "{door}");
-        operator.says(door, 0, &format!("To undo the change: holdfast {back}\n"));
-        assert_eq!(grace()["in_grace"], 1, "{door}");
+        assert_eq!(grace(), Value::Null, "{shortening}");
+        operator.says(
+            shortening,
+            0,
+            &format!("To undo the change: holdfast {back}\n"),
+        );
+        assert_eq!(grace()["in_grace"], 1, "{shortening}");
         operator.says(back, 0, "changed");
-        assert_eq!(grace(), Value::Null, "{door}");
+        assert_eq!(grace(), Value::Null, "{shortening}");
     }
     operator.says(
         "domain apply FILE",
@@ -212,9 +216,9 @@ fn until_the_upgrade_is_finalized_what_would_cost_mail_needs_its_option() {
     let mut operator = Operator::at("level-5", LEVEL_5);
     operator.has_old_mail();
     operator.write("hold = \"5d\"");
-    for (door, _) in DOORS {
-        operator.says(&format!("{door} --dry-run"), 5, "add --expire-now");
-        operator.says(door, 5, "add --expire-now");
+    for (shortening, _) in COMMANDS {
+        operator.says(&format!("{shortening} --dry-run"), 5, "add --expire-now");
+        operator.says(shortening, 5, "add --expire-now");
     }
     let shown = operator.json("domain show a.example");
     assert_eq!(shown["policy"]["hold_seconds"], 2_592_000.0);

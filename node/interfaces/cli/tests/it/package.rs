@@ -107,7 +107,7 @@ fn a_package_gets_a_page_for_each_command_and_a_completion_for_each_shell() {
         "completions/holdfast.fish",
         "completions/_holdfast",
     ] {
-        let page = std::fs::read_to_string(folder.join(file)).expect(file);
+        let page = fs::read_to_string(folder.join(file)).expect(file);
         assert!(page.contains("holdfast"), "{file}");
     }
 }

@@ -24,14 +24,14 @@ impl Record {
 /// The row of titles must be among so many first lines, without comments and empty ones.
 const ABOVE_MAX: usize = 20;
 
-pub(crate) struct Table {
-    pub(crate) rows: Vec<Row>,
+pub(super) struct Table {
+    pub(super) rows: Vec<Row>,
     /// The titles of the user's own columns, which are not settings and are ignored.
-    pub(crate) own_columns: Vec<String>,
+    pub(super) own_columns: Vec<String>,
 }
 
 /// Finds the row of titles by the title of the domains' column. Lines count from 0.
-pub(crate) fn title_line(text: &str) -> Option<usize> {
+pub(super) fn title_line(text: &str) -> Option<usize> {
     let has_title = |line: &str| {
         line.split(SEPARATORS)
             .any(|cell| plain_key(cell.trim().trim_matches('"')) == "name")
@@ -47,7 +47,7 @@ pub(crate) fn title_line(text: &str) -> Option<usize> {
         .map(|(at, _)| at)
 }
 
-pub(crate) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
+pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
     let mut lines = text.lines().map(str::trim_start).enumerate();
     let Some((first, line)) = lines.find(|(_, line)| !line.is_empty() && !line.starts_with('#'))
     else {
@@ -148,7 +148,7 @@ fn is_error(cell: &str) -> bool {
 }
 
 /// Reads Excel's optional first line `sep=;`.
-pub(crate) fn separator_line(line: &str) -> Option<char> {
+pub(super) fn separator_line(line: &str) -> Option<char> {
     let separator = line.trim_start_matches([' ', '"']).to_lowercase();
     let separator = separator.strip_prefix("sep=")?.chars().next()?;
     SEPARATORS.contains(&separator).then_some(separator)

@@ -73,7 +73,7 @@ pub(crate) fn key_of(setting: &Setting) -> String {
 
 impl Entry {
     /// Interprets a row, or returns all its mistakes.
-    pub(crate) fn of(row: Row) -> Result<Self, Vec<Mistake>> {
+    pub(super) fn of(row: Row) -> Result<Self, Vec<Mistake>> {
         let mut fields: Vec<Field> = row.fields.into_iter().map(with_plain_key).collect();
         fields.retain(|field| !REMARKS.contains(&field.key.as_str()));
         let mut mistakes = named_twice(&fields);

@@ -8,13 +8,13 @@ use super::{Field, Mistake, Row, Value};
 const NOT_A_NAME: [char; 7] = ['*', '^', '!', '+', '@', '/', '.'];
 
 /// Whether the text is a plain list. A list begins with a domain, and a table with a title.
-pub(crate) fn is_one(text: &str) -> bool {
+pub(super) fn is_one(text: &str) -> bool {
     let first = text.lines().find_map(|line| words(line).next());
     first.is_some_and(|word| word.contains('.') && !word.contains([',', ';']))
 }
 
 /// Repeated domains are ignored. So are further words in a line, unless one looks like a domain or a server.
-pub(crate) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
+pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let mut rows = Vec::new();
     let mut mistakes = Vec::new();
     let mut seen = BTreeSet::new();

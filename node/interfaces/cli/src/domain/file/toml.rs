@@ -6,7 +6,7 @@ use super::{Field, Mistake, Row, Value};
 
 const FORM: &str = "begin each domain with [[domain]], and name it below: name = \"example.org\"";
 
-pub(crate) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
+pub(super) fn rows(text: &str) -> Result<Vec<Row>, Vec<Mistake>> {
     let tidied = tidied(text);
     // In a valid file, typographic quotes are part of the values and must stay.
     let text = if DeTable::parse(text).is_ok() {
