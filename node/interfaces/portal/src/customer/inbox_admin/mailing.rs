@@ -228,7 +228,8 @@ pub(crate) async fn mail_on_request(
     };
     portal.change_unaudited(command).await?;
     let person = Person {
-        who: "a visitor of the inbox sign-in".to_owned(),
+        // The audit stores this name, so it stays as it was released.
+        who: "somebody at the entrance".to_owned(),
         from: client.0.to_string(),
     };
     note_link(portal, LINK_MADE, domain, &inbox.name, &person);
