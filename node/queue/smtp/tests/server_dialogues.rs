@@ -300,7 +300,7 @@ impl Player {
                     assert!(bytes.len() <= PIECE_BYTES, "{context}");
                     self.body.extend(bytes);
                 }
-                Step::Refused(reply) => {
+                Step::Rejected(reply) => {
                     assert!(reply.code >= 400, "{context}");
                     refused.push_back(reply);
                 }

@@ -69,7 +69,7 @@ fn run(session: &mut Session, outcome: &mut Outcome, body: &mut Vec<u8>) {
                 session.answer(Reply::new(250, 0, 0, "ok"));
             }
             Step::Body(bytes) => body.extend(bytes),
-            Step::Refused(_) => {}
+            Step::Rejected(_) => {}
             Step::Reset => body.clear(),
             Step::StartTls => session.tls_started(),
             Step::NeedInput => return,

@@ -54,7 +54,7 @@ async fn session(mut stream: TcpStream, arrived: Arrived) -> io::Result<()> {
                 session.answer(Reply::new(250, 0, 0, "delivered"));
             }
             Step::Ask(_) => session.answer(Reply::new(500, 5, 2, "unknown command")),
-            Step::Refused(_) | Step::Reset => {}
+            Step::Rejected(_) | Step::Reset => {}
             Step::Close | Step::StartTls | Step::Turn => return Ok(()),
         }
     }

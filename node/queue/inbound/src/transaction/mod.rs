@@ -243,7 +243,7 @@ impl SessionHandler for Transaction<'_> {
         self.answer_written(heard).await;
     }
 
-    fn refused(&mut self, reply: &Reply, named: Option<Named>) {
+    fn rejected(&mut self, reply: &Reply, named: Option<Named>) {
         self.record_rejection(reply, named);
     }
 

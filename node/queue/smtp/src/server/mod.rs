@@ -89,7 +89,7 @@ pub enum Step {
     Body(Vec<u8>),
     /// The client gets this rejection, from the caller or from the session. This step comes before its
     /// [`Step::Reset`], so that a log line can still name the message.
-    Refused(Reply),
+    Rejected(Reply),
     /// The transaction ended without a message. Drop what belongs to it. At the end of the session, this step comes
     /// only if there is content.
     Reset,
@@ -259,7 +259,7 @@ impl Session {
         self.helo.as_deref().unwrap_or("unknown")
     }
 
-    /// After [`Step::Refused`]: the address in the rejected command.
+    /// After [`Step::Rejected`]: the address in the rejected command.
     pub fn take_named(&mut self) -> Option<Named> {
         self.named.take()
     }
@@ -453,7 +453,7 @@ impl Session {
     pub fn next(&mut self) -> Step {
         loop {
             if let Some(reply) = self.refused.pop_front() {
-                return Step::Refused(reply);
+                return Step::Rejected(reply);
             }
             // The rejection of a chunk comes after its octets, and before the reset.
             let is_refusing = matches!(self.state, State::DropChunk { .. });

@@ -62,7 +62,7 @@ mod tests {
         loop {
             match session.next() {
                 Step::Ask(_) => session.answer(Reply::new(250, 0, 0, "Ok")),
-                Step::Refused(_) => named.push(session.take_named()),
+                Step::Rejected(_) => named.push(session.take_named()),
                 Step::NeedInput | Step::Close => break,
                 _ => {}
             }

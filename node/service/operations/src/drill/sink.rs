@@ -117,7 +117,7 @@ impl SessionHandler for CanarySession {
         self.content.extend(bytes.iter().take(room));
     }
 
-    fn refused(&mut self, _reply: &Reply, _: Option<Named>) {}
+    fn rejected(&mut self, _reply: &Reply, _: Option<Named>) {}
 
     fn reset(&mut self) {
         self.content.clear();

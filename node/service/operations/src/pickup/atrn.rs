@@ -233,7 +233,7 @@ impl server::SessionHandler for AtrnSession<'_> {
 
     async fn body(&mut self, _bytes: Vec<u8>) {}
 
-    fn refused(&mut self, reply: &Reply, _: Option<Named>) {
+    fn rejected(&mut self, reply: &Reply, _: Option<Named>) {
         tracing::info!(client = %self.peer.ip(), code = reply.code, text = ?reply.lines, "an ATRN client was refused");
     }
 

@@ -155,7 +155,7 @@ impl Server {
                     assert!(!piece.is_empty() && piece.len() <= PIECE_BYTES);
                     self.body.extend(piece);
                 }
-                Step::Refused(reply) => {
+                Step::Rejected(reply) => {
                     assert!(reply.code >= 400, "{reply:?}");
                     self.diary.events.push(Event::Refused(reply.code));
                 }

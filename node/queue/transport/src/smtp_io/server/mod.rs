@@ -68,7 +68,7 @@ pub trait SessionHandler: Send {
     }
     /// The client gets this rejection next, from the handler or from the session. `named` is the address in the
     /// rejected command.
-    fn refused(&mut self, reply: &Reply, named: Option<Named>);
+    fn rejected(&mut self, reply: &Reply, named: Option<Named>);
     /// The transaction has ended without a message.
     fn reset(&mut self);
 }
@@ -194,7 +194,7 @@ pub async fn serve(
                 handler.body(bytes).await;
                 waiting.since += begin.elapsed();
             }
-            Step::Refused(reply) => handler.refused(&reply, session.take_named()),
+            Step::Rejected(reply) => handler.rejected(&reply, session.take_named()),
             Step::Reset => handler.reset(),
             Step::StartTls => {
                 let (Stream::Plain(plain), Some(tls)) = (stream, &tls) else {

@@ -49,7 +49,7 @@ impl SessionHandler for Recorder {
         self.note(format!("body {}", bytes.escape_ascii()));
     }
 
-    fn refused(&mut self, reply: &Reply, _: Option<Named>) {
+    fn rejected(&mut self, reply: &Reply, _: Option<Named>) {
         self.note(format!("refused {}", reply.code));
     }
 
