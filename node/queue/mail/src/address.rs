@@ -163,7 +163,7 @@ impl Domain {
         if text.len() > 4 * DOMAIN_OCTETS_MAX {
             return Err(AddressError::TooLong);
         }
-        let in_dns = |text: &str| {
+        let to_a_labels = |text: &str| {
             let text = text.strip_suffix('.').unwrap_or(text);
             let any_hyphens = Hyphens::Allow;
             let any_length = DnsLength::Ignore;
@@ -176,7 +176,7 @@ impl Domain {
             None
         } else {
             // UTS #46 accepts only the lower case of a few letters.
-            in_dns(text).or_else(|| in_dns(&text.to_lowercase()))
+            to_a_labels(text).or_else(|| to_a_labels(&text.to_lowercase()))
         };
         known.map_or_else(|| Self::from_stored(text), Ok)
     }
@@ -216,8 +216,7 @@ impl Domain {
         self.0.starts_with('[')
     }
 
-    /// The normalised name of this domain. The cluster's state may have it under another one
-    /// ([`Self::from_stored`]).
+    /// This domain in A-labels. An old version can have stored it in U-labels ([`Self::from_stored`]).
     #[must_use]
     pub fn own_name(&self) -> Self {
         Self::parse(&self.0).unwrap_or_else(|_| self.clone())
@@ -276,8 +275,10 @@ fn is_dot_string(local: &str) -> bool {
     let is_atext =
         |c: char| c.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_`{|}~".contains(c) || is_u_char(c);
     // A primary that uses the local part as a file name would leave its directory at `..`.
-    let climbs = local.split('/').any(|part| part == "..");
-    local.chars().all(|c| c == '.' || is_atext(c)) && local.chars().any(|c| c != '.') && !climbs
+    let has_parent_directory = local.split('/').any(|part| part == "..");
+    local.chars().all(|c| c == '.' || is_atext(c))
+        && local.chars().any(|c| c != '.')
+        && !has_parent_directory
 }
 
 fn is_quoted_string(local: &str) -> bool {

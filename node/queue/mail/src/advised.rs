@@ -3,7 +3,7 @@
 /// Separates reason and fix where both travel as one text. Older nodes and command lines split at it.
 pub(crate) const FIX_SEPARATOR: &str = "\nfix: ";
 
-/// It has no `Display`, so that no `to_string` can make the fix a part of a reason that customers read.
+/// A reason and its fix. The type has no `Display`, so that `to_string` cannot leak the fix to customers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Advised {
     pub why: String,

@@ -5,12 +5,12 @@ use std::fmt;
 /// This text is in commands and rows of the ledger, so it must not change.
 pub(crate) const MAIL_IS_KEPT: &str = "; mail is kept";
 
-/// It is displayed as logs show it, and as the ledger stores it.
+/// `Display` gives the text that is logged, and stored in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownReason {
-    /// The text for a page or a report that says by itself what happens to the mail.
+    /// The reason without "mail is kept", for pages and reports that say this in their own words.
     pub cause: String,
-    /// Whether the assurance that no mail is lost follows the cause.
+    /// Whether `Display` appends "; mail is kept".
     pub says_mail_is_kept: bool,
 }
 

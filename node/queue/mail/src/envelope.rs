@@ -101,7 +101,7 @@ impl Envelope {
 /// person who never sent it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Proof {
-    /// SPF or a signature says so, or the client is the domain's own server.
+    /// SPF or DKIM confirms the domain, or the client is the domain's own server.
     Proven,
     /// The checks neither prove nor disprove the sender.
     Unknown,
@@ -147,7 +147,7 @@ impl Authentication {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Recipient {
     pub address: Address,
-    /// NOTIFY of RFC 3461 section 4.1; `None` where the client gave none.
+    /// NOTIFY of RFC 3461 section 4.1; `None` if the client gave none.
     pub notify: Option<Notify>,
     /// ORCPT of RFC 3461 section 4.2, as received: `addr-type;xtext`.
     pub orcpt: Option<String>,

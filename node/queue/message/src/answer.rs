@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 
 use crate::{Header, Mailbox, Message, mailbox};
 
-/// A long thread keeps its first message and its latest ones.
+/// The most ids in References. Of a longer thread, the first id and the latest ones stay.
 const REFERENCES_MAX: usize = 20;
 
-/// In English, German, Scandinavian languages, Dutch, Polish and Chinese.
+/// The subject prefixes of a reply in English, German, Scandinavian languages, Dutch, Polish and Chinese.
 const REPLY_MARKS: [&str; 7] = ["re", "aw", "sv", "antw", "odp", "回复", "答复"];
 const FORWARD_MARKS: [&str; 3] = ["fwd", "fw", "wg"];
 
@@ -40,13 +40,13 @@ pub fn answer(message: &Message<'_>, how: Answer) -> Prefill {
     let header = message.header();
     if how == Answer::Forward {
         return Prefill {
-            subject: format!("Fwd: {}", unmarked(&header.subject, &FORWARD_MARKS)),
+            subject: format!("Fwd: {}", strip_marks(&header.subject, &FORWARD_MARKS)),
             text: forwarded(message),
             ..Prefill::default()
         };
     }
     Prefill {
-        subject: format!("Re: {}", unmarked(&header.subject, &REPLY_MARKS)),
+        subject: format!("Re: {}", strip_marks(&header.subject, &REPLY_MARKS)),
         text: quoted(message),
         references: references(header),
     }
@@ -89,7 +89,7 @@ fn list<'m>(mailboxes: impl IntoIterator<Item = &'m Mailbox>) -> String {
 }
 
 /// The subject without marks such as `Re:` and `RE[2]:` at its beginning.
-fn unmarked<'s>(mut subject: &'s str, marks: &[&str]) -> &'s str {
+fn strip_marks<'s>(mut subject: &'s str, marks: &[&str]) -> &'s str {
     while let Some((head, rest)) = subject.split_once([':', '：']) {
         let mark = head.trim_end_matches(|c: char| c.is_ascii_digit() || "[]() ".contains(c));
         if !marks.iter().any(|it| it.eq_ignore_ascii_case(mark)) {

@@ -1,4 +1,4 @@
-//! Hides who got a blind copy.
+//! Removes the Bcc fields of a message.
 
 use holdfast_mail::content::header_fields;
 

@@ -31,7 +31,7 @@ pub struct Draft<'a> {
     pub cc: Vec<Mailbox>,
     pub subject: String,
     pub text: String,
-    /// Markup that is safe already, and follows the text. In the plain alternative, `html_as_text` takes its place.
+    /// Sanitized markup, which follows the text. In the plain alternative, `html_as_text` takes its place.
     pub html: Option<String>,
     pub html_as_text: String,
     /// With or without angle brackets, like the references.
@@ -210,7 +210,7 @@ fn id(text: &str) -> Option<String> {
     header::is_id(id).then(|| format!("<{id}>"))
 }
 
-/// Neither quoted-printable nor base64 has `=_`. The number (FNV-1a) tells a message from one that it forwards.
+/// A MIME boundary. Encoded content never has `=_`, and the hash (FNV-1a) differs from that of a forwarded message.
 fn boundary(message_id: &str) -> String {
     let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
     format!(
@@ -234,8 +234,8 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
     let content = &*attachment.content;
     // These types must not be encoded (RFC 2045 section 6.4).
     let is_composite = written.starts_with("message/") || written.starts_with("multipart/");
-    let is_as_it_is = written == "message/rfc822" && needs_no_encoding(content, boundary);
-    let media_type = if is_as_it_is || (part::is_media_type(&written) && !is_composite) {
+    let is_verbatim = written == "message/rfc822" && needs_no_encoding(content, boundary);
+    let media_type = if is_verbatim || (part::is_media_type(&written) && !is_composite) {
         written
     } else {
         "application/octet-stream".to_owned()
@@ -271,7 +271,7 @@ fn write_attachment(attachment: &Attachment<'_>, boundary: &str, out: &mut Vec<u
         disposition_words(how, &attachment.name),
         out,
     );
-    if is_as_it_is {
+    if is_verbatim {
         field(
             "Content-Transfer-Encoding",
             (!content.is_ascii()).then(|| "8bit".to_owned()),

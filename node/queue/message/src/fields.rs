@@ -101,7 +101,7 @@ impl Fields {
     }
 
     /// Begins a field. Repeated lists of addresses add up, so that no author is hidden. Otherwise the last field
-    /// counts, as for a signature.
+    /// counts, as in DKIM.
     fn begin(&mut self, written: &[u8]) {
         let is_written = |(name, _): &&(&str, Name)| name.as_bytes().eq_ignore_ascii_case(written);
         self.has_any = true;

@@ -1,4 +1,4 @@
-//! Names of attachments: safe on a disk, and in a header field.
+//! Sanitizes the file names of attachments, for file systems and for header fields.
 
 use crate::{line, shown};
 
@@ -62,7 +62,7 @@ pub(crate) fn of_type(media_type: &str) -> &'static str {
     }
 }
 
-/// The value of the HTTP field that makes a download of this name (RFC 6266).
+/// The HTTP Content-Disposition value for a download with this file name (RFC 6266).
 #[must_use]
 pub fn content_disposition(name: &str) -> String {
     let name = safe(name);
@@ -71,7 +71,7 @@ pub fn content_disposition(name: &str) -> String {
     format!("attachment; filename=\"{plain}\"; filename*=UTF-8''{escaped}")
 }
 
-/// A safe name, for programs that know only ASCII. Some of them undo `%`, or end the name at `;`.
+/// A safe name, for programs that know only ASCII. Some of them decode `%`, or end the name at `;`.
 fn ascii(name: &str) -> String {
     name.replace(|c: char| !c.is_ascii() || c == '%' || c == ';', "_")
 }

@@ -13,7 +13,7 @@ use crate::{Mailbox, mailbox, shown};
 /// A longer id does not fit a line of a reply, octets.
 const ID_OCTETS_MAX: usize = 900;
 
-/// The sender wrote these fields, so they prove nothing. All texts have passed [`shown`].
+/// The sender wrote these fields, so they prove nothing. All texts are sanitized by [`shown`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Header {
     pub from: Vec<Mailbox>,

@@ -1,4 +1,4 @@
-//! When and where an event is (RFC 5545). The `icalendar` crate reads the file.
+//! Extracts title, time and place from a calendar invitation (RFC 5545). The `icalendar` crate reads the file.
 
 use holdfast_mail::Timestamp;
 use icalendar::parser::{Component, Property, read_calendar, unfold};
@@ -6,12 +6,12 @@ use mail_parser::DateTime;
 
 use crate::{line, shown};
 
-/// The parser goes one call deeper for each component, and an invitation has few.
+/// Limits the parser's recursion, which has one level for each nested component.
 const COMPONENTS_MAX: usize = 100;
 const CALENDAR_OCTETS_MAX: usize = 512 << 10;
 const TEXT_OCTETS_MAX: usize = 500;
 
-/// All texts have passed [`shown`], and may be empty.
+/// All texts are sanitized by [`shown`], and may be empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Invitation {
     /// `Invitation`, `Cancelled` or `Answer to an invitation`.

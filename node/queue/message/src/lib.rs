@@ -1,6 +1,6 @@
 //! The one reader and writer of MIME messages, for lists, pages, the API, signatures and bounces.
 //!
-//! Pure: no runtime, clock or socket. Every message is a stranger's, so time and memory are linear in its size, and
+//! Pure: no runtime, clock or socket. Every message is untrusted, so time and memory are linear in its size, and
 //! nothing recurses without a limit.
 //!
 //! `structure.rs` finds the parts, for [`Summarizer`] and [`Message`] alike. `mail-parser` reads dates, base64,

@@ -1,6 +1,6 @@
 //! Makes untrusted text safe to show.
 
-/// The text on one line, without control characters and changes of direction.
+/// The text on one line, without control characters and bidirectional overrides.
 #[must_use]
 pub fn shown(text: &str) -> String {
     let is_gap = |c: char| c == ' ' || c.is_control() || matches!(c, '\u{2028}' | '\u{2029}');
@@ -20,19 +20,19 @@ pub fn shown(text: &str) -> String {
     line
 }
 
-/// Marks of direction, and blanks without a width. The joiners stay: Persian and emoji need them.
+/// Bidirectional controls and zero-width spaces. The joiners stay: Persian and emoji need them.
 fn is_invisible(c: char) -> bool {
     matches!(c, '\u{61c}' | '\u{200b}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}'
         | '\u{2066}'..='\u{206f}' | '\u{feff}')
 }
 
-/// The text with `\n` between its lines, and nothing that commands a terminal.
+/// The text with `\n` between its lines, and no other control characters except tabs.
 pub(crate) fn lines(text: &str) -> String {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
     text.replace(|c: char| c.is_control() && c != '\n' && c != '\t', "")
 }
 
-/// The first whole characters that fit.
+/// Truncates the text to at most `octets`, at a character boundary.
 pub(crate) fn cut(text: &str, octets: usize) -> &str {
     &text[..text.floor_char_boundary(octets)]
 }

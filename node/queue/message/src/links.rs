@@ -1,4 +1,4 @@
-//! The addresses in a plain text that a person can tap.
+//! Finds URLs and mail addresses in plain text, to show them as links.
 
 use std::ops::Range;
 

@@ -1,4 +1,4 @@
-//! Lists of names and addresses, as programs write them (RFC 5322 section 3.4) and as people type them.
+//! Parses address lists, as programs write them (RFC 5322 section 3.4) and as people type them.
 
 use std::fmt;
 
@@ -13,8 +13,8 @@ pub const RECIPIENTS_MAX: usize = 100;
 /// A longer name that was typed is cut, octets. One name can stand for many addresses.
 const NAME_OCTETS_MAX: usize = 512;
 
-/// An error repeats so much of what was typed, octets.
-const NAMED_OCTETS_MAX: usize = 100;
+/// The most octets of the input that an error quotes.
+const QUOTE_OCTETS_MAX: usize = 100;
 
 /// Either the name or the address may be empty. An address from a message need not be valid.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -67,7 +67,7 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
     };
     for entry in entries(typed, is_surname) {
         let wrong = || {
-            BadRecipients::NotAnAddress(line::cut(&shown(entry.text), NAMED_OCTETS_MAX).to_owned())
+            BadRecipients::NotAnAddress(line::cut(&shown(entry.text), QUOTE_OCTETS_MAX).to_owned())
         };
         let (name, addresses) = match entry.bracketed {
             Some(_) if !entry.after.trim().is_empty() => return Err(wrong()),
@@ -171,7 +171,7 @@ impl Entry<'_> {
     }
 }
 
-/// `is_surname(word, address)` decides about `word, name <address>`.
+/// Splits a list. `word, name <address>` is one entry if `is_surname(word, address)`, and otherwise two.
 fn entries(
     mut text: &str,
     is_surname: impl Fn(&str, &str) -> bool,

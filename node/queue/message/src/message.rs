@@ -10,7 +10,7 @@ use crate::part::{Part, Role};
 use crate::structure::Structure;
 use crate::{Header, Html, Invitation, TooComplex, file_name, line};
 
-/// So much of the bodies is decoded, octets as they are in the message.
+/// The most octets of text and HTML parts that are decoded, counted before decoding.
 const BODIES_OCTETS_MAX: usize = 12 << 20;
 const TEXT_OCTETS_MAX: usize = 1 << 20;
 const CUT_NOTE: &str = "[The text is too long to show. Download the message to read all of it.]";
@@ -31,14 +31,14 @@ pub struct Attachment<'a> {
     pub media_type: String,
     /// The charset of a text. Empty: the sender has named none.
     pub charset: String,
-    /// What a calendar is to do with an invitation, such as `request`.
+    /// The iCalendar method of an invitation, such as `request`.
     pub method: String,
     /// The Content-ID by which HTML shows a picture. Empty: it is a file of its own.
     pub id: String,
     pub content: Cow<'a, [u8]>,
 }
 
-/// What a forward takes along, beside [`Message::attachments`]: the HTML as it is shown.
+/// What a forward includes, besides [`Message::attachments`]: the HTML as it is shown.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Forward {
     /// Style sheets and markup, for the body of a document.
@@ -92,9 +92,9 @@ impl<'a> Message<'a> {
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::new();
-        let mut room = BODIES_OCTETS_MAX;
+        let mut octets_left = BODIES_OCTETS_MAX;
         for part in self.bodies(Role::Text) {
-            let body = self.decoded(part, room);
+            let body = self.decoded(part, octets_left);
             let body = match part.role {
                 Role::Html => line::lines(&html::as_text(&body, TEXT_OCTETS_MAX)),
                 _ => body,
@@ -103,10 +103,10 @@ impl<'a> Message<'a> {
                 text.push_str("\n\n");
             }
             text.push_str(body.trim_start_matches('\n').trim_end());
-            if text.len() > TEXT_OCTETS_MAX || part.range.len() > room {
+            if text.len() > TEXT_OCTETS_MAX || part.range.len() > octets_left {
                 return format!("{}\n\n{CUT_NOTE}", line::cut(&text, TEXT_OCTETS_MAX));
             }
-            room -= part.range.len();
+            octets_left -= part.range.len();
         }
         text
     }
@@ -173,7 +173,7 @@ impl<'a> Message<'a> {
     /// `None`: the message is shown as text.
     #[must_use]
     pub fn forward(&self) -> Option<Forward> {
-        self.filled(Pictures::for_mail(self.octets, &self.parts))?
+        self.build_page(Pictures::for_mail(self.octets, &self.parts))?
             .for_mail()
     }
 
@@ -200,11 +200,11 @@ impl<'a> Message<'a> {
     }
 
     fn page(&self) -> Option<(Html, BTreeSet<usize>)> {
-        self.filled(Pictures::new(self.octets, &self.parts))?
+        self.build_page(Pictures::new(self.octets, &self.parts))?
             .finish()
     }
 
-    fn filled<'m>(&self, pictures: Pictures<'m>) -> Option<Page<'m>> {
+    fn build_page<'m>(&self, pictures: Pictures<'m>) -> Option<Page<'m>> {
         let bodies = self.bodies(Role::Html);
         let octets: usize = bodies.iter().map(|it| it.range.len()).sum();
         if octets > BODIES_OCTETS_MAX || bodies.iter().all(|it| it.role != Role::Html) {

@@ -1,4 +1,4 @@
-//! Finds the parts of a message that comes in pieces (RFC 2046). An attached message is one part.
+//! A streaming parser that finds the MIME parts of a message (RFC 2046). An attached message is one part.
 
 use std::sync::LazyLock;
 
@@ -55,7 +55,7 @@ pub(crate) struct Structure {
     line_start: usize,
     /// The beginning of a line that the last piece did not end.
     unfinished: Vec<u8>,
-    /// The current line is content for sure.
+    /// The current line is content, and cannot be a boundary.
     is_skipping: bool,
 }
 
@@ -90,7 +90,7 @@ impl Structure {
     }
 
     pub(crate) fn read(&mut self, mut piece: &[u8]) {
-        while !piece.is_empty() && !self.is_over() {
+        while !piece.is_empty() && !self.ignores_rest() {
             let is_new_line = self.unfinished.is_empty();
             self.is_skipping |= self.state != State::Header && is_new_line && piece[0] != b'-';
             let length = if self.is_skipping {
@@ -113,7 +113,7 @@ impl Structure {
         self.has_attachments |= self.has_pictures && !self.position.is_after_html;
     }
 
-    fn is_over(&self) -> bool {
+    fn ignores_rest(&self) -> bool {
         self.too_complex.is_some() || (self.state != State::Header && self.open.is_empty())
     }
 
@@ -216,9 +216,9 @@ impl Structure {
         let multipart = self.multipart(&kind);
         self.state = match multipart {
             Some(_) => State::Preamble,
-            None => self.note(&part),
+            None => self.begin_content(&part),
         };
-        self.keep(part, content_start);
+        self.store_part(part, content_start);
         self.open.extend(multipart);
         if self.count == 1 {
             self.header = fields;
@@ -239,8 +239,8 @@ impl Structure {
         })
     }
 
-    /// Takes note of a part whose content begins.
-    fn note(&mut self, part: &Part) -> State {
+    /// Records the role of a leaf part, on which the roles of later parts depend.
+    fn begin_content(&mut self, part: &Part) -> State {
         self.has_attachments |= part.role == Role::Attachment;
         self.has_pictures |= part.role == Role::Picture;
         self.position.is_after_html |= part.role == Role::Html;
@@ -251,7 +251,7 @@ impl Structure {
         State::Content
     }
 
-    fn keep(&mut self, mut part: Part, content_start: usize) {
+    fn store_part(&mut self, mut part: Part, content_start: usize) {
         let Some(parts) = &mut self.parts else { return };
         let around = self.open.iter();
         let alternatives = around.filter(|it| it.kind == Multipart::Alternative);

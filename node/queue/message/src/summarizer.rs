@@ -1,4 +1,4 @@
-//! What a list shows of a message, found while the message passes.
+//! Builds the [`Summary`] of a message while the message is received.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 

@@ -22,7 +22,7 @@ pub struct Verdict {
 const CARE: &str =
     "Be careful with its links and attachments, and with requests for money or passwords.";
 
-/// Believes only the envelope: an Authentication-Results field in the message may be the sender's own.
+/// Trusts only the results in the envelope: an Authentication-Results field in the message can be forged.
 #[must_use]
 pub fn verdict(envelope: &Envelope, header: &Header) -> Verdict {
     let (level, text) = judge(envelope, header);

@@ -18,12 +18,12 @@ use crate::connection_limits::ConnectionSlot;
 use crate::listen::Listener;
 use crate::proxy_protocol;
 
-/// How long a load balancer may take to name its client. The protocol asks for three seconds at least.
+/// How long a load balancer may take to send the PROXY header. The protocol asks for three seconds at least.
 const PROXY_HEADER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// What a service does with its clients.
 pub trait ConnectionHandler: Send + Sync + 'static {
-    /// Connections that are served at a time. Other clients wait in the kernel's queue. That is good where
+    /// Connections that are served at a time. Other clients wait in the listen backlog. That is good where
     /// connections are short. A service with long sessions has no such limit: it refuses clients, so that they can
     /// go to another node.
     const SERVED_MAX: usize = usize::MAX;
@@ -91,8 +91,7 @@ async fn serve_proxied<H: ConnectionHandler>(
     }
 }
 
-/// Waits until all connections have ended, for `time_max` at most. Then it cuts off the others, and returns how many
-/// they were.
+/// Waits up to `time_max` for all connections to end. Aborts the remaining ones, and returns their number.
 pub async fn finish(mut open: JoinSet<()>, time_max: Duration) -> usize {
     let all_ended = async {
         while let Some(ended) = open.join_next().await {

@@ -79,7 +79,7 @@ impl Authority {
         })
     }
 
-    /// Creates a new authority that replaces `old`, and a certificate for its key that `old` signed. Nodes that
+    /// Creates a new authority that replaces `old`, and a cross-certificate for it, signed by `old`. Nodes that
     /// trust only `old` accept that certificate.
     pub fn create_after(
         old: &Self,

@@ -42,9 +42,9 @@ impl ConnectionCounter {
         if counts.all >= limits.all_max {
             return Err("too many connections");
         }
-        let is_full = |(network, room): (Network, u32)| {
-            let there = counts.by_network.get(&network).copied().unwrap_or_default();
-            there >= limits.each_max * room as usize
+        let is_full = |(network, multiple): (Network, u32)| {
+            let open = counts.by_network.get(&network).copied().unwrap_or_default();
+            open >= limits.each_max * multiple as usize
         };
         if enclosing_networks(address).any(is_full) {
             return Err("too many connections from your address");
@@ -65,9 +65,9 @@ impl Drop for ConnectionSlot {
         let mut counts = self.connection_counter.0.lock();
         counts.all -= 1;
         for (network, _) in enclosing_networks(self.address) {
-            if let Some(there) = counts.by_network.get_mut(&network) {
-                *there -= 1;
-                if *there == 0 {
+            if let Some(open) = counts.by_network.get_mut(&network) {
+                *open -= 1;
+                if *open == 0 {
                     counts.by_network.remove(&network);
                 }
             }

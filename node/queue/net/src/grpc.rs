@@ -182,8 +182,8 @@ enum Admits {
 }
 
 impl Admits {
-    /// The client of a connection. `None` if it may not connect here.
-    fn look(
+    /// The client of a connection. `None` if this listener does not admit it.
+    fn identify(
         &self,
         stream: &server::TlsStream<TcpStream>,
         address: SocketAddr,
@@ -256,7 +256,7 @@ fn incoming(
             tokio::spawn(async move {
                 match tokio::time::timeout(HANDSHAKE_TIME_MAX, tls.accept(stream)).await {
                     Ok(Ok((stream, outdated))) => {
-                        let Some(info) = admits.look(&stream, address) else {
+                        let Some(info) = admits.identify(&stream, address) else {
                             admits.refused(address, "its certificate is not an operator's");
                             return;
                         };
@@ -361,7 +361,7 @@ pub fn unix_incoming(
         Err(error) => return Err(error),
     }
     if let Some(folder) = path.parent().filter(|folder| !folder.exists()) {
-        // `/run` is empty after each start of the machine.
+        // `/run` is empty after a reboot.
         let mut maker = std::fs::DirBuilder::new();
         maker.recursive(true).mode(0o750).create(folder)?;
     }

@@ -25,7 +25,7 @@ impl FailedHandshakes {
     /// Whether a connection from this address is dropped without a handshake.
     pub(crate) fn is_banned(&self, address: IpAddr, now: Instant) -> bool {
         let count = |network| self.failures.count(&network, now, PERIOD);
-        enclosing_networks(address).any(|(network, room)| count(network) >= FAILURES_MAX * room)
+        enclosing_networks(address).any(|(network, factor)| count(network) >= FAILURES_MAX * factor)
     }
 
     pub(crate) fn failed(&mut self, address: IpAddr, now: Instant) {

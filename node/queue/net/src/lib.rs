@@ -7,7 +7,7 @@
 //! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs` |
 //! | Who is the client behind a load balancer? | `accept.rs` |
 //! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |
-//! | Which certificate does an authority in TLSA records prove? | `tls/own_authority.rs` |
+//! | How is a certificate verified under DANE-TA? | `tls/own_authority.rs` |
 
 pub mod accept;
 pub mod authority;

@@ -151,7 +151,7 @@ pub fn try_bind(address: SocketAddr) -> io::Result<()> {
     bound(address).map(drop)
 }
 
-/// Whether `address` is every IPv6 address of a machine, and the error of its socket says that the machine has no IPv6.
+/// Whether `address` is the wildcard `[::]`, and the error of its socket says that the machine has no IPv6.
 #[must_use]
 pub fn lacks_ipv6(address: SocketAddr, error: &io::Error) -> bool {
     let errno = Errno::from_io_error(error);
@@ -172,7 +172,7 @@ pub async fn accept_any<'a>(listeners: impl Iterator<Item = &'a Listener>) -> Tc
     stream
 }
 
-/// Ends the connection when the peer has acknowledged nothing for `limit`. Such a peer is gone without closing.
+/// Sets `TCP_USER_TIMEOUT`: the connection ends when sent data stays unacknowledged for `limit`.
 ///
 /// # Errors
 /// The kernel does not support this. Then the connection ends much later.

@@ -75,7 +75,7 @@ impl OperatorIdentity {
     }
 }
 
-/// RFC 7468: base64 in lines of 64.
+/// A PEM block (RFC 7468).
 pub fn block(label: &str, der: &[u8]) -> String {
     let text = STANDARD.encode(der);
     let mut block = format!("-----BEGIN {label}-----\n");

@@ -24,7 +24,7 @@ const ECHO_REPLY_V6: u8 = 129;
 /// Whether the host answers.
 ///
 /// # Errors
-/// The request could not be sent: this process may not send it, or there is no route.
+/// The request could not be sent: this process lacks the permission, or there is no route.
 pub async fn answers(host: IpAddr) -> io::Result<bool> {
     let (domain, protocol, echo, reply) = match host {
         IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, ECHO_V4, ECHO_REPLY_V4),
@@ -35,7 +35,7 @@ pub async fn answers(host: IpAddr) -> io::Result<bool> {
     socket.connect(&SocketAddr::new(host, 0).into())?;
     let socket = tokio::net::UdpSocket::from_std(UdpSocket::from(socket))?;
     for number in 0..ECHOES {
-        // Type, code, sum (2), identifier (2), sequence (2).
+        // Type, code, checksum (2), identifier (2), sequence (2).
         socket.send(&[echo, 0, 0, 0, 0, 0, 0, number]).await?;
         let mut answer = [0; 64];
         match timeout(ECHO_TIME, socket.recv(&mut answer)).await {

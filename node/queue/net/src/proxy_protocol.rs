@@ -1,5 +1,4 @@
-//! The header by which a load balancer names the client of a connection (HAProxy's `proxy-protocol.txt`), in both
-//! versions.
+//! Reads the client's address from a PROXY protocol header, version 1 or 2 (HAProxy's `proxy-protocol.txt`).
 
 use std::io;
 use std::net::SocketAddr;

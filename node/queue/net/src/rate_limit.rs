@@ -1,4 +1,4 @@
-//! Counts how often each key was seen lately, in bounded memory.
+//! A fixed-window rate limiter in bounded memory. A key is what is limited, such as a client's network.
 
 use std::collections::HashMap;
 use std::hash::Hash;
@@ -15,7 +15,7 @@ pub(crate) const REMEMBERED_MAX: usize = 10_000;
 
 /// How many keys are dropped together, so that the search for the oldest is rare. Never all of them, or a client
 /// with many names could reset every count, including its own.
-const FORGOTTEN_AT_ONCE: usize = REMEMBERED_MAX / 10;
+const EVICTED_AT_ONCE: usize = REMEMBERED_MAX / 10;
 
 /// How often each key was seen since its period began.
 pub struct RateLimit<K>(pub(crate) HashMap<K, (Instant, u32)>);
@@ -27,8 +27,7 @@ impl<K> Default for RateLimit<K> {
 }
 
 impl RateLimit<Network> {
-    /// Counts a client, unless it has reached its limit for the period. Wider IPv6 networks have the limit of a few
-    /// clients.
+    /// Counts a client, or returns `false` if it has reached its limit. A wider IPv6 network has a multiple of `max`.
     pub fn client_within(
         recent: &Mutex<Self>,
         address: IpAddr,
@@ -42,7 +41,7 @@ impl RateLimit<Network> {
 
     fn client_at(&mut self, address: IpAddr, now: Instant, period: Duration, max: u32) -> bool {
         // A refused client does not count. Otherwise one busy host would use up the limit of its neighbours.
-        let has_room = |(network, room)| self.count(&network, now, period) < max * room;
+        let has_room = |(network, factor)| self.count(&network, now, period) < max * factor;
         if !enclosing_networks(address).all(has_room) {
             return false;
         }
@@ -54,7 +53,7 @@ impl RateLimit<Network> {
 }
 
 impl<K: Eq + Hash> RateLimit<K> {
-    /// Counts `key`, unless it has reached its limit for the period.
+    /// Counts `key`, or returns `false` if it has reached its limit for the period.
     pub fn within(recent: &Mutex<Self>, key: K, period: Duration, max: u32) -> bool {
         recent.lock().at(key, Instant::now(), period, max)
     }
@@ -97,9 +96,9 @@ impl<K: Eq + Hash> RateLimit<K> {
             return;
         }
         let mut begun: Vec<Instant> = self.0.values().map(|(since, _)| *since).collect();
-        let (_, last, _) = begun.select_nth_unstable(FORGOTTEN_AT_ONCE - 1);
+        let (_, last, _) = begun.select_nth_unstable(EVICTED_AT_ONCE - 1);
         let last = *last;
-        let mut left = FORGOTTEN_AT_ONCE;
+        let mut left = EVICTED_AT_ONCE;
         self.0.retain(|_, (since, _)| {
             let is_old = *since <= last && left > 0;
             left -= usize::from(is_old);

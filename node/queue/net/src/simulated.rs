@@ -44,7 +44,7 @@ pub struct Switch(Arc<Mutex<Inner>>);
 #[derive(Default)]
 struct Inner {
     now: u64,
-    dice: u64,
+    rng_state: u64,
     /// The links that are cut: from, to.
     cut: BTreeSet<(usize, usize)>,
     /// The links on which the first host's connections to the second are refused.
@@ -53,11 +53,11 @@ struct Inner {
     only_small: BTreeSet<(usize, usize)>,
     /// The bytes per millisecond of each stream on a slow link.
     slow: BTreeMap<(usize, usize), u64>,
-    /// How much longer data takes between distant hosts, milliseconds.
+    /// The additional latency of every link, milliseconds.
     distance: u64,
-    /// The links whose distance is another one: from, to.
+    /// The links with their own additional latency: from, to.
     distances: BTreeMap<(usize, usize), u64>,
-    ways: Vec<Arc<Mutex<Way>>>,
+    flows: Vec<Arc<Mutex<Flow>>>,
     hosts: BTreeMap<usize, Host>,
     primary: Option<Primary>,
     trace: blake3::Hasher,
@@ -73,13 +73,13 @@ struct Host {
 
 /// One direction of a stream.
 #[derive(Default)]
-struct Way {
+struct Flow {
     /// The host that has opened the stream, and the one that has accepted it.
     opened: (usize, usize),
     from: usize,
     to: usize,
     /// Each packet with its time of arrival. An empty packet ends the stream.
-    under_way: VecDeque<(u64, Bytes)>,
+    in_flight: VecDeque<(u64, Bytes)>,
     arrived: VecDeque<Bytes>,
     last_due: u64,
     broken: bool,
@@ -99,7 +99,7 @@ impl Switch {
     /// Creates a network for this thread's hosts.
     pub fn install(seed: u64) -> Self {
         let switch = Self(Arc::new(Mutex::new(Inner {
-            dice: seed,
+            rng_state: seed,
             ..Inner::default()
         })));
         SWITCH.set(Some(switch.clone()));
@@ -139,14 +139,14 @@ impl Switch {
     pub fn up(&self, host: usize) {
         self.0
             .lock()
-            .reset(|way| way.from == host || way.to == host);
+            .reset(|flow| flow.from == host || flow.to == host);
     }
 
     /// Resets the connections that `from` has opened to `to`, and refuses new ones. Those that `to` opens still work.
     pub fn refuse(&self, from: usize, to: usize) {
         let mut inner = self.0.lock();
         inner.refused.insert((from, to));
-        inner.reset(|way| way.opened == (from, to));
+        inner.reset(|flow| flow.opened == (from, to));
     }
 
     pub fn pass_only_small(&self, from: usize, to: usize) {
@@ -162,12 +162,12 @@ impl Switch {
         self.0.lock().slow.insert((from, to), bytes);
     }
 
-    /// Puts all hosts so far apart that data takes this many milliseconds longer.
+    /// Sets the additional one-way latency of all links.
     pub fn set_distance(&self, ms: u64) {
         self.0.lock().distance = ms;
     }
 
-    /// Sets the distance between two hosts.
+    /// Sets the additional one-way latency between two hosts.
     pub fn set_distance_between(&self, one: usize, other: usize, ms: u64) {
         let links = [((one, other), ms), ((other, one), ms)];
         self.0.lock().distances.extend(links);
@@ -200,21 +200,21 @@ impl Switch {
         inner.now += 1;
         let now = inner.now;
         let mut wake = Vec::new();
-        inner.ways.retain(|way| Arc::strong_count(way) > 1);
-        for way in inner.ways.clone() {
-            let mut way = way.lock();
-            if way.under_way.is_empty() || inner.cut.contains(&(way.from, way.to)) {
+        inner.flows.retain(|flow| Arc::strong_count(flow) > 1);
+        for flow in inner.flows.clone() {
+            let mut flow = flow.lock();
+            if flow.in_flight.is_empty() || inner.cut.contains(&(flow.from, flow.to)) {
                 continue;
             }
-            let loses_large = inner.only_small.contains(&(way.from, way.to));
+            let loses_large = inner.only_small.contains(&(flow.from, flow.to));
             let arrives = |(due, piece): &(u64, Bytes)| {
                 *due <= now && !(loses_large && piece.len() > SMALL_BYTES)
             };
-            while way.under_way.front().is_some_and(arrives) {
-                let piece = way.under_way.pop_front().map(|(_, piece)| piece);
-                way.arrived.extend(piece);
-                inner.note(&[0, way.from as u64, way.to as u64]);
-                wake.extend(way.reader.take());
+            while flow.in_flight.front().is_some_and(arrives) {
+                let piece = flow.in_flight.pop_front().map(|(_, piece)| piece);
+                flow.arrived.extend(piece);
+                inner.note(&[0, flow.from as u64, flow.to as u64]);
+                wake.extend(flow.reader.take());
             }
         }
         drop(inner);
@@ -229,18 +229,18 @@ impl Switch {
         let listener = inner.hosts.get(&to)?.listener.clone()?;
         let peer = inner.hosts.get(&from)?.peer;
         let opened = (from, to);
-        let mut way = |from, to| {
-            let way = Arc::new(Mutex::new(Way {
+        let mut flow = |from, to| {
+            let flow = Arc::new(Mutex::new(Flow {
                 opened,
                 from,
                 to,
-                ..Way::default()
+                ..Flow::default()
             }));
-            inner.ways.push(way.clone());
-            way
+            inner.flows.push(flow.clone());
+            flow
         };
-        let (there, back) = (way(from, to), way(to, from));
-        let pipe = |read: &Arc<Mutex<Way>>, write: &Arc<Mutex<Way>>| Pipe {
+        let (there, back) = (flow(from, to), flow(to, from));
+        let pipe = |read: &Arc<Mutex<Flow>>, write: &Arc<Mutex<Flow>>| Pipe {
             switch: self.clone(),
             read: read.clone(),
             write: write.clone(),
@@ -295,21 +295,21 @@ impl Switch {
 }
 
 impl Inner {
-    fn reset(&mut self, is_gone: impl Fn(&Way) -> bool) {
-        self.ways.retain(|way| {
-            let mut way = way.lock();
-            let gone = is_gone(&way);
+    fn reset(&mut self, is_gone: impl Fn(&Flow) -> bool) {
+        self.flows.retain(|flow| {
+            let mut flow = flow.lock();
+            let gone = is_gone(&flow);
             if gone {
-                way.broken = true;
-                way.reader.take().into_iter().for_each(Waker::wake);
+                flow.broken = true;
+                flow.reader.take().into_iter().for_each(Waker::wake);
             }
             !gone
         });
     }
 
-    fn roll(&mut self) -> u64 {
-        self.dice = self.dice.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        world::mix(self.dice)
+    fn random(&mut self) -> u64 {
+        self.rng_state = self.rng_state.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        world::mix(self.rng_state)
     }
 
     fn note(&mut self, what: &[u64]) {
@@ -323,30 +323,30 @@ impl Inner {
 /// One end of a stream.
 pub struct Pipe {
     switch: Switch,
-    read: Arc<Mutex<Way>>,
-    write: Arc<Mutex<Way>>,
+    read: Arc<Mutex<Flow>>,
+    write: Arc<Mutex<Flow>>,
 }
 
 impl Pipe {
     fn send(&self, piece: Bytes) -> io::Result<()> {
         let mut inner = self.switch.0.lock();
-        let mut way = self.write.lock();
-        let distance = inner.distances.get(&(way.from, way.to));
+        let mut flow = self.write.lock();
+        let distance = inner.distances.get(&(flow.from, flow.to));
         let mut delay = distance.unwrap_or(&inner.distance) + DELAY.0;
-        delay += inner.roll() % (DELAY.1 - DELAY.0);
-        if inner.roll().is_multiple_of(LOST_ONE_IN) {
+        delay += inner.random() % (DELAY.1 - DELAY.0);
+        if inner.random().is_multiple_of(LOST_ONE_IN) {
             delay += SENT_AGAIN_AFTER;
         }
         let now = inner.now;
-        let slow = inner.slow.get(&(way.from, way.to));
+        let slow = inner.slow.get(&(flow.from, flow.to));
         let takes = slow.map_or(0, |bytes| piece.len() as u64 / bytes);
         drop(inner);
-        if way.broken {
+        if flow.broken {
             return Err(io::ErrorKind::ConnectionReset.into());
         }
-        way.last_due = way.last_due.max(now + delay) + takes;
-        let due = way.last_due;
-        way.under_way.push_back((due, piece));
+        flow.last_due = flow.last_due.max(now + delay) + takes;
+        let due = flow.last_due;
+        flow.in_flight.push_back((due, piece));
         Ok(())
     }
 }
@@ -367,21 +367,21 @@ impl AsyncRead for Pipe {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        let mut way = self.read.lock();
-        if let Some(piece) = way.arrived.front_mut() {
+        let mut flow = self.read.lock();
+        if let Some(piece) = flow.arrived.front_mut() {
             let now = piece.len().min(buf.remaining());
             buf.put_slice(&piece[..now]);
             piece.advance(now);
             // The empty packet at the end of the stream stays in the queue.
             if piece.is_empty() && now > 0 {
-                way.arrived.pop_front();
+                flow.arrived.pop_front();
             }
             return Poll::Ready(Ok(()));
         }
-        if way.broken {
+        if flow.broken {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
-        way.reader = Some(cx.waker().clone());
+        flow.reader = Some(cx.waker().clone());
         Poll::Pending
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps the packets between nodes small.
+//! Clamps the TCP maximum segment size (MSS) between nodes, against path MTU black holes.
 //!
 //! A tunnel may drop large packets without the ICMP message that TCP waits for (RFC 2923 section 2.1). Then heartbeats
 //! arrive, and mail does not. A limit that one end sets before the TCP handshake holds in both directions.

@@ -139,14 +139,14 @@ impl Identity {
         })
     }
 
-    /// When the first certificate of the chain expires, in seconds of Unix time.
+    /// The earliest expiry of any certificate in the chain, in seconds of Unix time.
     #[must_use]
     pub fn expires(&self) -> Option<i64> {
         let ends = self.chain().filter_map(|it| authority::expires(it).ok());
         ends.min()
     }
 
-    /// When the certificate itself expires, in seconds of Unix time. Certificates above it may expire earlier, but
+    /// When the leaf certificate expires, in seconds of Unix time. Certificates above it may expire earlier, but
     /// only old clients check that.
     #[must_use]
     pub fn ends(&self) -> Option<i64> {
@@ -234,7 +234,7 @@ impl Trust {
             .is_ok()
     }
 
-    /// The name to ask the server for, if it is not the host's (RFC 7672 section 8.1).
+    /// The name for SNI, if it is not the host's (RFC 7672 section 8.1).
     fn indicated_name(&self) -> Option<&str> {
         match self {
             Self::Dane(dane) => dane.names.first().map(String::as_str),

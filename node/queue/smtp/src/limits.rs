@@ -25,11 +25,11 @@ pub const MESSAGES_MAX: usize = 1000;
 /// Invalid commands in one session. A client with more of them is broken, or is not a mail client.
 pub const ERRORS_MAX: usize = 20;
 
-/// Commands after a rejected one that do not count as errors. A client that sends its commands in groups (RFC 2920)
+/// Commands after a rejected one that do not count as errors. A client that pipelines its commands (RFC 2920)
 /// has sent them before it reads the rejection.
 pub const EXCUSED_COMMANDS_MAX: usize = 10_000;
 
-/// Recipients rejected for good in one session. This is higher than the limit for errors, because an honest sender
+/// Recipients rejected with 5xx in one session. This is higher than the limit for errors, because an honest sender
 /// may have a long list for a domain that has just left. It is not much higher, because spammers find addresses by
 /// trying many.
 pub const REJECTED_RECIPIENTS_MAX: usize = 100;

@@ -97,7 +97,7 @@ fn unknown_parameter(keyword: &str) -> Reply {
 
 impl Request {
     /// Parses a line without its end. An `Err` is the rejection. `host` is the name of the server. As in Postfix, a
-    /// sender without a domain gets it as its domain.
+    /// sender without a domain gets `host` as its domain.
     pub fn parse(line: &[u8], host: &str) -> Result<Self, Reply> {
         if let Some(hello) = hello(line) {
             return hello;
@@ -277,7 +277,7 @@ fn mail(argument: &str, host: &str) -> Result<Request, Reply> {
     Ok(Request::Mail(mail))
 }
 
-/// The session checks whether UTF-8 is allowed, because only the session knows.
+/// Parses RCPT, and allows UTF-8. The session checks whether MAIL had SMTPUTF8.
 fn rcpt(argument: &str) -> Result<Request, Reply> {
     let (path, rest) = path_argument(argument, "TO:")?;
     let mut recipient = Recipient {

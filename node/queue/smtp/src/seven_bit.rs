@@ -1,7 +1,7 @@
 //! Converts a message for a server without 8BITMIME (RFC 6152 section 3), while it is being sent.
 //!
 //! ```text
-//!   header section ─► multipart, message/rfc822   may have no encoding: their parts are converted
+//!   header section ─► multipart, message/rfc822   must not be encoded: their parts are converted
 //!                  ─► text                        quoted-printable
 //!                  ─► other content               base64
 //! ```
@@ -63,7 +63,7 @@ enum State {
     /// In content that was 7-bit so far.
     Unsure(Header),
     Encoding(Encoder),
-    AsItIs,
+    Verbatim,
 }
 
 impl Default for SevenBit {
@@ -87,19 +87,19 @@ impl SevenBit {
             self.piece.extend_from_slice(&octets[..end]);
             octets = &octets[end..];
             if self.piece.ends_with(b"\r\n") || self.piece.len() == PIECE_OCTETS {
-                self.pass(out);
+                self.flush_piece(out);
             }
         }
     }
 
     pub fn end(&mut self, out: &mut Vec<u8>) {
         while !self.piece.is_empty() {
-            self.pass(out);
+            self.flush_piece(out);
         }
         self.end_part(false, out);
     }
 
-    fn pass(&mut self, out: &mut Vec<u8>) {
+    fn flush_piece(&mut self, out: &mut Vec<u8>) {
         let mut piece = std::mem::take(&mut self.piece);
         // The CR may be the first half of a line end.
         let is_cut = piece.len() == PIECE_OCTETS && piece.ends_with(b"\r");
@@ -122,7 +122,7 @@ impl SevenBit {
             return;
         }
         match &mut self.state {
-            State::AsItIs => out.extend_from_slice(piece),
+            State::Verbatim => out.extend_from_slice(piece),
             State::Encoding(encoder) => encoder.push(piece, out),
             State::Unsure(header) => {
                 self.buffered.extend_from_slice(piece);
@@ -188,7 +188,7 @@ impl SevenBit {
                     is_digest: *is_digest,
                     is_signed: *is_signed,
                 });
-                State::AsItIs
+                State::Verbatim
             }
             Content::Fixed => return self.end_part(false, out),
         };
@@ -205,7 +205,7 @@ impl SevenBit {
     }
 
     fn encode(&mut self, out: &mut Vec<u8>) {
-        let State::Unsure(header) = std::mem::replace(&mut self.state, State::AsItIs) else {
+        let State::Unsure(header) = std::mem::replace(&mut self.state, State::Verbatim) else {
             return;
         };
         let (encoding, mut encoder) = match header.content {
@@ -223,7 +223,7 @@ impl SevenBit {
     /// Ends the current part, at a boundary or at the end of the message. Also called if the rest of the part must
     /// stay unchanged.
     fn end_part(&mut self, at_boundary: bool, out: &mut Vec<u8>) {
-        match std::mem::replace(&mut self.state, State::AsItIs) {
+        match std::mem::replace(&mut self.state, State::Verbatim) {
             // A signature also covers a `Content-Transfer-Encoding: 8bit` on 7-bit content, so the field must stay.
             State::Unsure(_) if self.is_signed() => {
                 out.extend_from_slice(&self.buffered);
@@ -234,7 +234,7 @@ impl SevenBit {
             }
             State::Encoding(encoder) => encoder.end(at_boundary, out),
             State::Header { .. } => out.extend_from_slice(&self.buffered),
-            State::AsItIs => {}
+            State::Verbatim => {}
         }
         self.buffered.clear();
     }

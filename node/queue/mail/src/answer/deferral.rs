@@ -5,7 +5,7 @@ use super::phrases::{has_any, prose, words};
 use super::{Stage, Subject, by_phrase, by_status, split};
 use crate::Status;
 
-/// Unlike [`Subject`], this makes no guess from a reply code.
+/// The cause of a deferral. Unlike [`Subject`], this makes no guess from a reply code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deferral {
     /// The server has a problem, limits the rate, or has not answered.

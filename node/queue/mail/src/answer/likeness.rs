@@ -1,8 +1,8 @@
-//! Whether two answers are the same refusal, without knowing what they mean.
+//! A fingerprint of an SMTP reply. It shows whether two replies are the same refusal, without interpreting them.
 
 use crate::Status;
 
-/// Only the first words count, because a long answer is stored cut, at a point that depends on the addresses in it.
+/// Only the first words are hashed: a long answer is stored truncated, at a point that depends on its addresses.
 const WORDS_MAX: usize = 32;
 
 const IN_A_DATE: &str =

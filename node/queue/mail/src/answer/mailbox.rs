@@ -108,7 +108,7 @@ impl MailboxState {
         let status = Status::leading(text.trim_start()).map(|it| (it.subject, it.detail));
         let prose = prose(text);
         let has = |phrases: &[&str]| has_any(&prose, phrases);
-        // A server that checks the sender at RCPT has the same words for it as for a recipient.
+        // A server that checks the sender at RCPT uses the same phrases for a bad sender as for a bad recipient.
         if has(OF_THE_SENDER) && !matches!(status, Some((1, 1) | (2, 2))) {
             return None;
         }

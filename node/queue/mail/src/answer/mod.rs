@@ -2,7 +2,7 @@
 //!
 //! A reply code says whether an answer is temporary or permanent, not what it is about. A server answers `550` for
 //! a mailbox that does not exist, and also for a sender whose address is on a blocklist. Only an answer about the
-//! mailbox or the message is a reason to stop trying. Other problems pass or are fixed, and the mail waits.
+//! mailbox or the message is a reason to stop trying. Other problems end or are fixed, and the mail waits.
 //!
 //! An enhanced status code (RFC 3463) decides if it has one meaning. Servers use `5.7.1` and some others for
 //! everything. Then phrases in the text decide, and last the command that was answered. A refusal that only mentions
@@ -112,7 +112,7 @@ impl Subject {
         let about = status
             .and_then(by_status)
             .or_else(|| by_phrase(stage, code, status, &words))
-            .or_else(|| status.and_then(by_class))
+            .or_else(|| status.and_then(by_status_subject))
             .unwrap_or_else(|| by_code(stage, code));
         if code >= 500 && about.may_end_mail() {
             return forwarder::demand(stage, status, text).map_or(about, Us);
@@ -203,7 +203,7 @@ impl Demand {
 
 /// Whether a refusal says that the message is spam or malware. `reply` begins with its code.
 ///
-/// An unproven sender gets no bounce for such a refusal. So the result is false if the answer leaves a doubt.
+/// An unproven sender gets no bounce for such a refusal. So the result is false if the answer is ambiguous.
 #[must_use]
 pub fn is_spam(reply: &str) -> bool {
     let Some(text) = reply.get(3..).filter(|_| reply.starts_with('5')) else {
@@ -220,7 +220,7 @@ pub fn is_spam(reply: &str) -> bool {
 }
 
 /// Whether a refusal is about the sender. If one of the domain's own people wrote the message here, the server has
-/// [`Demand::OwnSender`]. If a stranger wrote it, the server is right. `reply` begins with its code.
+/// [`Demand::OwnSender`]. For any other author, the refusal is valid. `reply` begins with its code.
 #[must_use]
 pub fn is_about_the_sender(reply: &str) -> bool {
     let Some((_, text)) = split(reply) else {
@@ -302,7 +302,7 @@ fn by_phrase(stage: Stage, code: u16, status: Option<Status>, words: &str) -> Op
     })
 }
 
-fn by_class(status: Status) -> Option<Subject> {
+fn by_status_subject(status: Status) -> Option<Subject> {
     match status.subject {
         1 | 2 => Some(Mailbox),
         3..=5 => Some(Server),

@@ -6,7 +6,7 @@
 
 use crate::Status;
 
-/// `words` come from [`words`] or [`prose`].
+/// Whether one of the phrases occurs in `words`, which come from [`words`] or [`prose`].
 pub(super) fn has_any(words: &str, phrases: &[&str]) -> bool {
     #[cfg(feature = "mutants")]
     if switch::are_tables_empty() {

@@ -81,8 +81,8 @@ pub(super) const OWN_SENDER: &[&str] = &[
     " forged ",
 ];
 
-/// Blocklists also have the names in a message's links. Such a listing is about the message, unless the answer names an
-/// address too, or its link leads to an explanation.
+/// Phrases of a URI blocklist. Such a listing is about the message, unless the answer also has a phrase of
+/// [`LISTED_SENDING_HOST`]: it names the client, or its link is only a help page.
 pub(super) const LISTED_CONTENT: &[&str] = &[
     " url ",
     " urls ",

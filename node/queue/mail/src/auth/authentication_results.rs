@@ -5,7 +5,7 @@ use crate::content::header_fields;
 
 const NAME: &[u8] = b"Authentication-Results";
 
-/// The field for results on one line, such as `mx1.example; spf=pass smtp.mailfrom=a.example`. Each result gets a
+/// Writes the field from `results`, such as `mx1.example; spf=pass smtp.mailfrom=a.example`. Each result gets a
 /// line of its own.
 #[must_use]
 pub fn field(results: &str) -> String {
@@ -27,11 +27,11 @@ fn is_by(field: &[u8], hosts: &[Domain]) -> bool {
         return false;
     };
     name.eq_ignore_ascii_case(NAME) && {
-        let author = first_word(value);
-        let author = author.trim_end_matches('.');
+        let authserv_id = first_word(value);
+        let authserv_id = authserv_id.trim_end_matches('.');
         hosts
             .iter()
-            .any(|host| host.as_str().eq_ignore_ascii_case(author))
+            .any(|host| host.as_str().eq_ignore_ascii_case(authserv_id))
     }
 }
 

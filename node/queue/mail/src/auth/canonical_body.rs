@@ -1,6 +1,6 @@
-//! The form of a body that a DKIM signature covers (RFC 6376 section 3.4).
+//! DKIM body canonicalization (RFC 6376 section 3.4).
 //!
-//! The body is read in pieces, and the result is given out in pieces, so that a long message is never in memory.
+//! Input and output are streamed, so that a long message is never in memory.
 //! `mail-auth` needs the whole message. Its signer also hashes lines of blanks at the end of a body, which RFC 6376 and
 //! rspamd ignore, so such a signature would not verify.
 

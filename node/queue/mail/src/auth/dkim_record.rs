@@ -10,11 +10,11 @@ pub enum Found {
     Nothing,
     /// The record has another key, or is invalid.
     Other,
-    /// A verifier may read any of them (section 3.6.2.2).
+    /// There are several TXT records, and a verifier can pick any of them (section 3.6.2.2).
     Several,
 }
 
-/// `public_key` is an RSA key in Base64.
+/// The record to publish. `public_key` is an RSA key in Base64.
 #[must_use]
 pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
     TxtRecord {
@@ -23,7 +23,7 @@ pub fn record(domain: &Domain, selector: &str, public_key: &str) -> TxtRecord {
     }
 }
 
-/// `texts` are the TXT records at the key's name.
+/// Checks whether `texts`, the TXT records of the selector, publish this key.
 #[must_use]
 pub fn find(texts: &[String], public_key: &str) -> Found {
     match texts {

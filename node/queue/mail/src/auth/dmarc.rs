@@ -1,4 +1,4 @@
-//! DMARC (RFC 9989): what the owner of the domain in a From field asks for, and which proofs count for it.
+//! DMARC (RFC 9989): finds the policy of a From domain, and checks identifier alignment.
 //! `dmarc.txt` has examples.
 //!
 //! Records of the former standard, RFC 7489, are still common, and so are servers that follow it. Mail is rejected only
@@ -20,7 +20,7 @@ pub enum Method {
     Dkim,
 }
 
-/// What the owner wants done with mail that is not proven.
+/// The requested disposition of mail that fails DMARC: the value of `p`, `sp` or `np`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Request {
     None,
@@ -32,12 +32,12 @@ pub enum Request {
 #[derive(Clone, Debug)]
 pub struct Policy {
     from: Domain,
-    /// The names that belong to the same owner are below this one.
+    /// The organizational domain.
     organization: String,
     /// The top of the tree walk, if RFC 7489 would not have found this policy. Names below it are aligned too.
     tree: Option<String>,
     record: Record,
-    /// The owner asks to reject all mail that is not proven.
+    /// The owner asks to reject all mail that fails DMARC.
     pub rejects: bool,
     /// The policy in the record, even if the record is in test mode.
     pub request: Request,
@@ -88,12 +88,12 @@ impl Record {
     }
 
     /// Whether the policy is in test mode (`t=y`), or applies only to a part of the mail (`pct`).
-    fn is_on_trial(&self) -> bool {
+    fn is_in_test_mode(&self) -> bool {
         let percent = self.tag("pct").and_then(|it| it.parse::<u8>().ok());
         self.tag("t") == Some("y") || percent.is_some_and(|it| it < 100)
     }
 
-    /// Of several records at one name, none counts.
+    /// Looks up the DMARC record of `name`. `None` also if there are several.
     async fn at(dns: &impl Dns, name: &str) -> Result<Option<Self>, DnsFailed> {
         let texts = dns.texts(&format!("_dmarc.{name}")).await?;
         let mut records = texts.iter().filter_map(|text| Self::parse(text));
@@ -101,7 +101,7 @@ impl Record {
     }
 }
 
-/// The records at a domain and above it (section 4.10).
+/// The result of the DNS tree walk: the records at a domain and above it (section 4.10).
 #[derive(Default)]
 struct Walk<'a> {
     /// The record with the longest name comes first.
@@ -153,9 +153,9 @@ impl Policy {
             return Ok(None);
         };
         let top = walk.boundary.unwrap_or(highest);
-        // RFC 9989 would take all who share a public suffix for one owner. Then only RFC 7489 counts.
-        let joins_strangers = top.len() < registered.len();
-        let (found, organization) = if joins_strangers {
+        // RFC 9989 would treat all domains below a public suffix as one owner. Then only RFC 7489 counts.
+        let is_public_suffix = top.len() < registered.len();
+        let (found, organization) = if is_public_suffix {
             (walk.first(&[domain, registered]), registered)
         } else {
             (
@@ -174,22 +174,22 @@ impl Policy {
         let own = asked("p").unwrap_or(Request::None);
         let usual = asked("sp").filter(|_| at != domain).unwrap_or(own);
         let differs = |missing| (missing == Request::Reject) != (usual == Request::Reject);
-        let request = match asked("np").filter(|_| at != domain && !joins_strangers) {
+        let request = match asked("np").filter(|_| at != domain && !is_public_suffix) {
             Some(missing) if differs(missing) && !dns.exists(domain).await? => missing,
             _ => usual,
         };
-        let is_of_both = [domain, registered].contains(&at) && request == usual;
+        let both_rfcs_agree = [domain, registered].contains(&at) && request == usual;
         Ok(Some(Self {
             from: from.clone(),
             organization: organization.to_owned(),
-            tree: (!is_of_both).then(|| top.to_owned()),
-            rejects: request == Request::Reject && !record.is_on_trial(),
+            tree: (!both_rfcs_agree).then(|| top.to_owned()),
+            rejects: request == Request::Reject && !record.is_in_test_mode(),
             request,
             record,
         }))
     }
 
-    /// Whether a proof of `domain` counts for the domain in the From field (section 4.4).
+    /// Whether `domain`, which has passed SPF or DKIM, is aligned with the From domain (section 4.4).
     #[must_use]
     pub fn aligns(&self, method: Method, domain: &Domain) -> bool {
         let mode = self.record.tag(match method {
@@ -206,7 +206,7 @@ impl Policy {
     }
 }
 
-/// The name that was registered, by the public suffix list. Each crate that calls `psl` compiles the whole list again,
+/// The registrable domain, by the public suffix list. Each crate that calls `psl` compiles the whole list again,
 /// so only this function does.
 #[must_use]
 pub fn registered(name: &str) -> &str {

@@ -8,10 +8,10 @@ pub struct DnsFailed;
 
 /// Names have no final dot, and may have any characters. A name that the DNS cannot have has no records.
 pub trait Dns: Sync {
-    /// The strings of one TXT record are one text.
+    /// The TXT records, each with its strings concatenated.
     fn texts(&self, name: &str) -> impl Future<Output = Result<Vec<String>, DnsFailed>> + Send;
 
-    /// The addresses that have the family of `like`.
+    /// The A records if `like` is an IPv4 address, otherwise the AAAA records.
     fn addresses(
         &self,
         name: &str,

@@ -47,9 +47,9 @@ pub enum Leaves {
     /// Nodes connect to the domain's server, or the customer fetches the mail. The server may be unreachable from
     /// outside.
     DeliveredOrFetched,
-    /// Nodes send mail only to the address from which the customer is signed in.
+    /// Nodes send mail only during a receive session, to the IP address from which the customer has opened it.
     SignedIn,
-    /// Nodes connect to the domain's server, but only while the customer is signed in, from any address.
+    /// Nodes connect to the domain's server, but only during a receive session, which can come from any address.
     SignedInAtHost,
 }
 
@@ -121,7 +121,7 @@ pub struct Host {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Weight {
-    /// Mail is lost, or takes the wrong way.
+    /// Mail is lost, or is misrouted.
     Fault,
     Warning,
     Good,

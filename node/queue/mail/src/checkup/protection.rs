@@ -1,4 +1,4 @@
-//! Whether senders can bring a domain's mail to the cluster.
+//! Whether senders can deliver a domain's mail to the cluster.
 
 use super::rules::{former_node, no_node, not_in_policy, untrusted, usable_records};
 use super::{Evidence, Finding, Mail, Sts};
@@ -15,7 +15,7 @@ pub struct Protection {
 /// Judges only the DNS records and the certificates, not whether the nodes or the primary are up.
 ///
 /// # Errors
-/// The DNS did not say enough.
+/// The evidence is incomplete: a DNS look-up failed, or a certificate or the MTA-STS policy could not be read.
 pub fn protection(evidence: &Evidence) -> Result<Protection, String> {
     if let (Mail::Unknown(why), _) | (_, Sts::Unknown(why)) = (&evidence.mail, &evidence.mta_sts) {
         return Err(why.clone());

@@ -22,16 +22,16 @@ pub fn judge(evidence: &Evidence) -> Vec<Finding> {
                 (list.iter().cloned()).partition(|mx| evidence.is_former(&mx.host));
             found.extend(former.iter().map(|mx| former_node(&mx.host)));
             found.extend(evidence.untrusted.iter().map(untrusted));
-            order(evidence, &list, &mut found);
-            in_service(evidence, &mut of_nodes);
+            check_mx_order(evidence, &list, &mut found);
+            check_in_service(evidence, &mut of_nodes);
             for mx in list {
-                host(evidence, &mx.host, &mut found);
+                check_mx_host(evidence, &mx.host, &mut found);
             }
         }
     }
-    ourselves(evidence, &mut of_nodes);
+    check_own_records(evidence, &mut of_nodes);
     found.extend(of_nodes.into_iter().map(|it| it.about(About::Node)));
-    mta_sts(evidence, &mut found);
+    check_mta_sts(evidence, &mut found);
     found.sort();
     found.dedup();
     found
@@ -139,7 +139,7 @@ pub(super) fn not_in_policy(domain: &Domain, mode: Mode, missing: &[&str]) -> Fi
     }
 }
 
-fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
+fn check_mx_order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
     let domain = &evidence.domain;
     let (ours, theirs): (Vec<_>, Vec<_>) = list.iter().partition(|mx| evidence.is_ours(&mx.host));
     let best = |of: &[&Exchanger]| of.iter().map(|mx| mx.preference).min();
@@ -208,7 +208,7 @@ fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
         Some(first) => {
             let firsts = theirs.iter().filter(|mx| mx.preference == first.preference);
             let firsts: Vec<&str> = firsts.map(|mx| mx.host.as_str()).collect();
-            is_the_primary(evidence, &firsts, found);
+            check_first_mx(evidence, &firsts, found);
             Finding::good(format!(
                 "{} is first, and {named} of our {nodes} nodes come after it",
                 first.host
@@ -229,7 +229,7 @@ fn order(evidence: &Evidence, list: &[Exchanger], found: &mut Vec<Finding>) {
 }
 
 /// At least one of the nodes in the MX records must take mail.
-fn in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
+fn check_in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
     let mut named: Vec<&str> = evidence.named_nodes().iter().map(|it| it.1).collect();
     named.sort_unstable();
     named.dedup();
@@ -254,7 +254,7 @@ fn in_service(evidence: &Evidence, found: &mut Vec<Finding>) {
 
 /// Queued mail goes to the primary, and other mail to the first MX hosts. So one of the first hosts should be the
 /// primary.
-fn is_the_primary(evidence: &Evidence, firsts: &[&str], found: &mut Vec<Finding>) {
+fn check_first_mx(evidence: &Evidence, firsts: &[&str], found: &mut Vec<Finding>) {
     let Some(primary) = &evidence.primary else {
         return;
     };
@@ -282,7 +282,7 @@ fn is_the_primary(evidence: &Evidence, firsts: &[&str], found: &mut Vec<Finding>
     }
 }
 
-fn host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
+fn check_mx_host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
     if name.parse::<IpAddr>().is_ok() {
         found.push(Finding::fault(
             format!("an MX record names the address {name}; it must name a host (RFC 1035)"),
@@ -316,7 +316,7 @@ fn host(evidence: &Evidence, name: &str, found: &mut Vec<Finding>) {
 
 /// Senders that follow an MTA-STS policy skip each host that the policy does not name. So the policy must name
 /// every MX host: the primary and the cluster's.
-fn mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
+fn check_mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
     let domain = &evidence.domain;
     let policy = match &evidence.mta_sts {
         Sts::None => return,
@@ -359,8 +359,8 @@ fn mta_sts(evidence: &Evidence, found: &mut Vec<Finding>) {
     found.push(not_in_policy(domain, policy.mode, &missing));
 }
 
-/// What the cluster's operator has to fix, not the customer.
-fn ourselves(evidence: &Evidence, found: &mut Vec<Finding>) {
+/// Checks this node's address and PTR records. The operator has to fix those, not the customer.
+fn check_own_records(evidence: &Evidence, found: &mut Vec<Finding>) {
     let me = &evidence.me;
     let mine = evidence.hosts.get(me);
     if mine.is_none_or(|host| host.addresses.is_empty() && host.unknown.is_none()) {

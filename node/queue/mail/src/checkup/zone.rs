@@ -118,7 +118,7 @@ impl Zone<'_> {
             .map(|name| self.mx(self.preferences.ours, name))
     }
 
-    /// An MX record cannot name an address, so a server that has only that gets a name.
+    /// The records for the primary. An MX record cannot name an IP address, so such a primary gets a host name.
     fn server_records(&self) -> Vec<Record> {
         let (Some(host), Some(preference)) = (self.primary, self.preferences.primary) else {
             return Vec::new();
@@ -170,7 +170,7 @@ impl Zone<'_> {
         text
     }
 
-    /// Without an MX record, `mx` does not allow the domain's own server to send.
+    /// The SPF term for a primary without an MX record, which the term `mx` does not cover. Otherwise empty.
     fn primary_in_spf(&self) -> String {
         let Some(host) = self.primary.filter(|_| self.preferences.primary.is_none()) else {
             return String::new();

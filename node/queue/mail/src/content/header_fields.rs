@@ -1,4 +1,4 @@
-//! Header fields in the bytes of a message.
+//! Finds, removes and folds header fields in the raw bytes of a message.
 
 /// The longest field that may be decoded, octets. The parser needs quadratic time for encoded words (RFC 2047) that
 /// begin and never end.
@@ -83,7 +83,7 @@ pub fn folded(mut content: &[u8]) -> Vec<u8> {
     out
 }
 
-/// Never folds within the first `kept` octets, and never makes a line that has only blanks.
+/// Folds one line, but never within its first `kept` octets, and never into a line of only white space.
 fn fold_line(line: &[u8], kept: usize, out: &mut Vec<u8>) {
     let is_blank = |at: usize| matches!(line[at], b' ' | b'\t');
     let end = line.trim_ascii_end().len();

@@ -1,4 +1,4 @@
-//! What the cluster writes between its trace line and the content of a message.
+//! What the cluster writes between its `Received` field and the content of a message.
 
 use crate::{MessageId, Timestamp};
 
@@ -7,7 +7,7 @@ use crate::{MessageId, Timestamp};
 pub fn guard(content: &[u8]) -> &'static str {
     let quotes = content.iter().take_while(|byte| **byte == b'>').count();
     match content.first() {
-        // The first line of a message in a mailbox file is not a header field, and would end the header section.
+        // The first line of a message in an mbox file is not a header field, and would end the header section.
         _ if content[quotes..].starts_with(b"From ") => "X-Mailbox-Line: ",
         // Without an empty line, this line would continue the trace line.
         Some(b' ' | b'\t') => "\r\n",

@@ -43,7 +43,7 @@ impl fmt::Display for SpamStatus {
     }
 }
 
-/// Names come from a filter's configuration, and must not change the field.
+/// Whether a test's name, which comes from a filter's configuration, is safe to put into the field.
 fn is_name(text: &&str) -> bool {
     let is_plain = |byte: u8| byte.is_ascii_graphic() && byte != b',';
     (1..=TEST_OCTETS_MAX).contains(&text.len()) && text.bytes().all(is_plain)
@@ -55,13 +55,13 @@ pub fn field(status: &str) -> String {
     format!("{NAME}: {}\r\n", status.replace(" tests=", "\r\n\ttests="))
 }
 
-/// Whether another field would break a signature in this header section.
+/// Whether adding an `X-Spam-Status` field would break a DKIM signature in this header section.
 #[must_use]
 pub fn breaks_signature(header: &[u8]) -> bool {
     header_fields::times_signed(header, NAME) > header_fields::named(header, NAME).count()
 }
 
-/// Removes the fields that the sender wrote from the header section of `content`: a mailbox would believe them.
+/// Removes the sender's `X-Spam-Status` fields from the header section of `content`: a mailbox would believe them.
 /// They stay if a signature covers them. This node's own field stands above them.
 pub fn remove_forged(content: &mut Vec<u8>) {
     if header_fields::times_signed(content, NAME) > 0 {

@@ -1,4 +1,4 @@
-//! The trace lines of RFC 5321 section 4.4.
+//! Writes the `Received` field (the trace line, RFC 5321 section 4.4), and counts hops to detect mail loops.
 
 use std::net::IpAddr;
 

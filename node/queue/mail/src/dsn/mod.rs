@@ -1,5 +1,4 @@
-//! Delivery status notifications (RFC 3464): the bounce, the notice that mail is late, and the notice that it
-//! was relayed.
+//! Delivery status notifications (RFC 3464): the bounce, the delay warning, and the "relayed" notification.
 //!
 //! Pure: the input is an envelope, the result for each recipient and a time; the output is the lines of a message.
 //! [`is_due`] decides whether a notification is due, so that no caller can forget `NOTIFY=NEVER` or answer `<>`.
@@ -48,7 +47,7 @@ pub enum Kind {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Why {
-    /// The primary refused the message for good.
+    /// The primary refused the message permanently.
     Refused,
     /// The message waited for as long as the domain's policy allows.
     Expired,
@@ -134,7 +133,7 @@ pub fn returns_whole(kind: Kind, original: &Envelope) -> bool {
         && original.proof() == Proof::Proven
         && original.body.len <= FULL_OCTETS_MAX
         // A header section that is not ASCII can be encoded on its own, a whole message cannot. Nothing guarantees
-        // that the way back to an ASCII address carries UTF-8.
+        // that the servers of an ASCII return address support SMTPUTF8.
         && (!original.smtputf8 || !original.reverse_path.as_str().is_ascii())
 }
 
@@ -298,14 +297,14 @@ fn is_smtp_reply(reply: &str) -> bool {
         && bytes.get(3).is_none_or(|byte| matches!(byte, b' ' | b'-'))
 }
 
-/// One folded field of text, without characters that would end the field or that the way back cannot carry.
+/// Writes a folded field of free text, without control characters. Unless `global`, non-ASCII becomes `?`.
 fn field(out: &mut String, name: &str, value: &str, global: bool) {
-    let able: String = value
+    let sendable: String = value
         .chars()
         .map(|c| if c.is_ascii() || global { c } else { '?' })
         .collect();
     let mut line = format!("{name}:");
-    for word in words(&able) {
+    for word in words(&sendable) {
         if line.len() + 1 + word.len() > LINE_OCTETS_MAX && line.len() > name.len() + 1 {
             out.push_str(&line);
             out.push_str("\r\n");
@@ -318,12 +317,12 @@ fn field(out: &mut String, name: &str, value: &str, global: bool) {
     out.push_str("\r\n");
 }
 
-/// One field whose value is a name. A changed number of spaces or a cut value would name something else, so a value
+/// Writes an address or an id verbatim. Folding or truncation would name something else, so a value
 /// that fits in no line is left out. Every accepted address fits.
 fn exact(out: &mut String, name: &str, value: &str, global: bool) {
-    let able = |c: char| !c.is_control() && (c.is_ascii() || global);
+    let sendable = |c: char| !c.is_control() && (c.is_ascii() || global);
     let line = format!("{name}: {value}");
-    if line.len() <= ANY_LINE_OCTETS_MAX && value.chars().all(able) {
+    if line.len() <= ANY_LINE_OCTETS_MAX && value.chars().all(sendable) {
         out.push_str(&line);
         out.push_str("\r\n");
     }

@@ -40,7 +40,7 @@ pub(super) fn write(
                 "text/rfc822-headers"
             };
             let description = "The header of your message";
-            let lines = has_lines(header);
+            let lines = has_valid_lines(header);
             let is_ascii = header.is_ascii();
             if lines && (is_ascii || global && std::str::from_utf8(header).is_ok()) {
                 begin(kind, description, if is_ascii { "7bit" } else { "8bit" });
@@ -57,7 +57,7 @@ pub(super) fn write(
 
 /// Whether the lines can be sent without an encoding (RFC 2045 sections 2.7 and 2.8): 998 octets at most, and CR
 /// and LF only together.
-fn has_lines(text: &[u8]) -> bool {
+fn has_valid_lines(text: &[u8]) -> bool {
     text.split_inclusive(|byte| *byte == b'\n').all(|line| {
         line.strip_suffix(b"\r\n").is_some_and(|line| {
             line.len() <= ANY_LINE_OCTETS_MAX && !line.iter().any(|byte| matches!(byte, b'\r' | 0))

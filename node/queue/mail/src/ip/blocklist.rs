@@ -1,6 +1,6 @@
 //! A DNS blocklist (RFC 5782), written as for Postfix: `zen.example`, or `zen.example=127.0.0.[2..11]`.
 //!
-//! The zone of a paid list has the subscriber's key as a label. The key is shown nowhere.
+//! The zone of a paid list has the subscriber's secret access key as a label. The key is shown nowhere.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::RangeInclusive;
@@ -32,7 +32,7 @@ pub enum BadBlocklist {
 }
 
 impl Blocklist {
-    /// Reads a list. Braces around a label mark it as a key.
+    /// Parses a blocklist from the configuration. Braces around a label mark it as a key.
     pub fn parse(text: &str) -> Result<Self, BadBlocklist> {
         let (written, codes) = match text.split_once('=') {
             Some((zone, codes)) => (zone, read_codes(codes.trim()).ok_or(BadBlocklist::Codes)?),
@@ -118,7 +118,7 @@ fn without_key(zone: &str) -> String {
     shown.join(".")
 }
 
-/// Four octets. Each is a number, or numbers and ranges in brackets.
+/// Parses the pattern of return codes. Each of its four octets is a number, or numbers and ranges in brackets.
 fn read_codes(text: &str) -> Option<Vec<Vec<RangeInclusive<u8>>>> {
     let range = |text: &str| {
         let (first, last) = text.split_once('-').unwrap_or((text, text));

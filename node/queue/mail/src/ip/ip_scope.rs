@@ -1,8 +1,8 @@
-//! Whether an address means the same host everywhere on the Internet.
+//! Tells public IP addresses from private, loopback and other special-purpose ones.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-/// Whether an address is public. Of the addresses that IANA reserves, those for examples count as public, because
+/// Whether an address is public. Of the addresses that IANA reserves, those for documentation count as public, because
 /// no host has them.
 #[must_use]
 pub fn is_public(address: IpAddr) -> bool {

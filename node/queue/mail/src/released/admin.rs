@@ -8,7 +8,7 @@ pub fn exists(has_code: bool, why: &str) -> bool {
         || why == "notices go to this address already; nothing was changed"
 }
 
-/// Whether an error means that a source of recipients has failed.
+/// Whether an error means that a recipient list could not be fetched.
 #[must_use]
 pub fn is_not_fetched(why: &str) -> bool {
     why.contains("the old list stays")

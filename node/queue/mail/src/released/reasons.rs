@@ -1,4 +1,4 @@
-//! Why a primary is down, as the ledger stores it, and the findings that a node of 0.3.0 sends.
+//! Parses the ledger's text of why a primary is down, and the findings that a node of 0.3.0 sends.
 
 use crate::checkup::About;
 use crate::down_reason::{DownReason, MAIL_IS_KEPT};

@@ -43,7 +43,7 @@ pub fn notice_delay(attempt: u32) -> Duration {
 }
 
 /// The first and the longest wait after an attempt that may have delivered the message, because the connection
-/// broke before the answer came. RFC 5321 section 4.5.3.2.6 names the copies that a hasty retry makes, and section
+/// broke before the answer came. RFC 5321 section 4.5.3.2.6 warns of the duplicates from an early retry, and section
 /// 4.5.4.1 asks for at least 30 minutes.
 const DOUBT_DELAY_MIN: Duration = Duration::from_secs(30 * 60);
 const DOUBT_DELAY_MAX: Duration = Duration::from_secs(4 * 3600);

@@ -14,7 +14,7 @@ pub struct Exchanger {
 #[error("the domain takes no mail: its MX record says so (RFC 7505)")]
 pub struct NullMx;
 
-/// The hosts by preference, the best first. `draw` shuffles hosts of equal preference.
+/// The hosts by preference, the best first. The random number `draw` rotates hosts of equal preference.
 pub fn by_preference(
     mut exchangers: Vec<Exchanger>,
     draw: u32,

@@ -15,7 +15,7 @@ pub struct Policy {
     pub mode: Mode,
     /// Hosts, or `*.` and a domain for any host one label below it.
     pub mx: Vec<String>,
-    /// How long a sender keeps the policy.
+    /// How long a sender caches the policy.
     pub max_age: Duration,
 }
 
@@ -74,7 +74,7 @@ impl Policy {
         Ok(Self { mode, mx, max_age })
     }
 
-    /// RFC 8461 section 4.1: a wildcard stands for exactly one label.
+    /// Whether an `mx` pattern matches the host. A wildcard stands for exactly one label (RFC 8461 section 4.1).
     #[must_use]
     pub fn names(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.').to_ascii_lowercase();

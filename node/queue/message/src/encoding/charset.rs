@@ -14,7 +14,7 @@ pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
     match encoding(label) {
         Some(known) if known == UTF_8 => guess(octets),
         Some(known) if !label.eq_ignore_ascii_case("utf-16") => known.decode(octets).0,
-        // Without a byte order mark, UTF-16 has the high octet first in mail (RFC 2781), but not from Windows.
+        // Without a byte order mark, UTF-16 is big-endian in mail (RFC 2781), but not from Windows.
         Some(known) if octets.first() != Some(&0) => known.decode(octets).0,
         Some(_) => encoding_rs::UTF_16BE.decode(octets).0,
         None => {
@@ -28,7 +28,7 @@ pub(crate) fn decode<'a>(octets: &'a [u8], label: &str) -> Cow<'a, str> {
     }
 }
 
-/// The raw text of a header field. It should be UTF-8, and is often in the charset of the message's text.
+/// Decodes the raw octets of a header field. They should be UTF-8, but are often in the charset of the message's text.
 pub(crate) fn decode_field<'a>(octets: &'a [u8], of_message: &str) -> Cow<'a, str> {
     let is_japanese = octets.contains(&0x1b) && encoding(of_message) == Some(ISO_2022_JP);
     if let Some(text) = str::from_utf8(octets).ok().filter(|_| !is_japanese) {

@@ -9,10 +9,10 @@ use crate::line;
 /// With its frame and the name of a field, a word of so many octets fits a line of 76.
 const WORD_OCTETS_MAX: usize = 39;
 
-/// The name of a charset has 40 at most (RFC 2978 section 2.3). It may be looked up for each letter of a word.
+/// Bounds the cost of look-ups of a charset's name. A valid name has 40 octets at most (RFC 2978 section 2.3).
 const LABEL_OCTETS_MAX: usize = 64;
 
-/// The text with its words decoded. Neighbours are decoded together, because senders cut characters in two.
+/// Decodes the encoded words. Adjacent ones are decoded together, because senders split multi-byte characters.
 pub(crate) fn decode(mut text: &str) -> String {
     let mut decoded = String::with_capacity(text.len());
     let mut label = "";
@@ -80,7 +80,7 @@ fn unescaped(data: &str) -> Vec<u8> {
     octets
 }
 
-/// Some programs leave letters of 8 bits in a word. They were decoded with the field already.
+/// Some programs leave raw 8-bit characters in a Q-encoded word. They were decoded with the field already.
 fn with_raw_letters(data: &str, label: &str) -> String {
     let mut text = String::new();
     for piece in data.split_inclusive(|c: char| !c.is_ascii()) {

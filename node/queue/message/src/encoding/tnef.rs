@@ -1,4 +1,4 @@
-//! The files in Outlook's `winmail.dat` ([MS-OXTNEF] section 2.1.3).
+//! Extracts the attachments from Outlook's `winmail.dat` ([MS-OXTNEF] section 2.1.3).
 //!
 //! The one crate for this format has had no release since 2019. It knows only the 8.3 file names, and stops at the
 //! first attribute that it does not know.
@@ -28,7 +28,7 @@ const OBJECT: u16 = 0x000d;
 const TEXT: u16 = 0x001e;
 const UNICODE: u16 = 0x001f;
 const BINARY: u16 = 0x0102;
-const SEVERAL: u16 = 0x1000;
+const MULTI_VALUED: u16 = 0x1000;
 
 struct Reader<'a>(&'a [u8]);
 
@@ -133,14 +133,14 @@ impl<'a> Reader<'a> {
                 self.counted()?
             };
         }
-        let fixed = match kind & !SEVERAL {
+        let fixed = match kind & !MULTI_VALUED {
             OBJECT | TEXT | UNICODE | BINARY => None,
             0x0001..=0x0004 | 0x000a | 0x000b => Some(4),
             0x0005..=0x0007 | 0x0014 | 0x0040 => Some(8),
             0x0048 => Some(16),
             _ => return None,
         };
-        let values = if fixed.is_none() || kind & SEVERAL != 0 {
+        let values = if fixed.is_none() || kind & MULTI_VALUED != 0 {
             self.long()?
         } else {
             1

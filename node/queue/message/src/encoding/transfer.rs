@@ -1,4 +1,4 @@
-//! Undoes transfer encodings (RFC 2045 section 6). Damage costs only the damaged octets.
+//! Decodes transfer encodings (RFC 2045 section 6). Invalid input is decoded as far as possible, and is no error.
 
 use std::borrow::Cow;
 
@@ -80,7 +80,7 @@ fn uuencode(encoded: &[u8]) -> Option<Vec<u8>> {
     let mut octets = Vec::new();
     for line in lines.take_while(|line| line.trim_ascii_end() != b"end") {
         let digit = |at: usize| line.get(at).map_or(0, |it| it.wrapping_sub(b' ') & 63);
-        // Blanks at the end may be lost on the way, but a line never gives more than it has.
+        // Trailing spaces can be lost in transit. Still, the output of a line is never longer than the line.
         let length = usize::from(digit(0)).min(line.len());
         octets.extend((0..length).map(|nth| {
             let at = 1 + nth / 3 * 4 + nth % 3;

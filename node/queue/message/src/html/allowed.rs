@@ -1,4 +1,4 @@
-//! The elements, attributes and links that a page may have.
+//! The sanitizer's allowlist of elements, attributes and URL schemes.
 
 use std::borrow::Cow;
 use std::collections::{HashMap, HashSet};

@@ -25,7 +25,7 @@ const SEARCHES_PER_OCTET_MAX: usize = 8 << 10;
 /// The limits are checked after each piece.
 const PIECE_OCTETS: usize = 256;
 
-pub(super) fn is_bearable(mut markup: &str) -> bool {
+pub(super) fn is_within_limits(mut markup: &str) -> bool {
     let totals = Rc::new(Totals::default());
     let context = QualName::new(None, ns!(html), local_name!("div"));
     let counter = Counter(Rc::new(Element(context.clone(), totals.clone())));

@@ -1,4 +1,4 @@
-//! Writes styles anew from their tokens, with only listed properties and functions. So no URL is left.
+//! Sanitizes CSS: rebuilds it from its tokens, with only allowed properties and functions. So no URL is left.
 //!
 //! A background keeps its colour when its picture is removed. Otherwise white text could stand on white.
 
@@ -36,7 +36,7 @@ fn rules_in(parser: &mut Parser<'_>, depth: usize) -> String {
     loop {
         let (head, end) = run(parser, 0);
         let head = head.as_deref().map_or("", str::trim);
-        // The page is always light.
+        // The page has no dark mode.
         let is_query = |it: &str| !it.contains('@') && !it.contains("prefers-color-scheme");
         let is_media = head.strip_prefix("@media ").is_some_and(is_query);
         let block = match end {

@@ -1,4 +1,4 @@
-//! The HTML of a message as a document that runs nothing and loads nothing, or as text.
+//! Sanitizes the HTML of a message, so that it runs no script and loads nothing, or converts it to text.
 //!
 //! 1. `tokens.rs` and `page.rs` drop what is not wanted, in linear time. Safety does not rest on them.
 //! 2. `cost.rs` refuses what would keep the HTML parser busy.

@@ -80,7 +80,7 @@ impl<'m> Page<'m> {
 
     /// The style sheets and the markup, both safe.
     fn cleaned(&mut self) -> Option<(String, String)> {
-        if !cost::is_bearable(&self.markup) {
+        if !cost::is_within_limits(&self.markup) {
             return None;
         }
         let sheets = self.sheets.iter().map(|it| css::sheet(it)).collect();

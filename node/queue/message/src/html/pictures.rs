@@ -1,4 +1,4 @@
-//! Pictures that a message brings along: as `data:` URLs for a browser, or as parts of a forward.
+//! The inline images of a message: as `data:` URLs for a browser, or as parts of a forward.
 
 use std::collections::{BTreeSet, HashMap};
 
@@ -17,7 +17,7 @@ pub(crate) struct Pictures<'m> {
     parts: &'m [Part],
     /// The parts by their URLs. One that could not be shown is taken out, so that it is decoded once.
     known: HashMap<String, usize>,
-    room: usize,
+    octets_left: usize,
     pub(super) urls: Vec<String>,
     pub(super) shown: BTreeSet<usize>,
     /// `None`: the page is for a browser. Mail programs do not show `data:` URLs.
@@ -42,7 +42,7 @@ impl<'m> Pictures<'m> {
             message,
             parts,
             known,
-            room: PICTURES_OCTETS_MAX,
+            octets_left: PICTURES_OCTETS_MAX,
             urls: Vec::new(),
             shown: BTreeSet::new(),
             attached: None,
@@ -74,8 +74,8 @@ impl<'m> Pictures<'m> {
         // limit too.
         let content = part.content(self.message);
         let place = self.add(&content)?;
-        self.room = self
-            .room
+        self.octets_left = self
+            .octets_left
             .saturating_sub(part.range.len().saturating_sub(2 * content.len()));
         self.known.insert(url, index);
         self.shown.insert(index);
@@ -84,7 +84,7 @@ impl<'m> Pictures<'m> {
 
     fn add(&mut self, picture: &[u8]) -> Option<usize> {
         let format = format(picture)?;
-        self.room = self.room.checked_sub(picture.len())?;
+        self.octets_left = self.octets_left.checked_sub(picture.len())?;
         let number = self.urls.len() + 1;
         self.urls.push(match &mut self.attached {
             None => format!(
@@ -107,7 +107,7 @@ impl<'m> Pictures<'m> {
     }
 }
 
-/// The format of a picture by its signature, whatever the sender says. SVG is a document, and does not count.
+/// The format of a picture by its magic number, not its declared type. SVG is a document, and does not count.
 pub(crate) fn format(picture: &[u8]) -> Option<&'static str> {
     match picture {
         [0x89, b'P', b'N', b'G', b'\r', b'\n', 0x1a, b'\n', ..] => Some("png"),

@@ -72,7 +72,7 @@ impl<'a> Tokens<'a> {
         taken
     }
 
-    fn takes(&mut self, wanted: char) -> bool {
+    fn consume(&mut self, wanted: char) -> bool {
         let rest = self.0.strip_prefix(wanted);
         self.0 = rest.unwrap_or(self.0);
         rest.is_some()
@@ -91,7 +91,7 @@ impl<'a> Tokens<'a> {
         let mut attributes = Vec::new();
         loop {
             self.until(|c| !is_gap(c));
-            if self.takes('>') || self.0.is_empty() {
+            if self.consume('>') || self.0.is_empty() {
                 return Tag { name, attributes };
             }
             let attribute = (
@@ -106,15 +106,15 @@ impl<'a> Tokens<'a> {
 
     fn value(&mut self) -> &'a str {
         self.0 = self.0.trim_ascii_start();
-        if !self.takes('=') {
+        if !self.consume('=') {
             return "";
         }
         self.0 = self.0.trim_ascii_start();
-        let Some(quote) = ['"', '\''].into_iter().find(|it| self.takes(*it)) else {
+        let Some(quote) = ['"', '\''].into_iter().find(|it| self.consume(*it)) else {
             return self.until(|c| c.is_ascii_whitespace() || c == '>');
         };
         let value = self.until(|c| c == quote);
-        self.takes(quote);
+        self.consume(quote);
         value
     }
 

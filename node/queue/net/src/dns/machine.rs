@@ -1,4 +1,4 @@
-//! The machine's own settings for names: `/etc/resolv.conf` and `/etc/hosts`. They are read again when they change.
+//! The system's resolver configuration: `/etc/resolv.conf` and `/etc/hosts`. They are read again when they change.
 //!
 //! A DHCP client, a VPN or an operator may change them while a node runs. A node that asks name servers which no
 //! longer exist gets no answers and delivers no mail.
@@ -28,7 +28,7 @@ use super::Memory;
 use super::servers::Servers;
 
 /// The files are checked at most this often.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
@@ -46,7 +46,7 @@ pub(crate) struct Machine {
 
 /// The result of the last read.
 struct Read {
-    looked_at: Instant,
+    checked_at: Instant,
     stamp: Stamp,
     /// Why the current files could not be used, if so.
     fault: Option<String>,
@@ -75,7 +75,7 @@ impl Machine {
             files,
             memory,
             read: Mutex::new(Read {
-                looked_at: Instant::now(),
+                checked_at: Instant::now(),
                 stamp,
                 fault: None,
                 sources,
@@ -86,8 +86,8 @@ impl Machine {
     /// The current sources. If the files cannot be used, the old ones stay.
     pub(crate) fn sources(&self) -> Arc<Sources> {
         let mut read = self.read.lock();
-        if read.looked_at.elapsed() >= LOOK_EVERY {
-            read.looked_at = Instant::now();
+        if read.checked_at.elapsed() >= CHECK_EVERY {
+            read.checked_at = Instant::now();
             let stamp = self.files.stamp();
             if stamp != read.stamp {
                 self.read_again(&mut read, stamp);

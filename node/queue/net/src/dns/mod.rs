@@ -47,7 +47,7 @@ pub enum Exchangers {
 /// The result of a look-up of addresses.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Addresses {
-    /// The addresses. IPv6 and IPv4 take turns, so that a family without a route costs one attempt and not all.
+    /// The addresses. IPv6 and IPv4 alternate, so that a family without a route costs one attempt and not all.
     pub known: Vec<IpAddr>,
     /// Why addresses may be missing: one address family got no answer.
     pub missing: Option<String>,
@@ -203,7 +203,7 @@ impl Resolver {
                 Vec::new()
             })
         });
-        let mut known = in_turn(&v6, &v4);
+        let mut known = interleaved(&v6, &v4);
         known.truncate(ADDRESSES_MAX);
         Addresses { known, missing }
     }
@@ -294,8 +294,7 @@ impl Resolver {
 /// The IPv6 and the IPv4 addresses, or why they are unknown.
 type Families = [Result<Vec<IpAddr>, String>; 2];
 
-/// The addresses of both families, one of each at a time.
-fn in_turn(v6: &[IpAddr], v4: &[IpAddr]) -> Vec<IpAddr> {
+fn interleaved(v6: &[IpAddr], v4: &[IpAddr]) -> Vec<IpAddr> {
     let places = 0..v6.len().max(v4.len());
     let pairs = places.flat_map(|place| [v6.get(place), v4.get(place)]);
     pairs.flatten().copied().collect()
@@ -335,13 +334,13 @@ fn judged(outcome: Result<Lookup, NetError>) -> io::Result<Answer> {
     })
 }
 
-/// The library reports a missing record as an error.
+/// Tells NXDOMAIN and NODATA from failures. The library reports all of them as errors.
 fn without_records(error: NetError) -> io::Result<Answer> {
     let NetError::Dns(DnsError::NoRecordsFound(none)) = error else {
         return Err(io::Error::other(error));
     };
     // RFC 2308 section 2.2: name servers without a SOA record are a referral. It comes from a server that does not
-    // look up names for clients.
+    // offer recursion.
     let is_referral = none.ns.is_some() && none.soa.is_none();
     match none.response_code {
         ResponseCode::NXDomain => Ok(Answer::NoName),

@@ -1,4 +1,4 @@
-//! Answers the questions of SPF, DKIM and DMARC.
+//! The DNS look-ups for SPF, DKIM and DMARC.
 
 use std::net::IpAddr;
 
@@ -8,7 +8,7 @@ use holdfast_mail::auth::dns::{Dns, DnsFailed};
 use super::{Answer, Resolver, judged, text_of};
 
 impl Resolver {
-    /// A macro of SPF can put any octet into a name.
+    /// Looks up a name without checking its characters, because an SPF macro can produce any octet.
     async fn any_name(&self, name: &str, kind: RecordType) -> Result<Answer, DnsFailed> {
         let Ok(name) = Name::from_labels(name.split('.').map(str::as_bytes)) else {
             return Ok(Answer::NoName);

@@ -3,7 +3,7 @@
 //! The servers are asked in their order, as by the C library. The next one is asked when a server fails, and also when
 //! it is late: the C library waits five seconds, and most checks do not have that time. The first answer counts.
 //!
-//! For DANE, a server that may validate DNSSEC is replaced only by one that does. SERVFAIL is how a server reports a
+//! For DANE, a server that might validate DNSSEC is replaced only by one that does. SERVFAIL is how a server reports a
 //! forged answer, and a server that does not validate would pass that answer on.
 
 use std::collections::BTreeMap;
@@ -27,10 +27,10 @@ use tokio::time::{Instant, timeout, timeout_at};
 use super::without_records;
 
 /// After this time, all servers have been asked. The shortest deadline of a check is a second.
-const PATIENCE: Duration = Duration::from_millis(700);
+const FALLBACK_DELAY: Duration = Duration::from_millis(700);
 
 /// The shorter wait for a server that was late before. One check may ask dozens of questions in a row.
-const SHORT_PATIENCE: Duration = Duration::from_millis(50);
+const SHORT_FALLBACK_DELAY: Duration = Duration::from_millis(50);
 
 /// The library reports a missing record as an error.
 type Outcome = Result<DnsResponse, NetError>;
@@ -39,12 +39,12 @@ type Outcome = Result<DnsResponse, NetError>;
 #[derive(Clone)]
 pub(super) struct Servers {
     all: Arc<[Arc<Server>]>,
-    /// Only the question that has this lock goes on waiting for late servers, although it has its answer.
+    /// Held by the one finished query that still waits for late servers in the background.
     listening: Arc<tokio::sync::Mutex<()>>,
 }
 
 struct Server {
-    /// A pool with only this server. The pool repeats lost packets, and changes to TCP for a long answer.
+    /// A pool with only this server. The pool retransmits lost packets, and changes to TCP for a long answer.
     pool: NameServerPool<TokioRuntimeProvider>,
     /// The server has missed its deadline, and has not answered since.
     is_late: AtomicBool,
@@ -83,7 +83,7 @@ impl Servers {
 
     /// An answer for DANE: it has the flag AD if its records are validated.
     pub(super) async fn flagged(&self, query: Query) -> Outcome {
-        let request = with_flag(query);
+        let request = with_dnssec_ok(query);
         let validator = self.validator().map_or(usize::MAX, |(rank, _)| rank);
         let ask = |rank: usize, server: Arc<Server>| {
             let asked = server.clone().ask(request.clone());
@@ -101,16 +101,16 @@ impl Servers {
         self.in_order(ask, is_answer).await
     }
 
-    /// Whether the first server that may validate has a fallback, and does not even answer for the root zone.
+    /// Whether the [`Self::validator`] has a fallback, and does not even answer for the root zone.
     pub(super) async fn is_validator_down(&self) -> bool {
         let Some((_, server)) = self.validator().filter(|_| self.has_fallback()) else {
             return false;
         };
-        let outcome = timeout(server.patience(), server.clone().ask(root())).await;
+        let outcome = timeout(server.fallback_delay(), server.clone().ask(root())).await;
         !outcome.is_ok_and(|outcome| is_answer(&outcome))
     }
 
-    /// The first server that may validate, and its place in the order.
+    /// The first server that validates DNSSEC or has not shown yet whether it does, with its index.
     fn validator(&self) -> Option<(usize, &Arc<Server>)> {
         let mut all = self.all.iter().enumerate();
         all.find(|(_, server)| *server.validates.lock() != Some(false))
@@ -128,18 +128,18 @@ impl Servers {
         for (rank, server) in self.all.iter().enumerate() {
             open.push(ask(rank, server.clone()).map(move |outcome| (rank, outcome)));
             let is_last = rank + 1 == self.all.len();
-            let late_at = Instant::now() + server.patience() / shares;
+            let late_at = Instant::now() + server.fallback_delay() / shares;
             while is_last || !failures.contains_key(&rank) {
                 let ended = if !is_last {
                     timeout_at(late_at, open.next()).await
-                } else if self.has_only_silence_left(&failures) {
-                    timeout(PATIENCE, open.next()).await
+                } else if self.are_others_silent(&failures) {
+                    timeout(FALLBACK_DELAY, open.next()).await
                 } else {
                     Ok(open.next().await)
                 };
                 match ended {
                     Ok(Some((_, outcome))) if counts(&outcome) => {
-                        self.listen_on(open);
+                        self.await_late_answers(open);
                         return outcome;
                     }
                     Ok(Some((by, failure))) => drop(failures.insert(by, failure)),
@@ -151,13 +151,13 @@ impl Servers {
                 }
             }
         }
-        self.listen_on(open);
+        self.await_late_answers(open);
         let first = failures.into_values().next();
         first.unwrap_or(Err(NetError::NoConnections))
     }
 
     /// Whether a question has failed at some servers, and all others were silent before.
-    fn has_only_silence_left(&self, failures: &BTreeMap<usize, Outcome>) -> bool {
+    fn are_others_silent(&self, failures: &BTreeMap<usize, Outcome>) -> bool {
         let all = self.all.iter().enumerate();
         let mut left = all.filter(|(rank, _)| !failures.contains_key(rank));
         !failures.is_empty() && left.all(|(_, server)| server.is_silent.load(Ordering::Relaxed))
@@ -165,11 +165,11 @@ impl Servers {
 
     /// A late answer shows that its server works. Only one question waits for it, because each waiting question keeps
     /// sockets open.
-    fn listen_on(&self, open: FuturesUnordered<impl Future + Send + 'static>) {
+    fn await_late_answers(&self, open: FuturesUnordered<impl Future + Send + 'static>) {
         if !open.is_empty()
-            && let Ok(turn) = self.listening.clone().try_lock_owned()
+            && let Ok(guard) = self.listening.clone().try_lock_owned()
         {
-            tokio::spawn(open.count().map(move |_| drop(turn)));
+            tokio::spawn(open.count().map(move |_| drop(guard)));
         }
     }
 }
@@ -199,11 +199,11 @@ impl DnsHandle for Servers {
 }
 
 impl Server {
-    fn patience(&self) -> Duration {
+    fn fallback_delay(&self) -> Duration {
         if self.is_late.load(Ordering::Relaxed) {
-            SHORT_PATIENCE
+            SHORT_FALLBACK_DELAY
         } else {
-            PATIENCE
+            FALLBACK_DELAY
         }
     }
 
@@ -252,12 +252,12 @@ fn is_answer(outcome: &Outcome) -> bool {
     error.is_none_or(|error| without_records(error.clone()).is_ok())
 }
 
-/// The root zone is signed. If a server's answer for it lacks the flag AD, the server does not validate.
+/// A query for the signed root zone. If the answer lacks the flag AD, the server does not validate.
 fn root() -> DnsRequest {
-    with_flag(Query::query(Name::root(), RecordType::NS))
+    with_dnssec_ok(Query::query(Name::root(), RecordType::NS))
 }
 
-fn with_flag(query: Query) -> DnsRequest {
+fn with_dnssec_ok(query: Query) -> DnsRequest {
     let mut options = DnsRequestOptions::default();
     options.edns_set_dnssec_ok = true;
     DnsRequest::from_query(query, options)

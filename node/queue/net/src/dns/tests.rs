@@ -207,8 +207,8 @@ fn the_address_families_take_turns() {
     let v6 = all(&["2001:db8::1", "2001:db8::2", "2001:db8::3"]);
     let v4 = all(&["192.0.2.1"]);
     let expected = ["2001:db8::1", "192.0.2.1", "2001:db8::2", "2001:db8::3"];
-    assert_eq!(in_turn(&v6, &v4), all(&expected));
-    assert_eq!(in_turn(&[], &v4), v4);
+    assert_eq!(interleaved(&v6, &v4), all(&expected));
+    assert_eq!(interleaved(&[], &v4), v4);
 }
 
 /// Tests the other kinds of questions.

@@ -25,10 +25,10 @@ struct Found {
 }
 
 impl Resolver {
-    /// What the DNS says about the certificate of `host`, which has this address. `None`: nothing that is validated.
+    /// The TLSA records of `host`, for the port of `address`. `None`: there are none that DNSSEC validates.
     ///
     /// # Errors
-    /// The DNS does not answer, or a signature is wrong. Then no mail may go to the host.
+    /// The DNS does not answer, or a signature is wrong. Then mail must not go to the host.
     pub async fn dane(&self, host: &str, address: SocketAddr) -> io::Result<Option<Dane>> {
         let host = name(host)?;
         // Some name servers of unsigned zones fail at a question for TLSA, so the address is asked for first.
@@ -86,7 +86,7 @@ impl Resolver {
         Ok((!records.is_empty()).then_some(Dane { names, records }))
     }
 
-    /// Checks that `host` is a mail exchanger of `domain`. A fallback may have passed on forged MX records, which lead
+    /// Checks that `host` is a mail exchanger of `domain`. A fallback server can return forged MX records, which lead
     /// to a host without TLSA records.
     ///
     /// # Errors
@@ -118,7 +118,7 @@ impl Resolver {
         }
     }
 
-    /// The root zone is signed. If its answer lacks the flag AD, the name servers do not validate.
+    /// Warns once per process if the answer for the signed root zone lacks the flag AD.
     fn warn_unless_validating(&self) {
         if IS_PROBED.swap(true, Ordering::Relaxed) {
             return;

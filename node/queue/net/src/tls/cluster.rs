@@ -88,7 +88,7 @@ pub struct ClusterServer {
 pub(super) struct Shown {
     config: Arc<ServerConfig>,
     authorities: Vec<Vec<u8>>,
-    /// Set when an authority is no longer trusted. It ends the connections from before.
+    /// Set when an authority is no longer trusted. The connections that were accepted before then end.
     pub(super) outdated: Arc<AtomicBool>,
 }
 

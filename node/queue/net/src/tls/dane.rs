@@ -2,7 +2,7 @@
 
 use sha2::{Digest as _, Sha256, Sha512};
 
-/// The two usages that count for mail (section 3.1): an authority of the server's own choice, or its certificate.
+/// The two usages that count for mail (section 3.1): DANE-TA and DANE-EE.
 pub(super) const TRUST_ANCHOR: u8 = 2;
 pub(super) const END_ENTITY: u8 = 3;
 
@@ -36,13 +36,13 @@ impl Dane {
         })
     }
 
-    /// Whether a record with this usage is about the certificate.
+    /// Whether a record with this usage matches the certificate.
     pub(super) fn has(&self, usage: u8, certificate: &[u8]) -> bool {
         let mut records = self.records.iter();
-        records.any(|it| it.usage == usage && it.is_about(certificate))
+        records.any(|it| it.usage == usage && it.matches(certificate))
     }
 
-    /// The trust anchors that the DNS has completely. A server need not send these (section 3.1.2).
+    /// The trust anchors whose full certificate is in the DNS. A server need not send these (section 3.1.2).
     pub(super) fn anchors(&self) -> impl Iterator<Item = &[u8]> {
         self.whole_anchors(0)
     }
@@ -60,7 +60,7 @@ impl Dane {
 }
 
 impl Tlsa {
-    fn is_about(&self, certificate: &[u8]) -> bool {
+    fn matches(&self, certificate: &[u8]) -> bool {
         let selected = match (
             self.selector,
             x509_parser::parse_x509_certificate(certificate),

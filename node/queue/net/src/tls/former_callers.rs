@@ -1,6 +1,6 @@
-//! The machines that take this node for a member of its former cluster.
+//! Records the machines that still connect to this node as a member of its former cluster.
 //!
-//! Such a caller refuses this node's new certificate before it shows its own. But the server name that it asks for has
+//! Such a caller refuses this node's new certificate before it shows its own. But the server name in its SNI has
 //! the id of its cluster. That name proves nothing, so it is only reported.
 
 use std::collections::BTreeMap;

@@ -133,7 +133,7 @@ fn reason(error: &Error, dane: &Dane, chain: &Chain<'_>) -> String {
     format!("the TLSA records name an authority, but the certificate is not accepted: {why}")
 }
 
-/// Section 3.2.3: the common name counts only if the certificate has no DNS name.
+/// Whether the certificate is valid for `name`. The common name counts only without a DNS name (section 3.2.3).
 fn is_for(own: &X509Certificate<'_>, name: &str, dane: &Dane, chain: &Chain<'_>) -> bool {
     let Ok(alternatives) = own.subject_alternative_name() else {
         return false;
@@ -154,7 +154,7 @@ fn is_for(own: &X509Certificate<'_>, name: &str, dane: &Dane, chain: &Chain<'_>)
         && authorities(dane, chain).all(|authority| may_certify(authority, &name))
 }
 
-/// webpki applies an authority's name constraints to DNS names, and not to common names.
+/// Whether the authority's name constraints permit `name`. webpki does not check them for common names.
 fn may_certify(authority: &[u8], name: &str) -> bool {
     let Some(authority) = parsed(authority) else {
         return false;

@@ -1,4 +1,4 @@
-//! Checks a server's certificate where the authorities of the machine do not decide alone.
+//! Verifies a server's certificate: by the system's roots, a given CA, a pinned key or DANE, or not at all.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -67,7 +67,7 @@ impl Verifier {
         }
     }
 
-    /// RFC 7672 section 3: for the server's own certificate, names and dates do not count.
+    /// RFC 7672 section 3: with DANE-EE, names and dates are not checked.
     fn check_dane(&self, dane: &Dane, chain: &Chain<'_>) -> Result<(), Error> {
         if !dane.is_usable() || dane.has(END_ENTITY, chain.end_entity) {
             return Ok(());

@@ -27,10 +27,10 @@ pub enum Closed {
     Unfit(&'static str),
     #[error("the primary refused the login: {0}")]
     LoginRefused(String),
-    /// The session failed after the primary was told the original client. Without that it may succeed.
+    /// The session failed at or after XCLIENT, before any message. A session without XCLIENT might succeed.
     #[error("the primary does not take the original client of the mail (XCLIENT): {0}")]
     ClientRefused(String),
-    /// The primary has understood who the original client is, and this is its answer to that client.
+    /// The primary has understood XCLIENT or the PROXY header, and refuses the original client with this reply.
     #[error("the primary refuses the original client of the mail: {0}")]
     ClientDenied(String),
     /// The content may have been read as commands, so the session cannot go on. A new one can use DATA.
@@ -86,7 +86,7 @@ pub enum Violation {
 }
 
 impl Session {
-    pub(super) fn leave(&mut self) {
+    pub(super) fn send_quit(&mut self) {
         self.phase = Phase::Quitting;
         self.out.extend_from_slice(b"QUIT\r\n");
         self.expect(Awaited::Quit);
@@ -94,7 +94,7 @@ impl Session {
 
     /// The primary ends the session with its answer to a command. That is no outage if the answer is about a mailbox, a
     /// message or a rate limit.
-    pub(super) fn dismissed(&mut self, answered: Awaited, reply: &Reply) {
+    pub(super) fn closed_by_primary(&mut self, answered: Awaited, reply: &Reply) {
         // The session has reached its limit of messages. A new one takes this message at once.
         let is_full = self.mails > 1
             && matches!(answered, Awaited::Rset | Awaited::Mail)
@@ -118,10 +118,10 @@ impl Session {
             let connection_failed = is_untried || about.is_outage();
             self.outcome = Some(transaction.into_outcome(false, connection_failed));
         }
-        self.busy(reply);
+        self.fail_busy(reply);
     }
 
-    pub(super) fn busy(&mut self, reply: &Reply) {
+    pub(super) fn fail_busy(&mut self, reply: &Reply) {
         // After a reply to the end of the data the result is certain: RFC 5321 section 4.2.5 forbids the server to
         // deliver after 4yz.
         if let Some(transaction) = &mut self.transaction {
@@ -139,7 +139,7 @@ impl Session {
         self.fail(violation.into());
     }
 
-    pub(super) fn lose(&mut self, why: Loss) {
+    pub(super) fn connection_lost(&mut self, why: Loss) {
         if self.phase == Phase::Quitting {
             self.phase = Phase::Closed(Closed::Quit);
             return;
@@ -156,7 +156,7 @@ impl Session {
         }
         let why = match why {
             Closed::ClientRefused(_) | Closed::ClientDenied(_) => why,
-            _ if self.phase == Phase::Opening && self.client_named => {
+            _ if self.phase == Phase::Opening && self.xclient_sent => {
                 Closed::ClientRefused(why.to_string())
             }
             _ => why,

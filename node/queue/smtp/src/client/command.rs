@@ -48,8 +48,8 @@ pub(super) fn rcpt(recipient: &Recipient, offered: &Extensions, out: &mut Vec<u8
         }
         // RFC 6533 section 3: an ORCPT in UTF-8 may go only to a server with SMTPUTF8. Without ORCPT a notification
         // still names the recipient. With an ORCPT that the server refuses, the mail would not arrive.
-        let goes = |text: &&str| is_word(text) && (offered.smtputf8 || text.is_ascii());
-        if let Some(orcpt) = recipient.orcpt.as_deref().filter(goes) {
+        let fits = |text: &&str| is_word(text) && (offered.smtputf8 || text.is_ascii());
+        if let Some(orcpt) = recipient.orcpt.as_deref().filter(fits) {
             write(out, &[" ORCPT=", orcpt]);
         }
     }

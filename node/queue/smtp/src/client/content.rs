@@ -73,7 +73,7 @@ impl Content {
         if fed > self.len {
             return Err(Fault::Longer);
         }
-        // The last byte completes a chunk, so it may not be a CR that waits for its LF.
+        // The last byte completes a chunk, so it must not be a CR that waits for its LF.
         if !self.octets.check(chunk) || (fed == self.len && !self.octets.whole()) {
             return Err(Fault::LineEnds);
         }

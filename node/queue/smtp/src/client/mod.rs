@@ -136,8 +136,7 @@ pub struct Session {
     offered: Extensions,
     encrypted: bool,
     logged_in: bool,
-    /// XCLIENT was sent.
-    client_named: bool,
+    xclient_sent: bool,
     /// Commands that were written and have no reply yet, in order.
     awaited: VecDeque<Awaited>,
     /// Commands of this transaction that were not written yet.
@@ -237,7 +236,7 @@ impl Session {
             offered: Extensions::default(),
             encrypted: false,
             logged_in: false,
-            client_named: false,
+            xclient_sent: false,
             awaited: VecDeque::from([Awaited::Banner]),
             unsent: VecDeque::new(),
             out: out.unwrap_or_default(),
@@ -314,7 +313,7 @@ impl Session {
     /// Whether the primary was told the original client of the mail with XCLIENT.
     #[must_use]
     pub fn has_named_client(&self) -> bool {
-        self.client_named
+        self.xclient_sent
     }
 
     /// Whether the primary offers XCLIENT to this host. Known when the session is idle and has not used it.
@@ -358,7 +357,7 @@ impl Session {
 
     /// Takes bytes from the primary, in pieces of any size.
     pub fn receive(&mut self, bytes: &[u8]) {
-        self.hear(bytes);
+        self.read_replies(bytes);
         self.premature &= !self.replies.is_empty();
     }
 
@@ -369,7 +368,7 @@ impl Session {
         self.receive(bytes);
     }
 
-    fn hear(&mut self, bytes: &[u8]) {
+    fn read_replies(&mut self, bytes: &[u8]) {
         if self.is_closed() {
             return;
         }
@@ -392,7 +391,7 @@ impl Session {
         }
     }
 
-    /// The connection is under TLS from its first byte (RFC 8314). To be called before the greeting arrives.
+    /// Declares that the connection uses implicit TLS (RFC 8314). To be called before the greeting arrives.
     pub fn tls_at_once(&mut self) {
         self.encrypted = true;
     }
@@ -419,7 +418,7 @@ impl Session {
         }
         let mut transaction = Transaction::new(mail, self.recipients_max(), self.logged_in);
         obstacle::settle(&mut transaction, &self.offered);
-        if obstacle::is_header_in_doubt(&transaction, &self.offered) && transaction.is_any_to_ask()
+        if obstacle::needs_header_check(&transaction, &self.offered) && transaction.is_any_to_ask()
         {
             self.transaction = Some(transaction);
             self.phase = Phase::Header;
@@ -481,17 +480,17 @@ impl Session {
     pub fn quit(&mut self) {
         self.leaving = true;
         if self.phase == Phase::Idle {
-            self.leave();
+            self.send_quit();
         }
     }
 
     pub fn disconnected(&mut self) {
-        self.lose(Loss::Disconnected);
+        self.connection_lost(Loss::Disconnected);
     }
 
     /// The time limit of [`Session::wait`] has passed.
     pub fn timed_out(&mut self) {
-        self.lose(Loss::TimedOut);
+        self.connection_lost(Loss::TimedOut);
     }
 }
 
@@ -507,7 +506,7 @@ impl Session {
         // RFC 5321 section 4.2.3: 421 "may be a reply to any command if the service knows it
         // must shut down".
         if reply.code == 421 && awaited != Awaited::Quit {
-            return self.dismissed(awaited, reply);
+            return self.closed_by_primary(awaited, reply);
         }
         match awaited {
             Awaited::Banner

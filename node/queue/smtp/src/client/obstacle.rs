@@ -1,5 +1,4 @@
-//! Finds recipients and messages that the primary cannot accept, without asking it. This node writes the text of the
-//! refusal.
+//! Refuses mail before MAIL is sent if it exceeds the primary's SIZE, or needs SMTPUTF8 and the primary lacks that.
 
 use std::sync::Arc;
 
@@ -31,7 +30,7 @@ pub(super) fn settle(transaction: &mut Transaction, offered: &Extensions) {
 
 /// Whether the header section decides if the message can be sent. The envelope does not prove it: its SMTPUTF8 may
 /// only mean that the sender saw the extension offered.
-pub(super) fn is_header_in_doubt(transaction: &Transaction, offered: &Extensions) -> bool {
+pub(super) fn needs_header_check(transaction: &Transaction, offered: &Extensions) -> bool {
     let mail = &transaction.mail;
     mail.envelope.smtputf8 && !offered.smtputf8 && !mail.only_ask
 }

@@ -12,24 +12,24 @@ impl Session {
         match (awaited, reply.severity()) {
             (Awaited::StartTls, Severity::Done) => self.phase = Phase::Upgrading,
             // RFC 3207 section 4.1: after 454 the client decides. Opportunistic TLS continues without it.
-            (Awaited::StartTls, Severity::Later | Severity::Never) => self.settled_on_clear(),
+            (Awaited::StartTls, Severity::Later | Severity::Never) => self.continue_without_tls(),
             (_, Severity::GoOn) => self.unexpected(awaited, reply),
             (Awaited::Banner, Severity::Done) => {
                 self.greeting = reply.lines.first().cloned().unwrap_or_default();
                 self.ehlo();
             }
-            // XCLIENT_README: the server begins again, with its greeting.
+            // XCLIENT_README: the server resets the session, and sends a new greeting.
             (Awaited::Xclient, Severity::Done) => {
                 self.offered = Extensions::default();
                 self.ehlo();
             }
-            // XCLIENT_README: 550 says that this host may not use the command.
+            // XCLIENT_README: 550 says that this host is not authorized to use the command.
             (Awaited::Xclient, _) if reply.code == 550 || reply.is_about_syntax() => {
                 self.fail(Closed::ClientRefused(reply.recorded()));
             }
-            (Awaited::Ehlo, Severity::Done) => self.opened(reply),
+            (Awaited::Ehlo, Severity::Done) => self.answer_ehlo(reply),
             (Awaited::Helo, Severity::Done) if self.encrypted => self.log_in(),
-            (Awaited::Helo, Severity::Done) => self.settled_on_clear(),
+            (Awaited::Helo, Severity::Done) => self.continue_without_tls(),
             // RFC 5321 section 3.2: "older systems which did not support extended SMTP" get
             // HELO.
             (Awaited::Ehlo, Severity::Never) if self.options.protocol == Protocol::Smtp => {
@@ -40,10 +40,10 @@ impl Session {
             _ if self.named_client().is_some() && !reply.is_about_syntax() => {
                 self.fail(Closed::ClientDenied(reply.recorded()));
             }
-            _ => self.busy(reply),
+            _ => self.fail_busy(reply),
         }
         if self.phase == Phase::Idle && self.leaving {
-            self.leave();
+            self.send_quit();
         }
     }
 
@@ -59,7 +59,7 @@ impl Session {
 
     /// The original client, once XCLIENT or the PROXY header has named it to the primary.
     fn named_client(&self) -> Option<&OriginalClient> {
-        let xclient = self.options.xclient.as_ref().filter(|_| self.client_named);
+        let xclient = self.options.xclient.as_ref().filter(|_| self.xclient_sent);
         let proxied = || self.options.proxy.as_ref()?.client.as_ref();
         xclient.map(|xclient| &xclient.client).or_else(proxied)
     }
@@ -70,40 +70,40 @@ impl Session {
         client.map_or_else(|| self.options.helo.clone(), OriginalClient::greeting_name)
     }
 
-    fn opened(&mut self, reply: &Reply) {
+    fn answer_ehlo(&mut self, reply: &Reply) {
         self.offered = Extensions::read(reply);
         if self.encrypted {
-            self.name_client();
-        } else if self.offered.starttls && self.options.tls != Tls::Never && !self.client_named {
+            self.send_xclient();
+        } else if self.offered.starttls && self.options.tls != Tls::Never && !self.xclient_sent {
             self.out.extend_from_slice(b"STARTTLS\r\n");
             self.expect(Awaited::StartTls);
         } else {
-            self.settled_on_clear();
+            self.continue_without_tls();
         }
     }
 
-    /// Continues without TLS, unless TLS is required.
-    fn settled_on_clear(&mut self) {
+    /// Fails the session if TLS is required, or if there is a login to send.
+    fn continue_without_tls(&mut self) {
         if self.options.tls == Tls::Required || self.options.login.is_some() {
             self.fail(Closed::Unfit(
                 "the primary does not offer STARTTLS, but TLS is required",
             ));
         } else {
-            self.name_client();
+            self.send_xclient();
         }
     }
 
     /// Sends XCLIENT once, if there is a client to name and the primary offers it. A login comes after it, because the
     /// primary forgets an earlier one.
-    fn name_client(&mut self) {
+    fn send_xclient(&mut self) {
         let accepted = &self.offered.xclient;
-        let wanted = !self.client_named && !accepted.is_empty();
+        let wanted = !self.xclient_sent && !accepted.is_empty();
         let Some(xclient) = self.options.xclient.as_ref().filter(|_| wanted) else {
             return self.log_in();
         };
         let command = xclient.command(accepted);
         self.out.extend_from_slice(command.as_bytes());
-        self.client_named = true;
+        self.xclient_sent = true;
         self.expect(Awaited::Xclient);
     }
 
@@ -137,7 +137,7 @@ impl Session {
                 self.logged_in = true;
                 self.phase = Phase::Idle;
                 if self.leaving {
-                    self.leave();
+                    self.send_quit();
                 }
                 return;
             }

@@ -26,7 +26,7 @@ pub struct OriginalClient {
 pub enum HostName {
     Known(String),
     Missing,
-    /// The DNS did not answer.
+    /// The DNS did not answer. XCLIENT sends `[TEMPUNAVAIL]`.
     Unknown,
 }
 
@@ -56,7 +56,7 @@ pub struct Xclient {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProxyHeader {
-    /// `None`: the connection is for no client.
+    /// `None`: the header has the command LOCAL, and names no client.
     pub client: Option<OriginalClient>,
     pub primary: SocketAddr,
 }
@@ -147,8 +147,7 @@ impl ProxyHeader {
     }
 }
 
-/// The client's port is not known, and is 0. So is the client's destination, if its address family is not the
-/// primary's.
+/// The source port is unknown, and is 0. The destination address is 0 if client and primary differ in address family.
 fn proxy_header(client: Option<IpAddr>, primary: SocketAddr) -> Vec<u8> {
     const SIGNATURE: &[u8] = b"\r\n\r\n\0\r\nQUIT\n";
     /// Version 2 in the upper half, the command in the lower one.

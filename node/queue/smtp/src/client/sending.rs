@@ -33,7 +33,7 @@ impl Session {
                 && is_about_the_session(&reply.lines.join(" ")) =>
             {
                 transaction.is_tried = false;
-                return self.busy(reply);
+                return self.fail_busy(reply);
             }
             _ => {
                 transaction.answer(Stage::Mail, reply);
@@ -81,7 +81,7 @@ impl Session {
         let code = reply.code;
         let is_refusal = matches!(reply.severity(), Severity::Later | Severity::Never);
         if code == 421 || self.phase == Phase::Body && is_refusal {
-            self.dismissed(Awaited::End, reply);
+            self.closed_by_primary(Awaited::End, reply);
         } else {
             self.fail(Violation::Unasked { code }.into());
         }
@@ -123,7 +123,7 @@ impl Session {
         self.begin(transaction);
     }
 
-    /// Writes the commands that may be written now. Decides when all replies have arrived.
+    /// Writes the next envelope command, or all of them with PIPELINING. Moves on once all replies have arrived.
     fn proceed(&mut self) {
         while let Some(next) = self.unsent.front().copied() {
             if !self.awaited.is_empty() && !self.offered.pipelining {
@@ -157,12 +157,12 @@ impl Session {
             self.expect(next);
         }
         if self.awaited.is_empty() {
-            self.decide();
+            self.after_envelope();
         }
     }
 
-    /// Continues after all replies to the envelope.
-    fn decide(&mut self) {
+    /// Begins the content, or ends the transaction if no recipient is to get it.
+    fn after_envelope(&mut self) {
         let Some(transaction) = &mut self.transaction else {
             return;
         };
@@ -234,7 +234,7 @@ impl Session {
             .mails_max
             .is_some_and(|max| self.mails >= max.max(1));
         if self.leaving {
-            self.leave();
+            self.send_quit();
         }
     }
 }

@@ -14,7 +14,7 @@ pub struct Mail {
     /// Indices in `envelope.recipients`. Unknown indices are ignored. At most
     /// [`Session::recipients_max`](super::Session::recipients_max) are used in one transaction.
     pub recipients: Vec<u32>,
-    /// Only ask whether the primary accepts the recipients. No content is sent, and no mail is delivered.
+    /// Recipient verification: the transaction ends after RCPT. No content is sent, and no mail is delivered.
     pub only_ask: bool,
 }
 
@@ -29,9 +29,9 @@ pub struct Outcome {
     pub connection_failed: bool,
     /// The primary was asked. False if its answer to EHLO was enough to decide.
     pub asked: bool,
-    /// The session ended before the primary answered MAIL, and had carried other mail before, or ended because of a
-    /// rate limit. Many servers limit the messages in one session. So this says nothing about the message, and a new
-    /// session can take it. The same is true if the primary has not understood BDAT.
+    /// The failure says nothing about the message, so a new session can send it. The cases: a reused session ended at
+    /// MAIL (many servers limit the messages in a session), a rate limit ended the session at MAIL, or the primary has
+    /// not understood BDAT.
     pub is_untried: bool,
 }
 
@@ -91,7 +91,7 @@ pub enum Fate {
     Known,
     /// The message will be tried again.
     Deferred,
-    /// The primary, or a limit that it announced, refused the recipient or the message for good.
+    /// The primary, or a limit that it announced, refused the recipient or the message permanently.
     Refused,
 }
 

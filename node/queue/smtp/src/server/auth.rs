@@ -122,7 +122,7 @@ impl Session {
             }
             (Exchange::Plain, Some(text)) => {
                 match text.split('\0').collect::<Vec<_>>()[..] {
-                    // No user may act for another one.
+                    // The authorization identity must be empty or the user's own.
                     [identity, user, secret] if identity.is_empty() || identity == user => {
                         (user.to_owned(), secret.to_owned())
                     }

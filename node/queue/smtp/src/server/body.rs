@@ -48,7 +48,7 @@ enum State {
 pub(super) enum Progress {
     /// All input is used, and the content continues.
     More,
-    /// The content ended. It has this many bytes of the input.
+    /// The content ended. This many bytes of the input were consumed, including the final dot's line.
     End(usize),
 }
 
@@ -70,7 +70,7 @@ impl Content {
         }
     }
 
-    /// Adds the content in `input` to `out`: at most twice as much, and one byte.
+    /// Adds the content in `input` to `out`: at most `2 * input.len() + 1` bytes.
     pub(super) fn read(&mut self, input: &[u8], out: &mut Vec<u8>) -> Progress {
         if !self.has_dots && mutant("chunks-are-not-repaired") {
             out.extend_from_slice(input);

@@ -25,8 +25,8 @@ impl Session {
 
     /// Handles one command line. `false` if no complete line has arrived.
     pub(super) fn command(&mut self) -> bool {
-        if self.after_data == AfterData::OutOfStep {
-            self.out_of_step();
+        if self.after_data == AfterData::EarlyInput {
+            self.reject_early_input();
             return true;
         }
         let line = match self.input.line() {
@@ -44,7 +44,7 @@ impl Session {
             }
         };
         self.turn += 1;
-        self.in_turn = 0;
+        self.block_bytes = 0;
         // A browser or proxy that an attacker uses to reach this port. Its commands are not the client's own.
         if self.helo.is_none() && is_http(&line) {
             self.say(Reply::new(500, 5, 1, "this is SMTP, not HTTP").and_close());
@@ -56,7 +56,7 @@ impl Session {
                 self.named = Named::in_request(&request);
                 self.request(request);
             }
-            Err(_) if self.after_data == AfterData::Suspicious => self.out_of_step(),
+            Err(_) if self.after_data == AfterData::Suspicious => self.reject_early_input(),
             // Without a length it is unknown where the chunk ends and the next command begins.
             Err(rejection) if starts_with(&line, b"BDAT") => self.say(rejection.and_close()),
             Err(rejection) if starts_with(&line, b"DATA") => self.reject_data(rejection),
@@ -82,8 +82,8 @@ impl Session {
                 | Request::Data
                 | Request::Bdat { .. }
         );
-        if let Some(rejection) = self.out_of_place(&request) {
-            return self.reject_out_of_place(&request, rejection);
+        if let Some(rejection) = self.service_rejection(&request) {
+            return self.reject_for_service(&request, rejection);
         }
         if self.count_idle_command(&request) {
             let text = "too many commands and no mail, closing";
@@ -140,7 +140,7 @@ impl Session {
     }
 
     /// Why the command is not allowed on this service, or not yet.
-    fn out_of_place(&self, request: &Request) -> Option<Reply> {
+    fn service_rejection(&self, request: &Request) -> Option<Reply> {
         let mail = matches!(
             request,
             Request::Mail(_) | Request::Rcpt(_) | Request::Data | Request::Bdat { .. }
@@ -164,7 +164,7 @@ impl Session {
         }
     }
 
-    fn reject_out_of_place(&mut self, request: &Request, rejection: Reply) {
+    fn reject_for_service(&mut self, request: &Request, rejection: Reply) {
         match request {
             Request::Data => self.reject_data(rejection),
             // The octets of the chunk follow in any case (RFC 3030 section 2).
@@ -204,7 +204,7 @@ impl Session {
 
     /// Rejects a command that is out of order. It counts as the client's error, unless the client could not know
     /// yet that an earlier command was rejected.
-    pub(super) fn out_of_turn(&mut self, rejection: Reply) {
+    pub(super) fn reject_sequence(&mut self, rejection: Reply) {
         match self.excused.checked_sub(1) {
             Some(left) => {
                 self.excused = left;
@@ -300,7 +300,7 @@ impl Session {
 
     fn rcpt(&mut self, mut recipient: Recipient) {
         if !self.transaction.mail {
-            self.out_of_turn(sequence("MAIL comes first"));
+            self.reject_sequence(sequence("MAIL comes first"));
         } else if self.transaction.content.is_some() {
             self.error(sequence("content has begun"));
         } else if self.transaction.recipients >= RECIPIENTS_MAX {
@@ -353,23 +353,23 @@ impl Session {
         } else if self.input.is_empty() || mutant("data-does-not-wait") {
             self.ask(Question::Content);
         } else {
-            self.out_of_step();
+            self.reject_early_input();
         }
     }
 
     /// Rejects DATA. The session continues only if the client's next line shows that it has read the rejection.
     pub(super) fn reject_data(&mut self, rejection: Reply) {
-        self.out_of_turn(rejection);
+        self.reject_sequence(rejection);
         self.after_data = if self.input.is_empty() {
             AfterData::Suspicious
         } else {
-            AfterData::OutOfStep
+            AfterData::EarlyInput
         };
     }
 
     /// RFC 2920 section 3.1: DATA is the last command of a group. If bytes follow it before the reply, it is
     /// unclear whether they are content or commands.
-    fn out_of_step(&mut self) {
+    fn reject_early_input(&mut self) {
         self.say(Reply::new(554, 5, 0, "wait for the reply to DATA").and_close());
     }
 

@@ -54,8 +54,8 @@ impl Session {
         };
         let grown = self.piece.len() - before;
         self.input.consume(used);
-        self.content_came(used);
-        if !self.count(grown) {
+        self.advance_timer(used);
+        if !self.count_content(grown) {
             return true;
         }
         if progress != Progress::More {
@@ -83,8 +83,8 @@ impl Session {
             content.finish(&mut self.piece);
         }
         self.input.consume(now);
-        self.content_came(now);
-        if !self.count(now) {
+        self.advance_timer(now);
+        if !self.count_content(now) {
             return true;
         }
         self.state = State::Chunk { left, last };
@@ -111,18 +111,18 @@ impl Session {
         *left -= now as u64;
         let rejection = (*left == 0).then(|| rejection.clone());
         self.input.consume(now);
-        self.content_came(now);
+        self.advance_timer(now);
         let Some(rejection) = rejection else {
             return false;
         };
         self.state = State::Command;
-        self.out_of_turn(rejection);
+        self.reject_sequence(rejection);
         true
     }
 
     /// Counts content. Content beyond the size limit is dropped, so that the client gets to its end and reads the
     /// rejection. `false` if the client has sent too much even for that.
-    fn count(&mut self, bytes: usize) -> bool {
+    fn count_content(&mut self, bytes: usize) -> bool {
         let max = self.options.message_bytes_max;
         self.transaction.bytes += bytes as u64;
         if self.transaction.bytes <= max {

@@ -4,7 +4,7 @@
 //! caller:  receive(bytes) ─┐            ┌─▶ Write     bytes for the client
 //!          answer(reply)  ─┼─▶ Session ─┼─▶ Ask       what the caller must decide
 //!          tls_started()  ─┘            ├─▶ Body      a piece of content
-//!                                       ├─▶ Refused   what the client was refused, for log and counters
+//!                                       ├─▶ Rejected  a rejection that the client gets, for log and counters
 //!                                       ├─▶ Reset     forget the transaction
 //!                                       └─▶ StartTls, Close, NeedInput
 //! ```
@@ -47,7 +47,7 @@ pub struct Options {
     pub message_bytes_max: u64,
     /// Whether STARTTLS is offered.
     pub tls: bool,
-    /// Whether TLS began before the first byte (RFC 8314).
+    /// Whether the connection uses implicit TLS (RFC 8314).
     pub secure: bool,
     pub service: Service,
     /// The challenge for CRAM-MD5, different for each session. `None`: CRAM-MD5 is not offered.
@@ -117,7 +117,7 @@ pub enum Question {
     Etrn(Etrn),
     /// Are this name and secret valid?
     Login(Login),
-    /// Is this proof valid? It comes from a client that does not send its secret.
+    /// Is this CRAM-MD5 response valid?
     Proof(Proof),
     /// May the roles change, and is there mail for these domains? Empty: all domains of the client.
     Atrn(Vec<Domain>),
@@ -128,7 +128,7 @@ pub enum Question {
 pub struct Timer {
     pub what: &'static str,
     pub time_max: Duration,
-    /// Changes when a complete command or a block of content has arrived. Single bytes do not change it, so a
+    /// A counter of the commands and blocks of content that have arrived. Single bytes do not change it, so a
     /// client cannot extend the wait with them.
     pub turn: u64,
 }
@@ -181,7 +181,7 @@ enum AfterData {
     /// If the next line is not a command, the session ends.
     Suspicious,
     /// Bytes had arrived before the rejection was sent.
-    OutOfStep,
+    EarlyInput,
 }
 
 pub struct Session {
@@ -192,7 +192,7 @@ pub struct Session {
     /// The output must be written now, without waiting for replies to further commands.
     flush: bool,
     piece: Vec<u8>,
-    refused: VecDeque<Reply>,
+    rejections: VecDeque<Reply>,
     /// The address in the last command, unless that was accepted.
     named: Option<Named>,
     reset: bool,
@@ -218,7 +218,7 @@ pub struct Session {
     idle_commands: usize,
     turn: u64,
     /// Bytes of content since `turn` changed.
-    in_turn: u64,
+    block_bytes: u64,
 }
 
 impl Session {
@@ -232,7 +232,7 @@ impl Session {
             output: Vec::new(),
             flush: false,
             piece: Vec::new(),
-            refused: VecDeque::new(),
+            rejections: VecDeque::new(),
             named: None,
             reset: false,
             user: None,
@@ -249,7 +249,7 @@ impl Session {
             surplus_recipients: 0,
             idle_commands: 0,
             turn: 0,
-            in_turn: 0,
+            block_bytes: 0,
         }
     }
 
@@ -452,12 +452,12 @@ impl Session {
     )]
     pub fn next(&mut self) -> Step {
         loop {
-            if let Some(reply) = self.refused.pop_front() {
+            if let Some(reply) = self.rejections.pop_front() {
                 return Step::Rejected(reply);
             }
             // The rejection of a chunk comes after its octets, and before the reset.
-            let is_refusing = matches!(self.state, State::DropChunk { .. });
-            if self.reset && !is_refusing {
+            let is_rejecting = matches!(self.state, State::DropChunk { .. });
+            if self.reset && !is_rejecting {
                 self.reset = false;
                 return Step::Reset;
             }
@@ -468,7 +468,7 @@ impl Session {
                 let rest = self.piece.split_off(PIECE_BYTES);
                 return Step::Body(std::mem::replace(&mut self.piece, rest));
             }
-            let went_on = match &self.state {
+            let progressed = match &self.state {
                 State::Greeting => {
                     self.greet();
                     true
@@ -489,7 +489,7 @@ impl Session {
                 State::Chunk { left, last } => self.chunk(*left, *last),
                 State::DropChunk { .. } => self.drop_chunk(),
             };
-            if !went_on {
+            if !progressed {
                 // Replies that were collected so far are sent in one write (RFC 2920 section 3.2).
                 return if self.output.is_empty() {
                     Step::NeedInput
@@ -512,7 +512,7 @@ impl Session {
         if reply.is_positive() {
             self.named = None;
         } else {
-            self.refused.push_back(reply);
+            self.rejections.push_back(reply);
         }
         if ends {
             self.close();
@@ -543,10 +543,10 @@ impl Session {
     }
 
     /// Restarts the timer after each full block of content, whether that is kept or dropped.
-    fn content_came(&mut self, bytes: usize) {
-        self.in_turn += bytes as u64;
-        if self.in_turn >= TIMED_BLOCK_BYTES {
-            self.in_turn = 0;
+    fn advance_timer(&mut self, bytes: usize) {
+        self.block_bytes += bytes as u64;
+        if self.block_bytes >= TIMED_BLOCK_BYTES {
+            self.block_bytes = 0;
             self.turn += 1;
         }
     }

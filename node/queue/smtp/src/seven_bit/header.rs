@@ -1,4 +1,4 @@
-//! Reads what a header section says about its content (RFC 2045 sections 5 and 6).
+//! Reads the Content-Type of a header section, and rewrites its Content-Transfer-Encoding (RFC 2045 sections 5 and 6).
 
 use std::ops::Range;
 
@@ -8,8 +8,8 @@ pub(super) struct Header {
     pub(super) content: Content,
     /// Octets of the section without its empty line.
     len: usize,
-    /// The field that names the encoding, if any.
-    label: Option<Range<usize>>,
+    /// The position of the Content-Transfer-Encoding field in the section.
+    encoding_field: Option<Range<usize>>,
     /// Whether the content is 7-bit according to that field.
     pub(super) is_seven_bit: bool,
     /// The message has no MIME-Version field, so an encoding would have no meaning.
@@ -27,7 +27,7 @@ pub(super) enum Content {
         is_digest: bool,
         is_signed: bool,
     },
-    /// The content must stay unchanged: it has an encoding already, or may have none.
+    /// The content must stay unchanged: it is encoded already, its type forbids an encoding, or its header is unclear.
     Fixed,
 }
 
@@ -39,8 +39,7 @@ pub(super) enum Encoding {
 }
 
 impl Header {
-    /// Reads the section at the beginning of `buffered`, which ends with its empty line. `default` is for content
-    /// without a type.
+    /// `buffered` must be exactly one header section with its empty line. `default` is for content without a type.
     pub(super) fn read(buffered: &[u8], of_message: bool, default: Content) -> Self {
         let len = buffered.len() - b"\r\n".len();
         let mut types = Vec::new();
@@ -57,14 +56,14 @@ impl Header {
                 _ => {}
             }
         }
-        let can_be_read_in_two_ways = types.len() > 1 || encodings.len() > 1;
-        let (label, encoding) = encodings.pop().unzip();
+        let is_ambiguous = types.len() > 1 || encodings.len() > 1;
+        let (encoding_field, encoding) = encodings.pop().unzip();
         let encoding = encoding.unwrap_or_default();
         // Any other value means that the content is encoded already (RFC 2045 section 6.2).
         let is_encoded = !matches!(&encoding[..], b"" | b"7bit" | b"8bit" | b"binary");
         let content = match types.pop().flatten().unwrap_or(default) {
-            _ if can_be_read_in_two_ways => Content::Fixed,
-            // A multipart may have no encoding. If a wrong header names one, the parts do not have it.
+            _ if is_ambiguous => Content::Fixed,
+            // A multipart must not be encoded. If its header names an encoding, that is ignored.
             multipart @ Content::Multipart { .. } => multipart,
             _ if is_encoded => Content::Fixed,
             other => other,
@@ -72,14 +71,14 @@ impl Header {
         Self {
             content,
             len,
-            label,
+            encoding_field,
             is_seven_bit: !matches!(&encoding[..], b"8bit" | b"binary"),
             lacks_version: of_message && !has_version,
         }
     }
 
-    /// Writes the section at the beginning of `buffered`, with this encoding for the content. Returns the buffered part
-    /// of the content.
+    /// Writes the section with `encoding` as its Content-Transfer-Encoding. `buffered` must begin with the octets that
+    /// [`Self::read`] got. Returns the content that follows them.
     pub(super) fn write<'a>(
         &self,
         buffered: &'a [u8],
@@ -91,8 +90,8 @@ impl Header {
         if encoding == Encoding::SevenBit && self.is_seven_bit {
             out.extend_from_slice(section);
         } else {
-            let label = self.label.clone().unwrap_or(self.len..self.len);
-            out.extend_from_slice(&section[..label.start]);
+            let encoding_field = self.encoding_field.clone().unwrap_or(self.len..self.len);
+            out.extend_from_slice(&section[..encoding_field.start]);
             if self.lacks_version {
                 out.extend_from_slice(b"MIME-Version: 1.0\r\n");
             }
@@ -101,7 +100,7 @@ impl Header {
                 Encoding::QuotedPrintable => b"Content-Transfer-Encoding: quoted-printable\r\n",
                 Encoding::Base64 => b"Content-Transfer-Encoding: base64\r\n",
             });
-            out.extend_from_slice(&section[label.end..]);
+            out.extend_from_slice(&section[encoding_field.end..]);
         }
         out.extend_from_slice(empty_line);
         content
@@ -186,7 +185,7 @@ fn boundary(value: &[u8]) -> Option<Vec<u8>> {
         Some(quoted) => unquoted(quoted),
         None => value.split(u8::is_ascii_whitespace).next()?.to_vec(),
     };
-    // A boundary may not end with a space (RFC 2046 section 5.1.1).
+    // A boundary must not end with a space (RFC 2046 section 5.1.1).
     let boundary = boundary.trim_ascii_end();
     (!boundary.is_empty()).then(|| boundary.to_vec())
 }

@@ -111,7 +111,7 @@ fn pieces(mut text: &str, letters: &str) -> Option<Vec<Piece>> {
     Some(pieces)
 }
 
-/// Not only digits, and no hyphen at an end.
+/// The `toplabel` of section 7.1: not only digits, and no hyphen at an end.
 fn is_top_label(label: &str) -> bool {
     label
         .bytes()

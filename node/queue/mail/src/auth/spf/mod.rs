@@ -16,9 +16,9 @@ use crate::Network;
 use domain_spec::{DomainSpec, Facts};
 use record::{Mechanism, Prefixes, Record};
 
-/// The limits of section 4.6.4: terms that ask the DNS, those of them without a result, and names for one term.
-const QUESTIONS_MAX: u32 = 10;
-const VOID_QUESTIONS_MAX: u32 = 2;
+/// The limits of section 4.6.4: terms with a DNS look-up, void look-ups, and MX or PTR names for one term.
+const LOOKUPS_MAX: u32 = 10;
+const VOID_LOOKUPS_MAX: u32 = 2;
 const NAMES_MAX: usize = 10;
 
 /// The results of RFC 7208 section 2.6.
@@ -68,8 +68,8 @@ pub async fn check(dns: &impl Dns, mut sender: Sender<'_>) -> Verdict {
     let mut check = Check {
         dns,
         sender,
-        questions: 0,
-        void_questions: 0,
+        lookups: 0,
+        void_lookups: 0,
         client_names: None,
     };
     match check.domain(sender.domain).await {
@@ -95,8 +95,8 @@ impl From<DnsFailed> for Error {
 struct Check<'a, D> {
     dns: &'a D,
     sender: Sender<'a>,
-    questions: u32,
-    void_questions: u32,
+    lookups: u32,
+    void_lookups: u32,
     /// The validated names of the client, once they were needed.
     client_names: Option<Vec<String>>,
 }
@@ -104,7 +104,7 @@ struct Check<'a, D> {
 type Checking<'a> = Pin<Box<dyn Future<Output = Result<Verdict, Error>> + Send + 'a>>;
 
 impl<D: Dns> Check<'_, D> {
-    /// Boxed, because a record may include others.
+    /// Evaluates the record of `domain`. The future is boxed, because `include` and `redirect` recurse.
     fn domain<'a>(&'a mut self, domain: &'a str) -> Checking<'a> {
         Box::pin(async move {
             let Some(record) = self.record(domain).await? else {
@@ -122,7 +122,7 @@ impl<D: Dns> Check<'_, D> {
         })
     }
 
-    /// Sections 4.3 to 4.6.
+    /// Looks up and parses the SPF record (sections 4.3 to 4.6).
     async fn record(&self, domain: &str) -> Result<Option<Record>, Error> {
         if !domain.contains('.') || domain.starts_with('[') {
             return Ok(None);
@@ -156,7 +156,7 @@ impl<D: Dns> Check<'_, D> {
             Mechanism::A(name, prefixes) => {
                 let target = self.target(name.as_ref(), domain).await?;
                 let addresses = self.count_void(dns.addresses(&target, client).await?)?;
-                Ok(is_near(client, &addresses, *prefixes))
+                Ok(is_in_networks(client, &addresses, *prefixes))
             }
             Mechanism::Mx(name, prefixes) => {
                 let target = self.target(name.as_ref(), domain).await?;
@@ -165,7 +165,7 @@ impl<D: Dns> Check<'_, D> {
                     return Err(Error::Permanent);
                 }
                 for host in &hosts {
-                    if is_near(client, &dns.addresses(host, client).await?, *prefixes) {
+                    if is_in_networks(client, &dns.addresses(host, client).await?, *prefixes) {
                         return Ok(true);
                     }
                 }
@@ -185,10 +185,10 @@ impl<D: Dns> Check<'_, D> {
         }
     }
 
-    /// The name that a term asks the DNS about. Counts the term.
+    /// The name that a term asks the DNS about. The term counts against [`LOOKUPS_MAX`].
     async fn target(&mut self, name: Option<&DomainSpec>, domain: &str) -> Result<String, Error> {
-        self.questions += 1;
-        if self.questions > QUESTIONS_MAX {
+        self.lookups += 1;
+        if self.lookups > LOOKUPS_MAX {
             return Err(Error::Permanent);
         }
         let Some(name) = name else {
@@ -211,14 +211,14 @@ impl<D: Dns> Check<'_, D> {
     }
 
     fn count_void<T>(&mut self, found: Vec<T>) -> Result<Vec<T>, Error> {
-        self.void_questions += u32::from(found.is_empty());
-        if self.void_questions > VOID_QUESTIONS_MAX {
+        self.void_lookups += u32::from(found.is_empty());
+        if self.void_lookups > VOID_LOOKUPS_MAX {
             return Err(Error::Permanent);
         }
         Ok(found)
     }
 
-    /// The names of the client that lead back to it. A name whose look-up fails is left out (section 5.5).
+    /// The client's forward-confirmed PTR names. A name whose look-up fails is left out (section 5.5).
     async fn client_names(&mut self) -> &[String] {
         if self.client_names.is_none() {
             let dns = self.dns;
@@ -238,7 +238,7 @@ impl<D: Dns> Check<'_, D> {
 }
 
 /// Whether the client is in the network of one of the addresses.
-fn is_near(client: IpAddr, addresses: &[IpAddr], prefixes: Prefixes) -> bool {
+fn is_in_networks(client: IpAddr, addresses: &[IpAddr], prefixes: Prefixes) -> bool {
     addresses.iter().any(|address| {
         let prefix = if address.is_ipv4() {
             prefixes.v4

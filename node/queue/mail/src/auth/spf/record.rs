@@ -25,7 +25,7 @@ pub(super) enum Mechanism {
     Exists(DomainSpec),
 }
 
-/// How many bits of an address must be equal.
+/// The CIDR prefix lengths of an `a` or `mx` mechanism.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Prefixes {
     pub(super) v4: u8,
@@ -114,7 +114,7 @@ fn host(text: &str) -> Option<(Option<DomainSpec>, Prefixes)> {
     Some((target(text)?, Prefixes { v4, v6 }))
 }
 
-/// Takes the length of a prefix from the end of `text`. Without one, it is the longest.
+/// Splits the CIDR length off the end of `text`. The default is `longest`.
 fn prefix<'a>(text: &'a str, mark: &str, longest: u8) -> Option<(&'a str, u8)> {
     let is_number = |digits: &str| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
     match text.rsplit_once(mark) {
