@@ -34,7 +34,7 @@
 //! | Which notifications are merged, or wait for the DNS? | `mail/notification/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
 //! | Who may read, and is a link still valid? | `customers/inbox/queries.rs` |
 //! | May a link, or a request for confirmation, be mailed to this address? | `customers/allowance/mailing.rs` |
-//! | Which delivered mail stays listed? | `is_sought` in `mail/exit.rs` |
+//! | Which delivered mail stays listed? | `stays_listed` in `mail/exit.rs` |
 //! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/` |
 //! | What does a domain's setting do? | `mail/domain/policy.rs`, in words `operations/src/domains/explain/mod.rs` |
 //! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `mail/grace/`, `mail/recipients/lost_names.rs` |

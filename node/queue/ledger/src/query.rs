@@ -45,7 +45,7 @@ pub(crate) fn time(ms: u64) -> Option<Timestamp> {
 }
 
 /// The first key of a page after `after`.
-pub(crate) fn behind(table: &[u8], after: Option<&Domain>) -> Vec<u8> {
+pub(crate) fn page_start(table: &[u8], after: Option<&Domain>) -> Vec<u8> {
     after.map_or_else(Vec::new, |domain| {
         tables::after(tables::of_domain(table, domain))
     })

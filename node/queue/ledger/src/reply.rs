@@ -65,7 +65,7 @@ pub enum Reply {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Replies(pub Vec<Reply>);
 
-/// Makes the refusals of one list: each with its text and its value of the same name in `ledger.proto`. Advice for the
+/// Generates [`Refusal`]: each variant with its text and its value of the same name in `ledger.proto`. Advice for the
 /// command line stands after `=>`. The word `unchanged` stands for the clause "nothing was changed".
 macro_rules! refusals {
     ($($name:ident: $what:literal $(unchanged $($rest:literal)?)? $(=> $command:literal)?;)*) => {

@@ -9,7 +9,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::{Batch, Command, Effect, Kv, KvError, Refusal, Reply, Seq, level, query, row, tables};
 
-/// The version of the stored rows. Rows of a newer version are not changed.
+/// The version of the stored rows. A node refuses to apply entries to a state with a newer version.
 pub const FORMAT: u32 = 1;
 
 /// How long the ledger remembers that an id was cancelled or completed, counted from the id's own time. An older
@@ -19,7 +19,7 @@ pub const TOMBSTONE_KEPT: Duration = Duration::from_secs(24 * 3600);
 /// Tombstones that one Sweep removes, so that it does not delay the commands after it.
 pub const SWEEP_TOMBSTONES_MAX: usize = 2_000;
 
-/// Open invitations. One Sweep can check all of them.
+/// The most open invitations for new nodes. One Sweep can check all of them.
 pub const TOKENS_MAX: usize = 1_000;
 
 /// The longest lease. A delivering node renews it. If a node fails, its domains wait no longer than this.
@@ -68,7 +68,7 @@ pub fn apply_batch(
     batch: &Batch,
     effects: &mut Vec<Effect>,
 ) -> Result<Vec<Reply>, KvError> {
-    let at = advance(kv, batch.at)?;
+    let at = advance_clock(kv, batch.at)?;
     (0..)
         .zip(&batch.commands)
         .map(|(position, command)| {
@@ -91,8 +91,8 @@ pub fn apply(
     command: &Command,
     effects: &mut Vec<Effect>,
 ) -> Result<Reply, KvError> {
-    // After the last position, two commands would share a Seq. The proposer limits the length of entries. Here a
-    // longer one must only do no harm.
+    // After the last position, two commands would share a Seq. The proposer limits the length of entries. This check
+    // only makes a longer one harmless.
     if u16::try_from(when.position).is_err() {
         return refuse(Refusal::TryAgain);
     }
@@ -159,7 +159,7 @@ impl<'a> Tx<'a> {
 }
 
 /// Sets the logged time to `at`, unless it is later already.
-fn advance(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
+fn advance_clock(kv: &mut dyn Kv, at: Timestamp) -> Result<Timestamp, KvError> {
     let clock: Option<proto::ClockRow> = row::get(kv, tables::CLOCK)?;
     if let Some(clock) = &clock {
         if clock.format > FORMAT {

@@ -13,8 +13,8 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     if query::is_rehearsal(tx.kv)? {
         return Ok(Reply::Swept { more: false });
     }
-    let more = tombstones(tx)?;
-    tokens(tx)?;
+    let more = sweep_tombstones(tx)?;
+    sweep_invitations(tx)?;
     verify_cache::apply::sweep(tx)?;
     let more = usage::apply::sweep(tx.kv, tx.now)? || more;
     let more = import::sweep(tx.kv, tx.now)? || more;
@@ -27,30 +27,30 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     Ok(Reply::Swept { more })
 }
 
-/// The oldest tombstones come first. The scan starts after the last removed one, because RocksDB may have to step over
-/// every deleted row, and no new tombstone is written there.
-fn tombstones(tx: &mut Tx<'_>) -> Result<bool, KvError> {
+/// Returns whether more stale tombstones may be left. The scan starts after the last removed one, because RocksDB may
+/// have to step over every deleted row, and no new tombstone is written there.
+fn sweep_tombstones(tx: &mut Tx<'_>) -> Result<bool, KvError> {
     let swept: proto::SweptRow = row::get(tx.kv, tables::SWEPT)?.unwrap_or_default();
     let rows = tx
         .kv
         .scan(tables::TOMBSTONES, &swept.last, SWEEP_TOMBSTONES_MAX)?;
     let mut last = None;
-    let mut gone = 0;
+    let mut deleted = 0;
     for (key, _) in rows {
         if !tombstone::is_stale(tables::id_of(&key)?, tx.now) {
             break;
         }
         tx.kv.delete(&key);
-        gone += 1;
+        deleted += 1;
         last = Some(key);
     }
     if let Some(last) = last {
         row::put(tx.kv, tables::SWEPT, &proto::SweptRow { last: last.into() });
     }
-    Ok(gone == SWEEP_TOMBSTONES_MAX)
+    Ok(deleted == SWEEP_TOMBSTONES_MAX)
 }
 
-fn tokens(tx: &mut Tx<'_>) -> Result<(), KvError> {
+fn sweep_invitations(tx: &mut Tx<'_>) -> Result<(), KvError> {
     for (key, value) in tx.kv.scan(tables::TOKENS, &[], TOKENS_MAX)? {
         let token: proto::TokenRow = row::decode(&key, &value)?;
         if token.expires_at_ms <= tx.now.0 {

@@ -94,7 +94,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit of domain: format!("reference set to {new:?}");
     apply: |tx| order::apply::set_reference(tx.kv, domain, old, new);
 
-    /// A repeated proposal that commits late would cancel the name's next customer.
+    /// Suspend the domain and stop billing it. A late duplicate proposal would cancel the name's next customer.
     CancelDomain = "cancel_domain" {
         domain: Domain,
     }
@@ -152,7 +152,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
         is_gone: bool,
     }
     body: None; repeat: Repeat::Safe;
-    apply: |tx| target::heed(tx, (domain.as_ref(), *target), *not_before, *is_gone);
+    apply: |tx| target::back_off(tx, (domain.as_ref(), *target), *not_before, *is_gone);
 
     /// Suspend a domain, or resume it. Resuming also undoes a cancellation.
     Suspend = "suspend" {
@@ -188,7 +188,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     body: None; repeat: Repeat::Safe;
     apply: |tx| server_change::apply::review(tx, domain);
 
-    /// A repeated proposal that commits late would bring back an invitation that was withdrawn.
+    /// Invite a person to get an account for the domain. A late duplicate proposal would undo a withdrawal.
     InviteColleague = "invite_colleague" {
         domain: Domain,
         by: String,
@@ -250,7 +250,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     body: None; repeat: Repeat::Safe;
     apply: |tx| source::apply::record(tx, domain, *version, error);
 
-    /// Whether the domain's people may read its mail. Turning it off ends all keys.
+    /// Turn the domain's inboxes on or off. Turning them off revokes all inbox keys.
     SetReading = "set_reading" {
         domain: Domain,
         on: bool,
@@ -259,7 +259,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit of domain: format!("reading turned {}", if *on { "on" } else { "off" });
     apply: |tx| inbox::apply::set_reading(tx, domain, *on);
 
-    /// A key for each of these inboxes. A repeated proposal that commits late would bring back a revoked key.
+    /// Add a sign-in key to each of these inboxes. A late duplicate proposal would restore a revoked key.
     AddInboxKeys = "add_inbox_keys" {
         domain: Domain,
         account: String,
@@ -307,8 +307,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit of domain: format!("aliases and groups changed for the inboxes of {}", names.join(", "));
     apply: |tx| inbox::apply::set_names(tx.kv, domain, names, aliases, writes_as);
 
-    /// An empty address removes the stored one. A repeated proposal that commits late would bring back an address that
-    /// was removed.
+    /// Set the addresses that links are mailed to; empty removes one. A late duplicate proposal would undo a removal.
     SetPrivateAddresses = "set_private_addresses" {
         domain: Domain,
         account: String,
@@ -358,8 +357,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit of domain: format!("aliases of the inbox of {name} set to [{}]", aliases.join(", "));
     apply: |tx| inbox::apply::set_aliases(tx.kv, domain, name, aliases);
 
-    /// A new key for DKIM. It signs nothing yet. A repeated proposal that commits late would bring back a key that was
-    /// stopped.
+    /// Add a DKIM key, which signs nothing yet. A late duplicate proposal would restore a deleted key.
     AddSigningKey = "add_signing_key" {
         domain: Domain,
         selector: String,
@@ -370,14 +368,14 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit of domain: format!("signing: key {selector} made");
     apply: |tx| signing::apply::add(tx, domain, selector, public_key, private_key);
 
-    /// Whether the DNS has the waiting key.
+    /// Record whether the new DKIM key is published in the DNS.
     SeeSigningKey = "see_signing_key" {
         domain: Domain,
         selector: String,
         published: bool,
     }
     body: None; repeat: Repeat::Safe;
-    apply: |tx| signing::apply::see(tx, domain, selector, *published);
+    apply: |tx| signing::apply::note_dns(tx, domain, selector, *published);
 
     /// The waiting key signs from now on. Refused unless the DNS has had it for long enough.
     UseSigningKey = "use_signing_key" {
@@ -532,7 +530,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     audit: format!("brand set to {:?}", brand.name);
     apply: |tx| brand::apply::set(tx.kv, brand, logo);
 
-    /// A person gave the command, and the audit says so. It cannot contain another Audited.
+    /// Apply a person's command, and record it in the audit. The command cannot contain another Audited.
     Audited = "audited" {
         who: String,
         /// The address that the person is connected from.

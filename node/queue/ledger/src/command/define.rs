@@ -40,7 +40,6 @@ macro_rules! define_commands {
 
         #[allow(unused_variables, reason = "each expression sees all fields, and needs only some")]
         impl Command {
-            /// The names of all commands.
             pub const VERBS: &'static [&'static str] = &[$($name),*];
 
             /// The name of the command, for logs and metrics.

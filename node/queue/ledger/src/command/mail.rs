@@ -10,8 +10,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: Some(&envelope.body); repeat: Repeat::SafeIfAccepted;
     apply: |tx| accept::accept(tx, envelope, accept::By::AnyClient, accept::Quota::Applies);
 
-    /// Whether the sender of a message got the answer that it was accepted. `message` is the id that the message had
-    /// when the sender sent it last.
+    /// Record whether the client got the `250` for a message. `message` is the id of the client's last attempt.
     Answered = "answered" {
         fingerprint: [u8; 16],
         message: MessageId,
@@ -126,8 +125,8 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     audit of domain: format!("delivery asked for by {via}");
     apply: |tx| flush::flush(tx, domain);
 
-    /// The results of delivery attempts, only from the node with the lease. A refused message is kept while the
-    /// primary is on probation, and returned to its sender afterwards.
+    /// The results of delivery attempts, only from the node with the lease. A refused message is kept while the primary
+    /// is on probation, and bounced afterwards.
     Settle = "settle" {
         domain: Domain,
         node: NodeId,
@@ -145,7 +144,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
         epoch: u64,
     }
     body: None; repeat: Repeat::Safe;
-    apply: |tx| bounce_sender::take(tx, *node, *ttl_ms, *epoch);
+    apply: |tx| bounce_sender::acquire(tx, *node, *ttl_ms, *epoch);
 
     /// Accept a notification that was pending. Idempotent by the envelope's id; only from the node with the lease.
     Report = "report" {
@@ -183,7 +182,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| report::settle(tx, *node, *epoch, outcomes);
 
-    /// The sender's DNS failed when the message came. This is the result of another check.
+    /// The result of a repeated sender check, after a temporary DNS error in the first one.
     Recheck = "recheck" {
         message: MessageId,
         proof: Proof,
@@ -240,7 +239,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
         dispose::dispose(tx, domain, &order)
     };
 
-    /// Do what is due for these messages: return them, notify their senders of a delay, or try refused ones again. The
+    /// Do what is due for these messages: expire them, notify their senders of a delay, or try refused ones again. The
     /// rows decide, so any node may propose it.
     Review = "review" {
         domain: Domain,
@@ -332,8 +331,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
         import::import(tx, domain, &staged, *clear)
     };
 
-    /// The primary's answer to the question whether it accepts mail for `name`. The empty name stands for one that
-    /// does not exist.
+    /// Cache a result of address verification. The empty `name` stands for a probe of a mailbox that does not exist.
     CacheAnswer = "cache_answer" {
         domain: Domain,
         name: String,
@@ -428,7 +426,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     audit of domain: format!("route: {route:?}");
     apply: |tx| domain::apply::set_route(tx, domain, route);
 
-    /// A customer is signed in at the machine that receives the domain's mail. Begins or extends a receive session.
+    /// Begin or extend a receive session: the domain's mail goes to the machine from which the customer has logged in.
     RenewReceiveSession = "renew_receive_session" encoded by receive_session {
         domain: Domain,
         /// Random, from the node that has the connection.

@@ -161,7 +161,7 @@ macro_rules! with_member_commands { ($($earlier:tt)*) => { with_customer_command
     audit: format!("account {name}: added for the console as {role}");
     apply: |tx| account::apply::add_operator(tx, name, *role, password, second_factor);
 
-    /// A change to the certificate that is ordered for all nodes.
+    /// A step in getting the nodes' shared certificate by ACME.
     Acme = "acme" {
         change: AcmeChange,
     }

@@ -1,7 +1,7 @@
 //! Suspend: a domain gets no new mail for a time, and its queued mail does not expire.
 //!
 //! Queued mail is still delivered, because the cluster has accepted it. When the suspension ends, the lifetime of the
-//! mail that is left begins again.
+//! mail that is left restarts.
 
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;

@@ -1,10 +1,10 @@
 //! Feature levels: two versions of Holdfast run in one cluster during an upgrade, and the newer one proposes nothing
 //! yet that the older one does not understand.
 //!
-//! A command exists since a level. The cluster has a level too. A command above the cluster's level is refused
-//! when it is proposed and when it is applied, so an older version never finds in its log what it would stop
-//! at. `RaiseLevel` names the members that were asked whether they know the new level, and is refused when
-//! there is another member by then. The level never goes down.
+//! Each constant here is the level from which its comment holds. Commands and the cluster have levels too. A command
+//! above the cluster's level is refused when it is proposed and when it is applied, so an older version never gets an
+//! entry that it cannot decode. `RaiseLevel` names the members that were asked whether they know the new level, and is
+//! refused when there is another member by then. The level never goes down.
 //!
 //! A node whose version knows less than the cluster's level does not start, and none joins. `sandbox_level`
 //! lets a node behave as an older version, to try both together.
@@ -28,169 +28,164 @@ pub const FIRST: u32 = 4;
 /// version that adds a command, so that two versions in a row run together.
 pub const NEWEST: u32 = 8;
 
-/// From this level on, it is recorded that an attempt may have delivered a message.
+/// It is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
 
-/// From this level on, an outage, however short, restarts the probation of a primary.
+/// An outage, however short, restarts the probation of a primary.
 pub(crate) const OUTAGES_COUNT: u32 = 5;
 
-/// From this level on, a member tells the cluster that its names or addresses have changed.
+/// A member tells the cluster that its names or addresses have changed.
 pub const MEMBERS_CHANGE: u32 = 5;
 
-/// From this level on, a long change of a domain's list is staged, and takes effect in one entry.
+/// A long change of a domain's list is staged, and takes effect in one entry.
 pub const IMPORTS: u32 = 5;
 
-/// From this level on, senders are told that their message was relayed.
+/// Senders are told that their message was relayed.
 pub(crate) const RELAYED: u32 = 5;
 
-/// From this level on, accounts may send with the null sender.
+/// Accounts may send with the null sender.
 pub const NULL_SENDERS: u32 = 5;
 
-/// From this level on, the ledger recognises a message that its sender repeats.
+/// The ledger recognises a message that its sender repeats.
 pub const FINGERPRINTS: u32 = 5;
 
-/// From this level on, tokens have a key for CRAM-MD5.
+/// Tokens have a key for CRAM-MD5.
 pub const CRAM_KEYS: u32 = 5;
 
-/// From this level on, two names of one domain can be merged.
+/// Two names of one domain can be merged.
 pub const MERGES: u32 = 5;
 
-/// From this level on, senders are checked, and the result decides whether they are notified.
+/// Senders are checked, and the result decides whether they are notified.
 pub const SENDER_CHECKS: u32 = 5;
 
-/// From this level on, sessions are passed through to a primary that is up.
+/// Sessions are passed through to a primary that is up.
 pub const PASSED_SESSIONS: u32 = 5;
 
-/// From this level on, a domain has filters.
+/// A domain has filters.
 pub const FILTERS: u32 = 5;
 
-/// From this level on, a primary is told who sent a message, and may ask for a certificate.
+/// A primary is told who sent a message, and may ask for a certificate.
 pub const CLIENT_INFO: u32 = 5;
 
-/// From this level on, usage is counted also where there was never a plan.
+/// Usage is counted also where there was never a plan.
 pub(crate) const USAGE_WITHOUT_PLANS: u32 = 5;
 
-/// From this level on, the next key of the ordered certificate is announced.
+/// The next key of the ordered certificate is announced.
 pub const NEXT_KEYS: u32 = 5;
 
-/// From this level on, drills have a time of day, and a schedule says why a drill did not run.
+/// Drills have a time of day, and a schedule says why a drill did not run.
 pub const DRILL_TIMES: u32 = 5;
 
-/// From this level on, a full audit remembers where its entries begin.
+/// A full audit remembers where its entries begin.
 pub(crate) const AUDIT_BEGINS: u32 = 5;
 
-/// From this level on, a message names the account that sent it.
+/// A message names the account that sent it.
 pub const SENDING_ACCOUNTS: u32 = 5;
 
-/// From this level on, recipients end with a fate, finished mail is kept, and only forged senders get no notification.
+/// Recipients end with a fate, finished mail is kept, and only forged senders get no notification.
 pub const FATES: u32 = 6;
 
-/// From this level on, a shorter lifetime, and a list that loses most of its names, wait for a person.
+/// A shorter lifetime, and a list that loses most of its names, wait for a person.
 pub const GRACE: u32 = 6;
 
-/// From this level on, a repeated message is known also if the node that accepted it has died.
+/// A repeated message is known also if the node that accepted it has died.
 pub const CONFIRMED_ANSWERS: u32 = 6;
 
-/// From this level on, several messages share a row of the fingerprints.
+/// Several messages share a row of the fingerprints.
 pub(crate) const SHARED_ROWS: u32 = 6;
 
-/// From this level on, a domain's counts say where its queue begins.
+/// A domain's counts say where its queue begins.
 pub(crate) const QUEUE_BEGINS: u32 = 6;
 
-/// From this level on, the lease and the health of a domain without a record go when it has no mail any more.
-pub(crate) const LEFTOVERS_GO: u32 = 6;
+/// The lease and the health of a domain without a record are deleted when it has no mail any more.
+pub(crate) const ORPHAN_CLEANUP: u32 = 6;
 
-/// From this level on, a message whose body no node can read is marked as damaged, and stops no other mail.
+/// A message whose body no node can read is marked as damaged, and stops no other mail.
 pub const DAMAGE: u32 = 6;
 
-/// From this level on, the cluster remembers the former MX names of its nodes, and a domain may have the nodes as first
-/// MX.
+/// The cluster remembers the former MX names of its nodes, and a domain may have the nodes as first MX.
 pub const MX_NAMES: u32 = 6;
 
-/// From this level on, zones are checked, outages are listed, and events are sent to targets.
+/// Zones are checked, outages are listed, and events are sent to targets.
 pub const EVENTS: u32 = 6;
 
-/// From this level on, a customer can be erased.
+/// A customer can be erased.
 pub const ERASURE: u32 = 6;
 
-/// From this level on, a domain has keys for DKIM.
+/// A domain has keys for DKIM.
 pub const SIGNING: u32 = 6;
 
-/// From this level on, there are orders, suspensions, sources of recipients, a brand, and operators' tokens and
-/// accounts.
+/// There are orders, suspensions, sources of recipients, a brand, and operators' tokens and accounts.
 pub const PROVIDERS: u32 = 6;
 
-/// From this level on, customers pause delivery, change their server's address, and invite colleagues.
+/// Customers pause delivery, change their server's address, and invite colleagues.
 pub const SELF_SERVICE: u32 = 6;
 
-/// From this level on, a message has a summary and a signature, and people have inboxes.
+/// A message has a summary and a signature, and people have inboxes.
 pub const INBOXES: u32 = 6;
 
-/// From this level on, a queued message names the nodes that its server does not take it from.
+/// A queued message names the nodes that its server has blocked.
 pub const BLOCKS: u32 = 7;
 
-/// From this level on, the ledger knows what mail a primary usually accepts, and when its probation last began again.
+/// The ledger knows what mail a primary usually accepts, and when its probation last began again.
 pub const ACCEPTANCE_HISTORY: u32 = 7;
 
-/// From this level on, a redelivery that expires is missed, also if the message was delivered once.
+/// A redelivery that expires is missed, also if the message was delivered once.
 pub(crate) const MISSED_REDELIVERIES: u32 = 7;
 
-/// From this level on, a duplicate is also recognised if the first attempt is committed after the second.
+/// A duplicate is also recognised if the first attempt is committed after the second.
 pub(crate) const OVERTAKEN_ATTEMPTS: u32 = 7;
 
-/// From this level on, an operator can say that the nodes of a restored cluster are back.
+/// An operator can say that the nodes of a restored cluster are back.
 pub const RECOVERY_ENDS: u32 = 7;
 
-/// From this level on, a domain has bounds beside its quota (`customers/allowance/mod.rs`), and an erasure knows whose
-/// a row is.
+/// A domain has limits beside its quota (`customers/allowance/mod.rs`), and an erasure knows whose a row is.
 pub const ALLOWANCES: u32 = 7;
 
-/// From this level on, a delivery withdraws a bounce that is written and not sent.
+/// A delivery withdraws a bounce that is written and not sent.
 pub(crate) const WITHDRAWN_BOUNCES: u32 = 7;
 
-/// From this level on, a fetch of recipients is recorded before it begins.
+/// A fetch of recipients is recorded before it begins.
 pub const FETCHES_BEGIN: u32 = 7;
 
-/// From this level on, inboxes have private addresses, marks and names to write as, and sent mail is followed.
+/// Inboxes have private addresses, marks and aliases to send as, and sent mail is tracked.
 pub const PEOPLE: u32 = 7;
 
-/// From this level on, domains can be cancelled, bills have a line for each order, and plans, sources and webhooks have
-/// more settings.
+/// Domains can be cancelled, bills have a line for each order, and plans, sources and webhooks have more settings.
 pub const CUSTOMER_LIFE: u32 = 7;
 
-/// From this level on, one command sets a domain's primary and its route.
+/// One command sets a domain's primary and its route.
 pub const PRIMARY_WITH_ROUTE: u32 = 8;
 
-/// From this level on, the ledger counts links and requests for confirmation by address, and refuses them for a
-/// suspended domain (`customers/allowance/mailing.rs`).
+/// The ledger counts links and requests for confirmation by address, and refuses them for a suspended domain
+/// (`customers/allowance/mailing.rs`).
 pub const MAILING_LIMITS: u32 = 8;
 
-/// From this level on, a node can evict finished mail and keep that whose sender was not notified.
+/// A node can evict finished mail and keep that whose sender was not notified.
 pub const EVICTED_COPIES: u32 = 8;
 
-/// From this level on, any failure of a node can begin a round, and a refusal counts only from a welcome node
-/// (`mail/round/`).
+/// Any failure of a node can begin a round, and a refusal counts only from a welcome node (`mail/round/`).
 pub const ROUNDS: u32 = 8;
 
-/// From this level on, mail on hold expires at the end of a cancellation, and the domain is retired
+/// Mail on hold expires at the end of a cancellation, and the domain is retired
 /// (`customers/cancellation/retirement.rs`).
 pub const RETIREMENT: u32 = 8;
 
-/// From this level on, a name's new owner gets no notification about the mail of the former one.
+/// A name's new owner gets no notification about the mail of the former one.
 pub(crate) const WITHHELD_REPORTS: u32 = 8;
 
-/// From this level on, a sender counts as notified only when the bounce has arrived, also if the sender is a customer
-/// or the mail was redelivered meanwhile.
+/// A sender counts as notified only when the bounce has arrived, also if the sender is a customer or the mail was
+/// redelivered meanwhile.
 pub(crate) const ARRIVED_BOUNCES: u32 = 8;
 
-/// From this level on, an operator can declare the answers of a source of recipients whole.
+/// An operator can declare that a source of recipients returns the complete list.
 pub(crate) const WHOLE_SOURCES: u32 = 8;
 
-/// From this level on, the doubt about a primary outlasts accepted mail of another kind, and the ledger knows the
-/// newest accepted message (`mail/probation/acceptance_history.rs`).
+/// The doubt about a primary outlasts accepted mail of another kind, and the ledger knows the newest accepted message
+/// (`mail/probation/acceptance_history.rs`).
 pub(crate) const LASTING_DOUBT: u32 = 8;
 
-/// From this level on, each entry of the audit stores its [`Act`](crate::Act) beside its sentence.
+/// Each entry of the audit stores its [`Act`](crate::Act) beside its sentence.
 pub(crate) const TYPED_AUDIT: u32 = 8;
 
 /// Removes from an envelope what a cluster at this level cannot store.

@@ -75,9 +75,9 @@ pub(crate) fn end(
     let fates: Vec<Fate> = endings.iter().map(fate_of).collect();
     notify(tx, books, envelope, endings, &fates)?;
     if let [only] = endings {
-        report::has_left_queue(tx, envelope, &only.how)?;
+        report::settle_if_bounce(tx, envelope, &only.how)?;
     }
-    sent::ended(
+    sent::record_fates(
         tx.kv,
         envelope,
         endings.iter().map(|it| it.answer.recipient).zip(&fates),
@@ -89,14 +89,14 @@ pub(crate) fn end(
     books.undelivered.messages += u64::from(has(Cause::Expired) || has(Cause::Refused));
     books.undelivered.expired += u64::from(has(Cause::Expired));
     let is_shortened = (books.policy.grace).is_some_and(|it| envelope.received_at <= it.since);
-    let is_sought = is_sought(tx.kv, books, envelope)?;
+    let stays_listed = stays_listed(tx.kv, books, envelope)?;
     let mut listed = Vec::new();
     let mut content_kept = Duration::ZERO;
     for (ending, fate) in endings.iter().zip(&fates) {
         fate::count(&mut books.fates, fate, books.level);
         let kept = match ending.how {
-            How::Delivered if books.policy.keep_delivered.is_zero() && !is_sought => continue,
-            How::Delivered if is_sought => books.policy.delivered_kept_for(),
+            How::Delivered if books.policy.keep_delivered.is_zero() && !stays_listed => continue,
+            How::Delivered if stays_listed => books.policy.delivered_kept_for(),
             How::Delivered => books.policy.keep_delivered,
             // A mistaken change that shortened the lifetime may have shortened `keep_finished` too.
             How::Failed {
@@ -157,16 +157,16 @@ pub(crate) fn end(
         },
         listed_until: now.plus(listed_for),
     };
-    announce(&books.owner, &new, undelivered, tx.effects);
+    emit_ended(&books.owner, &new, undelivered, tx.effects);
     if books.has_fates() {
         finished::apply::add(tx.kv, &books.owner, new)?;
     }
     Ok(fates)
 }
 
-/// Whether a customer may look for the message after its delivery.
-fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
-    let most = match books.policy.reading {
+/// Whether the message stays listed after its delivery, because a customer might look for it.
+fn stays_listed(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool, KvError> {
+    let limit = match books.policy.reading {
         _ if books.now.since(envelope.received_at) >= SEEN_AFTER => DELIVERED_LISTED_MAX,
         Reading::On => QUICK_LISTED_MAX,
         Reading::Off | Reading::Forbidden => return Ok(false),
@@ -175,7 +175,7 @@ fn is_sought(kv: &dyn Kv, books: &Books<'_>, envelope: &Envelope) -> Result<bool
     let is_listable = envelope.summary.is_some() || !books.policy.readable_for.is_zero();
     Ok(is_listable
         && !query::is_external(kv, &books.owner)?
-        && query::finished_counts(kv, &books.owner)?.delivered < most)
+        && query::finished_counts(kv, &books.owner)?.delivered < limit)
 }
 
 fn fate_of(envelope: &Envelope, ending: &Ending, level: u32) -> Fate {
@@ -271,12 +271,12 @@ pub(crate) fn revise(
             let listed_until = tx.now.plus(keep.max(KEEP_FINISHED_DEFAULT));
             new.listed_until = new.listed_until.max(listed_until);
         }
-        sent::revised(
+        sent::revise_fates(
             tx.kv,
             message,
             changed.iter().map(|to| (to.recipient, &to.fate)),
         )?;
-        announce(&owner, &new, changed, tx.effects);
+        emit_ended(&owner, &new, changed, tx.effects);
         if query::policy(tx.kv, &owner)?.delivered_kept_for().is_zero() {
             let is_late = |to: &Ended| to.fate == Fate::Delivered && all.contains(&to.recipient);
             new.recipients.retain(|to| !is_late(to));
@@ -310,7 +310,7 @@ pub(crate) fn settle_dsn(
     revise(tx, message, revised).map(drop)
 }
 
-fn announce(owner: &Domain, mail: &Finished, recipients: Vec<Ended>, effects: &mut Vec<Effect>) {
+fn emit_ended(owner: &Domain, mail: &Finished, recipients: Vec<Ended>, effects: &mut Vec<Effect>) {
     if !recipients.is_empty() {
         effects.push(Effect::Ended {
             domain: owner.clone(),

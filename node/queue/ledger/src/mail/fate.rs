@@ -222,8 +222,7 @@ impl Fate {
         )
     }
 
-    /// Whether the fate is stored as dismissed, because versions at this level raise no alert for an expired
-    /// redelivery.
+    /// Whether the fate is stored as dismissed: below level 7, an expired redelivery raises no alert.
     pub(crate) fn is_dismissed_at(&self, level: u32) -> bool {
         self.is_expired_redelivery() && level < level::MISSED_REDELIVERIES
     }
@@ -289,8 +288,7 @@ impl Silence {
         }
     }
 
-    /// Like [`Self::of`], for a recipient with this last answer. A sender hears of a recipient once, also if a
-    /// redelivery fails.
+    /// Like [`Self::of`], for a recipient with this last answer. A failed redelivery causes no second bounce.
     pub(crate) fn after(
         envelope: &Envelope,
         answer: &proto::Answer,

@@ -1,7 +1,7 @@
 //! Whether a domain's mail may leave the cluster now.
 //!
 //! A session sends a message only in exchange for a [`Clearance`], and only [`may_leave`] makes one. So a new reason to
-//! keep mail is one more case here: each way out obeys it, and the compiler lists the places that need words for it.
+//! keep mail is one more case here: every delivery path obeys it, and the compiler lists the texts to add.
 
 use holdfast_mail::{Domain, Timestamp};
 
@@ -11,9 +11,9 @@ use crate::{KvError, KvRead, Stop};
 #[derive(Debug)]
 pub enum Leaving {
     Cleared(Clearance),
-    /// Mail goes only while its customer is signed in to receive it.
+    /// The domain needs a receive session, and has none now.
     NotSignedIn,
-    /// No request starts delivery.
+    /// Delivery is stopped, even if a client requests it.
     Stopped(Stop),
     /// The cluster is a rehearsal of a restore.
     Rehearsal,

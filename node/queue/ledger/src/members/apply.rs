@@ -94,7 +94,7 @@ pub(crate) fn redeem(
         return refuse(Refusal::TryAgain);
     }
     tx.kv.delete(&key);
-    erasure::admit(tx, id)?;
+    erasure::inherit_wipe(tx, id)?;
     let member = Member {
         id,
         ..member.clone()
@@ -135,7 +135,7 @@ pub(crate) fn remove(tx: &mut Tx<'_>, node: NodeId) -> Result<Reply, KvError> {
         return refuse(Refusal::LastMember);
     }
     lease::apply::end_all_of(tx, node)?;
-    bounce_sender::end_of(tx.kv, node)?;
+    bounce_sender::release_of(tx.kv, node)?;
     remember_name(tx.kv, member)?;
     tx.kv.delete(&tables::member(node));
     tx.kv.delete(&tables::trusting(node));

@@ -16,7 +16,7 @@ pub(crate) fn set_drained(tx: &mut Tx<'_>, node: NodeId, drained: bool) -> Resul
         return Ok(Reply::Done);
     }
     if drained {
-        // The node is about to be stopped, like those that are already drained. The check is in the log, so that
+        // The node is about to be stopped, like those that are already drained. The ledger checks the quorum, so that
         // two operators who drain two nodes at once do not stop the cluster.
         let members = query::members(tx.kv)?.len();
         let on_duty = query::on_duty(tx.kv)?.len().saturating_sub(1);

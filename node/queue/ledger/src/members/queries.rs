@@ -52,7 +52,7 @@ pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
     }
 }
 
-/// The cluster was founded from a copy, and no operator has said yet that its nodes are back.
+/// The cluster was restored from a copy, and no operator has said yet that its nodes are back.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Restored {
     pub at: Timestamp,
@@ -64,7 +64,7 @@ impl Restored {
     /// The time that an operator has to bring the nodes back.
     const RECOVERY_TIME: Duration = Duration::from_secs(24 * 3600);
 
-    /// Whether zones may name nodes that are not members now, and still be right.
+    /// Whether the old nodes are still expected back, so that MX records which name them are no fault.
     #[must_use]
     pub fn awaits_nodes(self, now: Timestamp) -> bool {
         self.is_rehearsal || now.since(self.at) < Self::RECOVERY_TIME

@@ -26,7 +26,7 @@ pub(crate) trait Field: Sized {
 }
 
 /// Fields that have the same type in both.
-macro_rules! as_it_is {
+macro_rules! same_type {
     ($($type:ty),* $(,)?) => {
         $(impl Field for $type {
             type Wire = Self;
@@ -42,7 +42,7 @@ macro_rules! as_it_is {
     };
 }
 
-as_it_is!(
+same_type!(
     bool,
     u32,
     u64,
@@ -199,7 +199,6 @@ fn known_plan(plan: DrillPlan) -> Result<DrillPlan, Undecodable> {
     Ok(plan)
 }
 
-/// A lease, with its epoch.
 fn lease_to((domain, epoch): &(Domain, u64)) -> proto::renew_leases::Lease {
     proto::renew_leases::Lease {
         domain: domain.to_string(),
@@ -223,7 +222,7 @@ fn merged_from(merged: proto::report::Merged) -> Result<(MessageId, u64), Undeco
     Ok((wire::message_id(&merged.message)?, merged.version))
 }
 
-/// Two enumerations with the same names of values. Zero is none of them.
+/// Two enumerations with the same names of values. Generates both conversions; 0 does not decode.
 macro_rules! same_names {
     ($ours:ident, $theirs:ident, $to:ident, $from:ident, $what:literal: $($name:ident),*) => {
         fn $to(value: $ours) -> proto::$theirs {

@@ -231,7 +231,7 @@ fn recipient_from(recipient: proto::Recipient) -> Result<Recipient, Undecodable>
     })
 }
 
-/// The address was checked for SMTPUTF8 when it was received.
+/// Allows UTF-8: SMTPUTF8 was checked when the address was received.
 fn address(text: &str) -> Result<Address, Undecodable> {
     Address::from_stored(text).map_err(|_| Undecodable::field("address"))
 }

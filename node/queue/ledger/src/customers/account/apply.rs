@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::sign_in::{Tried, sign_in, unlock};
+use super::sign_in::{SignInAttempt, sign_in, unlock};
 use super::{
     ACCOUNT_TOKENS_MAX, AccessToken, AccountChange, TOKEN_LABEL_OCTETS_MAX, is_account_name,
 };
@@ -34,10 +34,10 @@ pub(crate) fn change(
         if password.len() > TEXT_OCTETS_MAX {
             return refuse(Refusal::Malformed);
         }
-        let Some((domains, ordered)) = names(tx.kv, domains)? else {
+        let Some((domains, ordered)) = proven_and_ordered(tx.kv, domains)? else {
             return refuse(Refusal::UnknownDomain);
         };
-        order::apply::give_to(tx.kv, &ordered, name)?;
+        order::apply::add_account(tx.kv, &ordered, name)?;
         let row = proto::AccountRow {
             password: password.clone(),
             domains,
@@ -91,7 +91,7 @@ pub(crate) fn change(
             row.epoch = tx.index;
         }
         AccountChange::Domains(domains) => {
-            let Some(names) = names(tx.kv, domains)? else {
+            let Some(names) = proven_and_ordered(tx.kv, domains)? else {
                 return refuse(Refusal::UnknownDomain);
             };
             // With other domains, a colleague becomes an account of the provider.
@@ -103,25 +103,25 @@ pub(crate) fn change(
                 .iter()
                 .filter(|it| !names.0.contains(it) && !names.1.contains(it));
             for domain in lost.filter_map(|it| Domain::from_stored(it).ok()) {
-                remember(
+                keep_reference(
                     tx.kv,
                     &mut row,
                     &query::reference(tx.kv, &domain)?.unwrap_or_default(),
                 )?;
             }
             (row.domains, row.ordered) = names;
-            order::apply::give_to(tx.kv, &row.ordered, name)?;
+            order::apply::add_account(tx.kv, &row.ordered, name)?;
         }
         AccountChange::SignOut => row.epoch = tx.index,
         AccountChange::Unlock => unlock(&mut row),
         AccountChange::MayRead(may) => row.may_not_read = !may,
         AccountChange::SignIn { good, step, from } => {
-            let tried = Tried {
+            let attempt = SignInAttempt {
                 good: *good,
                 step: *step,
                 from,
             };
-            if let Some(refusal) = sign_in(&mut row, tx.now, &tried) {
+            if let Some(refusal) = sign_in(&mut row, tx.now, &attempt) {
                 return refuse(refusal);
             }
             if *good && *step != 0 {
@@ -223,7 +223,7 @@ pub(crate) fn with_domain(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<String
     Ok(theirs.map(|account| account.name).collect())
 }
 
-/// Restores a retired domain to its former accounts. A younger account of the same name may be another customer's.
+/// Restores a retired domain to its former accounts. A newer account of the same name may be another customer's.
 pub(crate) fn restore_domain(kv: &mut dyn Kv, retired: &query::Retired) -> Result<(), KvError> {
     for name in &retired.accounts {
         let key = tables::account(name);
@@ -247,7 +247,7 @@ pub(crate) fn forget_domain(
         let mut row: proto::AccountRow = row::decode(&key, &value)?;
         if row.domains.iter().any(|name| name == domain.as_str()) {
             row.domains.retain(|name| name != domain.as_str());
-            remember(kv, &mut row, reference)?;
+            keep_reference(kv, &mut row, reference)?;
             row::put(kv, &key, &row);
         }
     }
@@ -256,7 +256,11 @@ pub(crate) fn forget_domain(
 
 /// Records the reference of an order that the account has lost, so that the billing system can still show that the
 /// account belongs to that order's customer.
-fn remember(kv: &dyn KvRead, row: &mut proto::AccountRow, reference: &str) -> Result<(), KvError> {
+fn keep_reference(
+    kv: &dyn KvRead,
+    row: &mut proto::AccountRow,
+    reference: &str,
+) -> Result<(), KvError> {
     const REMEMBERED_MAX: usize = 100;
     if !reference.is_empty() && query::level(kv)? >= level::CUSTOMER_LIFE {
         let all = &mut row.former_references;
@@ -279,7 +283,7 @@ pub(crate) fn end_order(kv: &mut dyn Kv, order: &Order, is_proven: bool) -> Resu
         {
             let name = row.ordered.remove(at);
             row.domains.extend(is_proven.then_some(name));
-            remember(kv, &mut row, if is_proven { "" } else { &order.reference })?;
+            keep_reference(kv, &mut row, if is_proven { "" } else { &order.reference })?;
             row.domains.sort_unstable();
             row::put(kv, &key, &row);
         }
@@ -309,7 +313,10 @@ fn forget_token(kv: &mut dyn Kv, id: &[u8]) {
 type Names = Vec<String>;
 
 /// The domains with a record, and those with an order. `None`: one has neither.
-fn names(kv: &dyn KvRead, domains: &[Domain]) -> Result<Option<(Names, Names)>, KvError> {
+fn proven_and_ordered(
+    kv: &dyn KvRead,
+    domains: &[Domain],
+) -> Result<Option<(Names, Names)>, KvError> {
     let mut proven = BTreeSet::new();
     let mut ordered = BTreeSet::new();
     for domain in domains {

@@ -1,8 +1,7 @@
 //! Accounts of customers, with their passwords and tokens.
 //!
-//! The node that gets a password checks it, with a hash that is slow on purpose. The result is entered in the log.
-//! So a wrong password counts on every node, and a code of the second factor is valid only once in the whole
-//! cluster.
+//! The node that gets a password checks it, with a hash that is slow on purpose. The result enters the Raft log. So a
+//! wrong password counts on every node, and a code of the second factor is valid only once in the whole cluster.
 
 pub(crate) mod apply;
 pub(crate) mod queries;
@@ -87,7 +86,7 @@ pub struct Account {
     pub name: String,
     /// The hash of the password, as a PHC string.
     pub password: String,
-    /// The secret for codes (RFC 6238), if the account uses them.
+    /// The TOTP secret (RFC 6238), if the account has a second factor.
     pub second_factor: Option<Vec<u8>>,
     pub domains: Vec<Domain>,
     /// Domains that are ordered, and whose ownership is not proven yet. They give the account no rights.
@@ -234,14 +233,13 @@ impl Account {
         self.locked_until.is_some_and(|until| now < until)
     }
 
-    /// Whether the account is locked for this address.
     #[must_use]
     pub fn is_locked_for(&self, from: &str, now: Timestamp) -> bool {
         let network = network_of(from);
         let place = self.places.iter().find(|place| place.network == network);
         let is_familiar = place.is_some_and(|place| place.is_familiar(now));
-        let is_shut = place.is_some_and(|place| place.locked_until.is_some_and(|at| now < at));
-        is_shut || self.is_locked(now) && !is_familiar
+        let is_blocked = place.is_some_and(|place| place.locked_until.is_some_and(|at| now < at));
+        is_blocked || self.is_locked(now) && !is_familiar
     }
 }
 

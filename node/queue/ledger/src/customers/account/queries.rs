@@ -82,8 +82,8 @@ pub fn sending_domain(
     Ok(domain.cloned())
 }
 
-/// Why the domain may send no mail now, whatever its size and its recipients.
+/// Why the domain must not send a message now, whatever its size and its recipients.
 pub fn sending_refusal(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Refusal>, KvError> {
-    let is_full = Allowance::of(kv, domain)?.has_too_much_sent(&query::policy(kv, domain)?);
+    let is_full = Allowance::of(kv, domain)?.is_at_sent_limit(&query::policy(kv, domain)?);
     Ok(is_full.then_some(Refusal::TooMuchWaits))
 }

@@ -1,4 +1,4 @@
-//! The rules for attempts to sign in: which failures count for which network.
+//! Locks an account after failed sign-ins, separately for each client network.
 //!
 //! Attempts at several nodes are judged in the order of the log. Failures count for the network that they come
 //! from: five lock the account for that network. The failures of all unfamiliar networks together lock the account
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::Refusal;
 
-pub(crate) struct Tried<'a> {
+pub(crate) struct SignInAttempt<'a> {
     pub(crate) good: bool,
     /// The time step of the code. 0: the account has no second factor.
     pub(crate) step: u64,
@@ -28,9 +28,9 @@ pub(crate) struct Tried<'a> {
 pub(crate) fn sign_in(
     row: &mut proto::AccountRow,
     now: Timestamp,
-    tried: &Tried<'_>,
+    attempt: &SignInAttempt<'_>,
 ) -> Option<Refusal> {
-    let network = network_of(tried.from);
+    let network = network_of(attempt.from);
     let place = row.places.iter().find(|place| place.network == network);
     let mut place = place.cloned().unwrap_or_else(|| proto::SignInPlace {
         network,
@@ -40,36 +40,36 @@ pub(crate) fn sign_in(
     if now.0 < place.locked_until_ms || now.0 < row.locked_until_ms && !was_familiar {
         return Some(Refusal::AccountLocked);
     }
-    if tried.from.len() > TEXT_OCTETS_MAX {
+    if attempt.from.len() > TEXT_OCTETS_MAX {
         return Some(Refusal::Malformed);
     }
-    if tried.good {
-        if tried.step != 0 && tried.step <= row.last_step {
+    if attempt.good {
+        if attempt.step != 0 && attempt.step <= row.last_step {
             return Some(Refusal::CodeUsed);
         }
-        row.last_step = tried.step.max(row.last_step);
+        row.last_step = attempt.step.max(row.last_step);
         row.signed_in_at_ms = now.0;
-        tried.from.clone_into(&mut row.signed_in_from);
+        attempt.from.clone_into(&mut row.signed_in_from);
         // Failures from other networks still count. Otherwise a program that signs in each minute would give an
         // attacker new tries each minute.
         (place.failures, place.signed_in_at_ms) = (0, now.0);
     } else {
-        let mut failed = Failed {
+        let mut counter = FailureCounter {
             failures: &mut place.failures,
             since_ms: &mut place.failing_since_ms,
             locked_until_ms: &mut place.locked_until_ms,
         };
-        failed.once_more(now, FAILURES_MAX);
+        counter.add_failure(now, FAILURES_MAX);
         if !was_familiar {
-            let mut failed = Failed {
+            let mut counter = FailureCounter {
                 failures: &mut row.failures,
                 since_ms: &mut row.failing_since_ms,
                 locked_until_ms: &mut row.locked_until_ms,
             };
-            failed.once_more(now, FAILURES_EVERYWHERE_MAX);
+            counter.add_failure(now, FAILURES_EVERYWHERE_MAX);
         }
     }
-    remember(&mut row.places, place, now);
+    store_network(&mut row.places, place, now);
     None
 }
 
@@ -80,14 +80,14 @@ pub(crate) fn unlock(row: &mut proto::AccountRow) {
     }
 }
 
-struct Failed<'a> {
+struct FailureCounter<'a> {
     failures: &'a mut u32,
     since_ms: &'a mut u64,
     locked_until_ms: &'a mut u64,
 }
 
-impl Failed<'_> {
-    fn once_more(&mut self, now: Timestamp, max: u32) {
+impl FailureCounter<'_> {
+    fn add_failure(&mut self, now: Timestamp, max: u32) {
         if *self.failures == 0 || !is_within(now, *self.since_ms, FAILURE_PERIOD) {
             (*self.failures, *self.since_ms) = (0, now.0);
         }
@@ -99,7 +99,7 @@ impl Failed<'_> {
     }
 }
 
-fn remember(places: &mut Vec<proto::SignInPlace>, place: proto::SignInPlace, now: Timestamp) {
+fn store_network(places: &mut Vec<proto::SignInPlace>, place: proto::SignInPlace, now: Timestamp) {
     places.retain(|old| old.network != place.network && still_counts(old, now));
     while places.len() >= PLACES_MAX {
         let age = |place: &proto::SignInPlace| {

@@ -1,6 +1,6 @@
-//! Counts what a domain uses of its bounds (see [`crate::customers::allowance`] and [`super::mailing`]).
+//! Counts what a domain uses of its limits (see [`crate::customers::allowance`] and [`super::mailing`]).
 //!
-//! A count never goes below zero, and that is no error: its row may be younger than the mail that leaves.
+//! A count never goes below zero, and that is no error: mail may have arrived before the counting began.
 
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger::{AllowanceRow, MessageRow};
@@ -9,7 +9,7 @@ use super::mailing::{Mailbox, Mailing, Purpose};
 use super::{Allowance, BOUNCES_PER_HOUR, DAY_MS, HOUR_MS};
 use crate::{Kv, KvError, Refusal, level, query, row, tables};
 
-/// `None`: nothing is counted, because the name has no record, or the cluster's level is too low.
+/// Changes the domain's counts. Does nothing and returns `None` if the domain is not configured, or below level 7.
 pub(crate) fn change<T>(
     kv: &mut dyn Kv,
     domain: &Domain,
@@ -46,10 +46,10 @@ pub(crate) fn count_open(
             bytes.saturating_sub(len)
         };
     };
-    if let Some(domain) = named(&message.sent_by) {
+    if let Some(domain) = domain_in(&message.sent_by) {
         change(kv, &domain, |row| count(&mut row.sent_bytes))?;
     }
-    if let Some(domain) = named(&message.bounced_by) {
+    if let Some(domain) = domain_in(&message.bounced_by) {
         change(kv, &domain, |row| {
             count(&mut row.bounce_bytes);
             if row.bounce_bytes == 0 {
@@ -62,8 +62,12 @@ pub(crate) fn count_open(
 }
 
 /// Counts an action that causes notices. Returns false, and changes nothing, if the daily limit is reached.
-pub(crate) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
-    if Allowance::of(kv, domain)?.has_acted_too_often(now) {
+pub(crate) fn count_action(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<bool, KvError> {
+    if Allowance::of(kv, domain)?.is_at_action_limit(now) {
         return Ok(false);
     }
     let today = now.0 / DAY_MS;
@@ -74,8 +78,8 @@ pub(crate) fn act(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bo
     Ok(true)
 }
 
-/// Counts one message to each address. If one of them may not be sent, returns the reason and changes nothing.
-pub(crate) fn mail(
+/// Counts one message to each address. If one of them is not allowed, returns the reason and changes nothing.
+pub(crate) fn count_mails(
     kv: &mut dyn Kv,
     domain: &Domain,
     now: Timestamp,
@@ -107,7 +111,6 @@ pub(crate) fn mail(
     Ok(None)
 }
 
-/// Removes all counts of a domain.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     kv.delete(&tables::allowance(domain));
     forget_mailboxes(kv, domain)
@@ -118,8 +121,12 @@ fn forget_mailboxes(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     row::delete_all(kv, &tables::of_domain(tables::MAILED, domain))
 }
 
-/// Counts a notification to an unproven sender. Returns whether it is within the bound.
-pub(crate) fn bounce(kv: &mut dyn Kv, domain: &Domain, now: Timestamp) -> Result<bool, KvError> {
+/// Counts a notification to an unproven sender. Returns whether it is within the hourly limit.
+pub(crate) fn count_bounce(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<bool, KvError> {
     let hour = now.0 / HOUR_MS;
     let is_within = change(kv, domain, |row| {
         let before = if row.bounce_hour == hour {
@@ -139,16 +146,16 @@ pub(crate) fn reserve_bounce_time(
     domain: &Domain,
     now: Timestamp,
 ) -> Result<Timestamp, KvError> {
-    let turn = change(kv, domain, |row| {
+    let send_at = change(kv, domain, |row| {
         let last = row.last_bounce_ms.max(now.0);
         row.last_bounce_ms = last.saturating_add(HOUR_MS / u64::from(BOUNCES_PER_HOUR));
         Timestamp(row.last_bounce_ms)
     })?;
-    Ok(turn.unwrap_or(now))
+    Ok(send_at.unwrap_or(now))
 }
 
 /// The domain in a field of a row. `None`: the field is empty.
-pub(crate) fn named(name: &str) -> Option<Domain> {
+pub(crate) fn domain_in(name: &str) -> Option<Domain> {
     Some(name)
         .filter(|it| !it.is_empty())
         .and_then(|it| Domain::from_stored(it).ok())

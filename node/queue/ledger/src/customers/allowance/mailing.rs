@@ -1,5 +1,5 @@
-//! Mail that the nodes write to an address which a customer has chosen: links to inboxes, and requests to confirm
-//! notices. The address may be a stranger's, and the mail has the provider's name.
+//! Rate limits for mail that the nodes send to an address which a customer has chosen: links to inboxes, and requests
+//! to confirm notices. The address may be a stranger's, and the mail has the provider's name.
 //!
 //! Each domain has its own counts, so that no customer uses up what an address may get from another. Each [`Purpose`]
 //! has its own too, so that strangers at the inbox sign-in do not use up what the administrator may send.
@@ -20,7 +20,7 @@ pub const MAILS_PER_ADDRESS: u32 = 5;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Purpose {
-    /// An account has links mailed.
+    /// An account sends links to the users of inboxes.
     Link,
     /// A person has asked for a link at the inbox sign-in.
     RequestedLink,
@@ -34,7 +34,7 @@ pub enum Purpose {
 pub struct Mailbox(pub(crate) u64);
 
 impl Mailbox {
-    /// Letter case, quotes, dots and a tag after a plus make no other mailbox at the large providers.
+    /// Ignores letter case, quotes, dots and a `+` extension, as the large providers do.
     #[must_use]
     pub fn of(address: &Address) -> Self {
         let local = address.local().replace(['"', '\\', '.'], "");
@@ -88,7 +88,7 @@ impl Mailing {
         })
     }
 
-    /// Adds one mail, or says why it may not be sent.
+    /// Adds one mail, or says why it is not allowed.
     pub fn add(&mut self, kv: &dyn KvRead, to: Mailbox) -> Result<Result<(), Refusal>, KvError> {
         if self.is_suspended {
             return Ok(Err(Refusal::Suspended));

@@ -23,7 +23,7 @@ pub const ACTS_PER_DAY: u32 = 30;
 pub(crate) const HOUR_MS: u64 = 3_600_000;
 pub(crate) const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A bound that a domain has reached.
+/// A limit that a domain has reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Bound {
     /// An account has used nine tenths of what it may send in this hour.
@@ -47,20 +47,20 @@ impl Allowance {
         ))
     }
 
-    /// One message may go beyond the bound, so that a small quota does not refuse a large message for ever.
-    pub(crate) fn has_too_much_sent(&self, policy: &Policy) -> bool {
+    /// One message may exceed the limit, so that a small quota does not refuse a large message for ever.
+    pub(crate) fn is_at_sent_limit(&self, policy: &Policy) -> bool {
         policy
             .quota_bytes
             .is_some_and(|quota| self.0.sent_bytes >= quota)
     }
 
-    pub(crate) fn has_too_much_kept(&self, policy: &Policy) -> bool {
+    pub(crate) fn is_at_kept_limit(&self, policy: &Policy) -> bool {
         policy
             .quota_bytes
             .is_some_and(|quota| self.0.kept_bytes >= quota)
     }
 
-    pub(crate) fn has_acted_too_often(&self, now: Timestamp) -> bool {
+    pub(crate) fn is_at_action_limit(&self, now: Timestamp) -> bool {
         self.0.act_day == now.0 / DAY_MS && self.0.acts >= ACTS_PER_DAY
     }
 
@@ -69,10 +69,10 @@ impl Allowance {
         let wait = Timestamp(self.0.last_bounce_ms).since(now);
         let all = [
             (now.0 < self.0.sending_low_until_ms, Bound::SentInHour),
-            (self.has_too_much_sent(policy), Bound::SentMail),
-            (self.has_too_much_kept(policy), Bound::FinishedMail),
+            (self.is_at_sent_limit(policy), Bound::SentMail),
+            (self.is_at_kept_limit(policy), Bound::FinishedMail),
             (!wait.is_zero(), Bound::Bounces(wait)),
-            (self.has_acted_too_often(now), Bound::Notices),
+            (self.is_at_action_limit(now), Bound::Notices),
         ];
         let reached = all.into_iter().filter(|(is_reached, _)| *is_reached);
         reached.map(|(_, bound)| bound).collect()

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Entries in each part. This is enough for years of manual changes, in a few MiB.
-const KEPT: u64 = 10_000;
+const ENTRIES_MAX: u64 = 10_000;
 
 /// The audit's names for a person who follows a confirmation link, and for automatic actions. They are part of the
 /// stored format, and no account can have them.
@@ -140,10 +140,10 @@ pub(crate) fn note(
     };
     if has_share {
         let of = tables::audit_of(part.table, share_of(&entry));
-        row::put(tx.kv, &of_account(&of, tx.seq), &proto::AuditOfRow {});
-        let theirs = tx.kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;
-        if theirs.len() > KEPT_OF_ACCOUNT {
-            let (oldest, _) = &theirs[0];
+        row::put(tx.kv, &index_key(&of, tx.seq), &proto::AuditOfRow {});
+        let of_share = tx.kv.scan(&of, &[], KEPT_OF_ACCOUNT + 1)?;
+        if of_share.len() > KEPT_OF_ACCOUNT {
+            let (oldest, _) = &of_share[0];
             evict(tx.kv, part, tables::seq_of(oldest)?)?;
             tx.kv.delete(oldest);
             rows -= 1;
@@ -151,7 +151,7 @@ pub(crate) fn note(
     }
     // A RocksDB scan steps over every deleted row, so the search for the oldest entry begins after them.
     let mut first = counted.map_or(0, |counted| counted.first).min(tx.seq.0);
-    while rows > KEPT {
+    while rows > ENTRIES_MAX {
         let from = tables::audited(part.table, Seq(first));
         for (oldest, _) in tx.kv.scan(part.table, &from, 1)? {
             if query::level(tx.kv)? >= level::AUDIT_BEGINS {
@@ -165,7 +165,7 @@ pub(crate) fn note(
     Ok(())
 }
 
-/// `None` below level 7, where each account has a share of its own.
+/// The customer whose share the account's entries use. `None` below level 7, where each account has its own.
 fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
     if query::level(kv)? < level::ALLOWANCES {
         return Ok(None);
@@ -175,8 +175,8 @@ fn customer(kv: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
 
 /// Sets whose limit ([`KEPT_OF_ACCOUNT`]) the entry counts against. Returns false if there is none, as for operators.
 fn find_share(kv: &dyn KvRead, entry: &mut proto::AuditRow) -> Result<bool, KvError> {
-    let is_caused = [CLUSTER, MAILBOX_OWNER].contains(&entry.by.as_str());
-    entry.share = if is_caused && query::level(kv)? >= level::ALLOWANCES {
+    let is_indirect = [CLUSTER, MAILBOX_OWNER].contains(&entry.by.as_str());
+    entry.share = if is_indirect && query::level(kv)? >= level::ALLOWANCES {
         format!("domain {}", entry.domain)
     } else {
         customer(kv, &entry.by)?.unwrap_or_default()
@@ -195,16 +195,16 @@ pub(crate) fn share_of(entry: &proto::AuditRow) -> &str {
     }
 }
 
-/// Deletes an entry. Its domain's page of the log then says that entries are missing.
+/// Deletes an entry. Its domain's audit page then says that entries are missing.
 fn evict(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
     let key = tables::audited(part.table, seq);
     let gone: proto::AuditRow = row::get(kv, &key)?.unwrap_or_default();
-    kv.delete(&of_account(
+    kv.delete(&index_key(
         &tables::audit_of(part.table, share_of(&gone)),
         seq,
     ));
     kv.delete(&key);
-    let domains = match allowance::apply::named(&gone.domain) {
+    let domains = match allowance::apply::domain_in(&gone.domain) {
         Some(domain) => vec![domain],
         None => query::account(kv, &gone.by)?.map_or(Vec::new(), |it| it.domains),
     };
@@ -216,7 +216,6 @@ fn evict(kv: &mut dyn Kv, part: Part, seq: Seq) -> Result<(), KvError> {
     Ok(())
 }
 
-/// Moves the entries of a domain to its other name.
 pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
     for table in [tables::AUDIT, tables::SIGN_INS] {
         for (key, value) in kv.scan(table, &[], usize::MAX)? {
@@ -230,6 +229,6 @@ pub(crate) fn rename_domain(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Re
     Ok(())
 }
 
-fn of_account(of: &[u8], seq: Seq) -> Vec<u8> {
+fn index_key(of: &[u8], seq: Seq) -> Vec<u8> {
     [of, &seq.0.to_be_bytes()].concat()
 }

@@ -1,7 +1,7 @@
 //! The audit: who did what, when and from where.
 //!
-//! An entry has a sentence for people and an [`Act`] for code, so rewording a sentence changes no decision. Entries
-//! that were written below level 8 store only the sentence, and [`released::audit`] reads their act from it.
+//! An entry has a sentence for people and an [`Act`], the type of action, for code, so rewording changes no decision.
+//! Entries from below level 8 store only the sentence, which [`released::audit`] parses.
 
 pub(crate) mod apply;
 pub(crate) mod queries;

@@ -29,7 +29,7 @@ pub(crate) fn begin(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> 
     if row.cancelled_ms != 0 {
         return Ok(Reply::Done);
     }
-    usage::apply::charge(tx, domain, "", 0)?;
+    usage::apply::set_plan(tx, domain, "", 0)?;
     row.cancelled_ms = tx.now.0;
     if row.suspended_ms == 0 {
         row.suspended_ms = tx.now.0;
@@ -47,14 +47,14 @@ pub(crate) fn undo(
     row: &mut proto::PolicyRow,
 ) -> Result<(), KvError> {
     if std::mem::take(&mut row.cancelled_ms) != 0 {
-        usage::apply::charge(tx, domain, &row.plan, row.extra_steps)?;
+        usage::apply::set_plan(tx, domain, &row.plan, row.extra_steps)?;
         tx.kv.delete(&tables::cancelled(domain));
     }
     Ok(())
 }
 
 /// Restarts the waiting time of all cancellations after a restore, because some may have been undone since the backup.
-pub(crate) fn begin_again(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
+pub(crate) fn restart_all(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
     for domain in query::cancelled(kv)? {
         let key = tables::policy(&domain);
         let mut row: proto::PolicyRow = row::get(kv, &key)?.unwrap_or_default();
@@ -110,10 +110,10 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     }
     // Delivered mail alone is no reason to retire a domain, unless there is too much of it to delete in one entry.
     // EndRetirement then deletes it in parts.
-    let is_retired = query::level(tx.kv)? >= level::RETIREMENT
+    let must_retire = query::level(tx.kv)? >= level::RETIREMENT
         && (query::has_undelivered_mail(tx.kv, domain)?
             || query::finished_counts(tx.kv, domain)?.delivered > SWEEP_FINISHED_MAX as u64);
-    if !is_retired {
+    if !must_retire {
         return domain::apply::remove(tx, domain);
     }
     retirement::begin(tx, &record)?;

@@ -15,7 +15,7 @@ pub fn cancelled(kv: &dyn KvRead) -> Result<Vec<Domain>, KvError> {
     })
 }
 
-/// Whether the domain is cancelled, and its mail has had its time. For a host, the parent domain decides.
+/// Whether the domain is cancelled, and [`CANCELLATION_TIME`] has passed since. For a host, the parent domain decides.
 pub fn is_cancellation_over(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -103,7 +103,7 @@ pub fn retired_domains(kv: &dyn KvRead) -> Result<Vec<Domain>, KvError> {
     })
 }
 
-/// Whether the domain is retired, and nothing keeps it any more.
+/// Whether the domain is retired, and can be deleted: its minimum time is over, and it has no undelivered mail.
 pub fn is_retirement_over(
     kv: &dyn KvRead,
     domain: &Domain,

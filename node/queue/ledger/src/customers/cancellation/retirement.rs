@@ -1,7 +1,7 @@
 //! A domain is *retired* when its cancellation has ended, and it still has undelivered finished mail.
 //!
 //! A retired domain has no record. So it is gone for senders, bills, accounts and orders, like a removed domain, and
-//! none of them needs a rule for it. But its finished mail stays for the usual time, and its rows are set aside, so
+//! none of them needs a rule for it. But its finished mail stays for the usual time, and its settings are archived, so
 //! that an operator can bring it back. A new record for the name purges both.
 
 use holdfast_mail::{Domain, Timestamp};
@@ -31,7 +31,7 @@ pub(crate) fn begin(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
     };
     row::put(tx.kv, &tables::retired(name), &retired);
     // The removal closes the owner's usage rows. They are saved first, so that a revived domain continues them.
-    usage::apply::charge(tx, name, "", 0)?;
+    usage::apply::set_plan(tx, name, "", 0)?;
     let months = (0..USAGE_MONTHS).map(|back| tables::usage(Month::of(tx.now).back(back), name));
     let settings = tables::SETTINGS
         .iter()
@@ -82,7 +82,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
     purge_part(tx, name)
 }
 
-/// Deletes the oldest finished mail. The domain goes with the last of it.
+/// Deletes the oldest finished mail. The step that deletes the last of it also deletes the domain.
 pub(crate) fn purge_part(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
     let Some(retired) = query::retired(tx.kv, name)? else {
         return refuse(Refusal::UnknownDomain);

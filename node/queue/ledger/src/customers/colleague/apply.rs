@@ -34,7 +34,7 @@ pub(crate) fn invite(
     if all.invitations.len() + all.accounts.len() >= COLLEAGUES_MAX {
         return refuse(Refusal::TooManyColleagues);
     }
-    if !allowance::apply::act(tx.kv, domain, tx.now)? {
+    if !allowance::apply::count_action(tx.kv, domain, tx.now)? {
         return refuse(Refusal::TooManyNotices);
     }
     all.invitations.push(proto::ColleagueInvitation {

@@ -1,4 +1,4 @@
-//! The mail of a customer who is erased.
+//! Erases a customer's mail.
 //!
 //! A recipient is the customer's if it is in the domain's queues or in those of its hosts, or if the customer has sent
 //! the message to an external domain. All other recipients stay, and keep the content and the sender's address. That
@@ -58,16 +58,16 @@ pub(super) fn forget_addresses(
         return Ok(false);
     };
     // A person may have redelivered the message since the first pass.
-    let gone = end_recipients(tx, step, &mail)?;
+    let erased = end_recipients(tx, step, &mail)?;
     for (owner, old) in query::finished_message(tx.kv, mail.envelope.id)? {
-        if has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
+        if owns_mail(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
             finished::apply::remove(tx.kv, &owner, &old)?;
         }
     }
     message::release(tx, mail.envelope.id)?;
     if let Some(mut kept) = row::get::<proto::MessageRow>(tx.kv, key)? {
         let recipients = kept.envelope.iter_mut().flat_map(|it| &mut it.recipients);
-        for (_, to) in (0..).zip(recipients).filter(|(at, _)| gone.contains(at)) {
+        for (_, to) in (0..).zip(recipients).filter(|(at, _)| erased.contains(at)) {
             *to = proto::Recipient {
                 address: ERASED_ADDRESS.to_owned(),
                 ..proto::Recipient::default()
@@ -94,7 +94,7 @@ pub(super) fn drop_notification(
     for about in &report.about {
         let mut theirs = Vec::new();
         for (owner, mail) in query::finished_message(tx.kv, id(&about.message)?)? {
-            if has_finished(tx.kv, step, &owner, &mail)? {
+            if owns_finished(tx.kv, step, &owner, &mail)? {
                 theirs.extend(mail.recipients.iter().map(|to| to.recipient));
             }
         }
@@ -129,7 +129,7 @@ pub(super) fn forget_finished(
     let owner = tables::domain_of(&key[..key.len().saturating_sub(size_of::<Seq>())])?;
     let mail = Finished::from_row(tables::seq_of(key)?, row::decode(key, value)?);
     let mail = mail.map_err(|error| unreadable(key, error))?;
-    if !has_finished(tx.kv, step, &owner, &mail)? {
+    if !owns_finished(tx.kv, step, &owner, &mail)? {
         return Ok(false);
     }
     finished::apply::remove(tx.kv, &owner, &mail)?;
@@ -172,7 +172,7 @@ fn end_recipients(tx: &mut Tx<'_>, step: &Step<'_>, mail: &Message) -> Result<Ve
     let mut spared = BTreeSet::new();
     for domain in domains(envelope) {
         let owner = host::parent_domain(tx.kv, domain)?.unwrap_or_else(|| domain.clone());
-        if !has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
+        if !owns_mail(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
             for key in keys(domain, mail.seq) {
                 let open: proto::QueueRow = row::get(tx.kv, &key)?.unwrap_or_default();
                 spared.extend(open.recipients);
@@ -187,28 +187,28 @@ fn end_recipients(tx: &mut Tx<'_>, step: &Step<'_>, mail: &Message) -> Result<Ve
         }
     }
     for (owner, listed) in query::finished_message(tx.kv, envelope.id)? {
-        if !has_mail_of(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
+        if !owns_mail(tx.kv, step, &owner, mail.seq, mail.is_sent)? {
             spared.extend(listed.recipients.iter().map(|to| to.recipient));
         }
     }
-    let mut gone = Vec::new();
+    let mut erased = Vec::new();
     for (index, to) in (0..).zip(&envelope.recipients) {
         if let Some(domain) = to.address.domain().filter(|_| !spared.contains(&index))
             && (step.has_addresses_in(tx.kv, domain)?
                 || mail.is_sent && query::is_external(tx.kv, domain)?)
         {
-            gone.push(index);
+            erased.push(index);
         }
     }
     for kind in [Kind::Failed, Kind::Delayed, Kind::Relayed] {
-        pending_dsn::withdraw(tx.kv, envelope, kind, &gone)?;
+        pending_dsn::withdraw(tx.kv, envelope, kind, &erased)?;
     }
-    Ok(gone)
+    Ok(erased)
 }
 
 /// Whether the recipients of the message at `seq` that count for `owner` are the customer's. `is_sent`: the customer is
 /// the sender.
-fn has_mail_of(
+fn owns_mail(
     kv: &dyn KvRead,
     step: &Step<'_>,
     owner: &Domain,
@@ -225,13 +225,13 @@ fn has_mail_of(
     })
 }
 
-fn has_finished(
+fn owns_finished(
     kv: &dyn KvRead,
     step: &Step<'_>,
     owner: &Domain,
     mail: &Finished,
 ) -> Result<bool, KvError> {
-    has_mail_of(
+    owns_mail(
         kv,
         step,
         owner,

@@ -98,7 +98,7 @@ pub(crate) fn begin(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
     Ok(Reply::Done)
 }
 
-/// Why no mail for these domains is accepted now.
+/// Refuses mail if one of these domains is being erased.
 pub(crate) fn refusal<'a>(
     kv: &dyn KvRead,
     domains: impl Iterator<Item = &'a Domain>,
@@ -168,7 +168,7 @@ fn walk(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<Option<(u32, Vec<u8>)>, KvEr
     Ok(None)
 }
 
-/// Returns false if the domain has mail again.
+/// Removes the domain, and records the erasure as complete. Returns false if the domain has mail again.
 fn end(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<bool, KvError> {
     let erasing = step.erasing;
     // A record that was added after the erasure began belongs to the next customer.
@@ -186,7 +186,7 @@ fn end(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<bool, KvError> {
         former.is_erased |= erasing.was_protected;
         row::put(tx.kv, &tables::former_owner(step.domain), &former);
     }
-    // A node that is away may still have the history of an earlier erasure.
+    // A node that is offline may still have the history of an earlier erasure.
     let earlier = query::erasure(tx.kv, step.domain)?;
     let erased = proto::ErasedRow {
         began_at_ms: erasing.began_at_ms,
@@ -195,7 +195,7 @@ fn end(tx: &mut Tx<'_>, step: &Step<'_>) -> Result<bool, KvError> {
         was_protected: erasing.was_protected || earlier.is_some_and(|it| it.was_protected),
     };
     row::put(tx.kv, &tables::erased(step.domain), &erased);
-    put_point(tx, tables::LAST_ERASURE, tx.index);
+    put_log_point(tx, tables::LAST_ERASURE, tx.index);
     Ok(true)
 }
 
@@ -207,25 +207,25 @@ pub(crate) fn record_wipe(tx: &mut Tx<'_>, node: NodeId, index: u64) -> Result<R
         return refuse(Refusal::Malformed);
     }
     if query::wiped(tx.kv, node)?.is_none_or(|wiped| wiped.index < index) {
-        put_point(tx, &tables::wiped(node), index);
+        put_log_point(tx, &tables::wiped(node), index);
     }
     Ok(Reply::Done)
 }
 
 /// A node that joins gets its data from the members, so its disk is as clean as all of theirs. Call this before it is
 /// a member.
-pub(crate) fn admit(tx: &mut Tx<'_>, node: NodeId) -> Result<(), KvError> {
+pub(crate) fn inherit_wipe(tx: &mut Tx<'_>, node: NodeId) -> Result<(), KvError> {
     let mut indexes = Vec::new();
     for member in query::members(tx.kv)? {
         indexes.push(query::wiped(tx.kv, member.id)?.map(|wiped| wiped.index));
     }
     if let Some(index) = indexes.into_iter().min().flatten() {
-        put_point(tx, &tables::wiped(node), index);
+        put_log_point(tx, &tables::wiped(node), index);
     }
     Ok(())
 }
 
-fn put_point(tx: &mut Tx<'_>, key: &[u8], index: u64) {
+fn put_log_point(tx: &mut Tx<'_>, key: &[u8], index: u64) {
     let at_ms = tx.now.0;
     row::put(tx.kv, key, &proto::LogPointRow { index, at_ms });
 }

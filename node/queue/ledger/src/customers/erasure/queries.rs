@@ -104,7 +104,7 @@ pub fn domains_in(text: &str) -> impl Iterator<Item = Domain> {
     })
 }
 
-/// `None`: nothing shows that the domain ever was a customer's. This reads the whole audit and all accounts.
+/// Finds what an erasure would cover, in the whole audit and all accounts. `None`: the domain has left no trace.
 pub fn traces(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Traces>, KvError> {
     // Any person can order a former customer's name. Erasing that order must not erase the former customer's data.
     if let Some(order) = query::order(kv, domain)? {

@@ -66,7 +66,7 @@ pub(super) fn notified(
     Ok(is_theirs)
 }
 
-/// A part of an import of recipients that has not ended.
+/// Deletes a staged part of the customer's unfinished import of recipients.
 pub(super) fn staged(
     tx: &mut Tx<'_>,
     step: &Step<'_>,
@@ -80,7 +80,7 @@ pub(super) fn staged(
     Ok(is_theirs)
 }
 
-/// The operator still gets the notice, without the words of the customer's server.
+/// The operator still gets the notice, without the replies of the customer's server.
 pub(super) fn queued_notice(
     tx: &mut Tx<'_>,
     step: &Step<'_>,

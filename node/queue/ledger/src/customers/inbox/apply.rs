@@ -1,4 +1,4 @@
-//! The rows of inboxes: SetReading, their names, private addresses and marks. `keys.rs` has the keys.
+//! The rows of inboxes: SetReading, their names, private addresses and marks. `keys.rs` has the sign-in keys.
 //!
 //! An inbox without keys and settings has no row, unless its name has a plus: the row of `team+hr` keeps its mail from
 //! the inbox of `team`.
@@ -124,7 +124,7 @@ pub(crate) fn set_private_addresses(
     if !are_names(names) || names.len() != addresses.len() || !addresses.iter().all(is_sound) {
         return refuse(Refusal::Malformed);
     }
-    if let Some(refusal) = refusal_of_maker(tx.kv, domain, account, names)? {
+    if let Some(refusal) = issuer_refusal(tx.kv, domain, account, names)? {
         return refuse(refusal);
     }
     for (name, address) in names.iter().zip(addresses) {
@@ -172,7 +172,7 @@ pub(crate) fn are_names(names: &[String]) -> bool {
 }
 
 /// Why the account cannot give access to these inboxes.
-pub(crate) fn refusal_of_maker(
+pub(crate) fn issuer_refusal(
     kv: &dyn Kv,
     domain: &Domain,
     account: &str,
@@ -187,7 +187,6 @@ pub(crate) fn refusal_of_maker(
     })
 }
 
-/// Removes all inboxes of a domain.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     for prefix in [tables::inbox(domain, ""), tables::marks(domain, "")] {
         row::delete_all(kv, &prefix)?;

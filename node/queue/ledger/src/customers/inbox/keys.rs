@@ -1,9 +1,9 @@
-//! The keys of inboxes: how they begin, are used, are prolonged and end.
+//! Issues, redeems, extends and revokes inbox keys: the secrets in the links with which users sign in to an inbox.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::apply::{are_names, change, refusal_of_maker};
+use super::apply::{are_names, change, issuer_refusal};
 use super::{AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END};
 use crate::customers::allowance;
 use crate::customers::allowance::mailing::Purpose;
@@ -63,7 +63,9 @@ pub(crate) fn add_mailed_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply
     } else {
         Purpose::Link
     };
-    if let Some(refusal) = allowance::apply::mail(tx.kv, domain, tx.now, purpose, &addresses)? {
+    if let Some(refusal) =
+        allowance::apply::count_mails(tx.kv, domain, tx.now, purpose, &addresses)?
+    {
         return refuse(refusal);
     }
     add(tx, new, is_requested)
@@ -73,12 +75,12 @@ fn refusal(kv: &dyn Kv, new: NewKeys<'_>) -> Result<Option<Refusal>, KvError> {
     if new.names.len() != new.hashes.len() || !are_names(new.names) {
         return Ok(Some(Refusal::Malformed));
     }
-    refusal_of_maker(kv, new.domain, new.account, new.names)
+    issuer_refusal(kv, new.domain, new.account, new.names)
 }
 
 fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, KvError> {
     // Inboxes may have been turned on in the middle of the outage.
-    follow_primary(tx.kv, tx.now, new.domain)?;
+    track_downtime(tx.kv, tx.now, new.domain)?;
     let away = query::away(tx.kv, new.domain)?;
     let is_usual = new.expires_at == USUAL_END;
     let expires_at = match (is_requested, is_usual) {
@@ -89,18 +91,18 @@ fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, K
     for (name, hash) in new.names.iter().zip(new.hashes) {
         change(tx.kv, new.domain, name, |row| {
             row.is_revoked = false;
-            row.keys.retain(|key| is_in_time(key, away, tx.now));
+            row.keys.retain(|key| is_unexpired(key, away, tx.now));
             let made = || {
                 row.keys
                     .iter()
                     .enumerate()
                     .filter(|(_, key)| !key.is_requested)
             };
-            let first_to_go = made()
+            let to_evict = made()
                 .find(|(_, key)| key.used_at_ms == 0)
                 .or(made().next());
             if let Some((place, _)) =
-                first_to_go.filter(|_| !is_requested && made().count() >= KEYS_MAX)
+                to_evict.filter(|_| !is_requested && made().count() >= KEYS_MAX)
             {
                 row.keys.remove(place);
             }
@@ -118,11 +120,12 @@ fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, K
     Ok(Reply::Done)
 }
 
-fn is_in_time(key: &proto::InboxKey, away: Option<proto::Away>, now: Timestamp) -> bool {
+fn is_unexpired(key: &proto::InboxKey, away: Option<proto::Away>, now: Timestamp) -> bool {
     Key::from_row(key).is_ok_and(|key| now < key.ends_at(away))
 }
 
-/// A key is for the first browser that uses it. That browser may repeat the command, because its answer may be lost.
+/// Binds the key to the first browser that uses it. That browser may repeat the command, because its answer may be
+/// lost.
 pub(crate) fn use_key(
     tx: &mut Tx<'_>,
     domain: &Domain,
@@ -171,7 +174,7 @@ pub(crate) fn prolong_keys(
             for key in row
                 .keys
                 .iter_mut()
-                .filter(|key| is_in_time(key, away, tx.now) && !is_unused_request(key))
+                .filter(|key| is_unexpired(key, away, tx.now) && !is_unused_request(key))
             {
                 key.expires_at_ms = key.expires_at_ms.max(until.0);
             }
@@ -190,10 +193,10 @@ pub(crate) fn revoke_keys(
     let is_remembered = hashes.is_empty()
         && query::level(kv)? >= level::PEOPLE
         && row::exists(kv, &tables::inbox(domain, name))?;
-    let is_meant =
+    let is_listed =
         |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
     change(kv, domain, name, |row| {
-        row.keys.retain(|key| !is_meant(key));
+        row.keys.retain(|key| !is_listed(key));
         row.is_revoked |= is_remembered;
     })?;
     Ok(Reply::Done)
@@ -201,7 +204,7 @@ pub(crate) fn revoke_keys(
 
 /// Records whether the primary is *away* (down, or paused), which prolongs keys. The policy row stores this once for
 /// all keys of the domain.
-pub(crate) fn follow_primary(
+pub(crate) fn track_downtime(
     kv: &mut dyn Kv,
     now: Timestamp,
     domain: &Domain,
@@ -211,13 +214,13 @@ pub(crate) fn follow_primary(
     let Some(policy) = policy.filter(|it| it.reading) else {
         return Ok(());
     };
-    let has_lingered =
+    let is_long_past =
         |it: &proto::Away| query::time(it.until_ms).is_some_and(|at| at.plus(AWAY_LINGERS) <= now);
     let away = match policy.away {
         _ if query::level(kv)? < level::PEOPLE => None,
         last if query::is_away(kv, domain)? => Some(proto::Away {
             since_ms: last
-                .filter(|it| !has_lingered(it))
+                .filter(|it| !is_long_past(it))
                 .map_or(now.0, |it| it.since_ms),
             until_ms: 0,
         }),

@@ -23,7 +23,7 @@ pub const INBOXES_MAX: usize = 10_000;
 /// Inboxes that one command changes.
 pub const NEW_KEYS_MAX: usize = 200;
 
-/// Keys of one inbox. For one more, the oldest unused key goes, or else the oldest.
+/// Keys of one inbox. For one more, the oldest unused key is evicted, or else the oldest.
 pub const KEYS_MAX: usize = 10;
 
 pub const ALIASES_MAX: usize = 100;
@@ -113,7 +113,7 @@ pub struct Key {
     /// The account that made the key. The user's mail counts against this account's limits.
     pub account: String,
     pub made_at: Timestamp,
-    /// The earliest end. `query::key_end` has the one in force.
+    /// The expiry without any extension for an outage. `query::key_end` has the effective one.
     pub expires_at: Timestamp,
     pub is_prolonged: bool,
     pub is_requested: bool,
@@ -190,7 +190,7 @@ impl Key {
     }
 
     pub(crate) fn ends_at(&self, away: Option<proto::Away>) -> Timestamp {
-        // A key that had ended when the primary went away stays ended.
+        // A key that had ended before the outage or pause began is not extended.
         let Some(away) = away.filter(|it| self.is_prolonged && it.since_ms < self.expires_at.0)
         else {
             return self.expires_at;

@@ -30,7 +30,7 @@ pub fn inboxes(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Inbox>, KvError> 
         .collect()
 }
 
-/// Why the account may not read the domain's mail now.
+/// Why the account is not allowed to read the domain's mail now.
 pub fn reading_refusal(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -162,7 +162,7 @@ pub fn is_in_inbox(
     }
 }
 
-/// Whether the domain's list has more than the entry for everyone.
+/// Whether the domain's list has more than the wildcard entry.
 pub fn has_named_recipients(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
     Ok(query::recipients(kv, domain, None, 2)?
         .iter()

@@ -31,7 +31,7 @@ pub(crate) fn announce(tx: &mut Tx<'_>, announcements: &[Announcement]) -> Resul
             continue;
         }
         for event in &new.events {
-            remember(tx, domain, event, &mut known)?;
+            mark_announced(tx, domain, event, &mut known)?;
             has_notices |= queue(tx, domain, event.clone())?;
         }
         known.version += 1;
@@ -67,7 +67,7 @@ fn queue(tx: &mut Tx<'_>, domain: &Domain, mut event: Event) -> Result<bool, KvE
     Ok(has_notices)
 }
 
-fn remember(
+fn mark_announced(
     tx: &mut Tx<'_>,
     domain: &Domain,
     event: &Event,
@@ -93,7 +93,7 @@ fn remember(
 }
 
 /// Raises the version, so that announcements which nodes have computed from the older state are skipped.
-pub(crate) fn outdate(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+pub(crate) fn raise_version(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     let mut known = query::announced(kv, domain)?;
     known.version += 1;
     row::put(kv, &tables::announced(domain), &known);

@@ -83,7 +83,7 @@ pub(crate) fn settle(
     if ended.is_empty() {
         return Ok(Reply::Done);
     }
-    uncount(tx.kv, ended.len())?;
+    subtract_queued(tx.kv, ended.len())?;
     if known.is_some() {
         let key = tables::sent_notices(owner);
         let proto::SentNoticesRow { mut sent } = row::get(tx.kv, &key)?.unwrap_or_default();
@@ -108,10 +108,10 @@ pub(crate) fn retry_now(tx: &mut Tx<'_>, (owner, target): To<'_>) -> Result<(), 
 pub(crate) fn forget(kv: &mut dyn Kv, (owner, target): To<'_>) -> Result<(), KvError> {
     let all = kv.scan(&tables::notices(owner, target), &[], FORGOTTEN_MAX)?;
     all.iter().for_each(|(key, _)| kv.delete(key));
-    uncount(kv, all.len())
+    subtract_queued(kv, all.len())
 }
 
-fn uncount(kv: &mut dyn Kv, notices: usize) -> Result<(), KvError> {
+fn subtract_queued(kv: &mut dyn Kv, notices: usize) -> Result<(), KvError> {
     if let Some(mut count) = row::get::<proto::NoticeCountRow>(kv, tables::NOTICE_COUNT)? {
         count.queued = count.queued.saturating_sub(notices as u64);
         row::put(kv, tables::NOTICE_COUNT, &count);

@@ -81,8 +81,8 @@ pub(crate) fn known_target(target: Target) -> Result<Target, Undecodable> {
     }
 }
 
-/// The address for lists, logs and the audit. The path of a webhook is often its password. Its end tells
-/// the webhooks of one host apart.
+/// The address for lists, logs and the audit. The path of a webhook is often its password. So only its end is shown,
+/// which tells the webhooks of one host apart.
 #[must_use]
 pub fn shown_address(target: &Target) -> String {
     let url = target.address.split_once("://");

@@ -38,7 +38,6 @@ pub fn queued_notices(kv: &dyn KvRead) -> Result<u64, KvError> {
     Ok(row.unwrap_or_default().queued)
 }
 
-/// The first notices of a target.
 pub fn notices(
     kv: &dyn KvRead,
     owner: Option<&Domain>,

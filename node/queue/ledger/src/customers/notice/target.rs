@@ -62,7 +62,7 @@ pub(crate) fn confirm(kv: &mut dyn Kv, (owner, id): To<'_>, code: &str) -> Resul
     Ok(Reply::Done)
 }
 
-/// A mailbox that is not confirmed gets the request again. A webhook that was gone gets notices again.
+/// A mailbox that is not confirmed gets the request again. A webhook that has answered 410 gets notices again.
 pub(crate) fn test(
     tx: &mut Tx<'_>,
     (owner, id): To<'_>,
@@ -80,7 +80,7 @@ pub(crate) fn test(
     send(tx, all, (owner, id), kind, event)
 }
 
-pub(crate) fn heed(
+pub(crate) fn back_off(
     tx: &mut Tx<'_>,
     (owner, id): To<'_>,
     not_before: Timestamp,
@@ -121,7 +121,7 @@ fn send(
         let asked = all.targets.iter().filter(|target| target.id == to.1);
         let asked = Vec::from_iter(asked.map(|target| target.address.clone()));
         if let Some(refusal) =
-            allowance::apply::mail(tx.kv, domain, tx.now, Purpose::Confirmation, &asked)?
+            allowance::apply::count_mails(tx.kv, domain, tx.now, Purpose::Confirmation, &asked)?
         {
             return refuse(refusal);
         }

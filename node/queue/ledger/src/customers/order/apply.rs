@@ -13,8 +13,8 @@ use crate::{
 
 /// A repeated order changes nothing, also after the proof.
 pub(crate) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
-    if !fits(&order.reference)
-        || !fits(&order.code)
+    if !has_valid_length(&order.reference)
+        || !has_valid_length(&order.code)
         || !order.source.as_ref().is_none_or(source::is_sound)
     {
         return refuse(Refusal::Malformed);
@@ -35,7 +35,7 @@ pub(crate) fn place(kv: &mut dyn Kv, order: &Order) -> Result<Reply, KvError> {
     Ok(Reply::Done)
 }
 
-fn fits(text: &str) -> bool {
+fn has_valid_length(text: &str) -> bool {
     (1..=REFERENCE_OCTETS_MAX).contains(&text.len())
 }
 
@@ -47,7 +47,7 @@ pub(crate) fn set_reference(
 ) -> Result<Reply, KvError> {
     let key = tables::domain(name);
     match row::get::<proto::DomainRow>(kv, &key)? {
-        _ if !fits(new) => refuse(Refusal::Malformed),
+        _ if !has_valid_length(new) => refuse(Refusal::Malformed),
         None if query::order(kv, name)?.is_some() => refuse(Refusal::NotProven),
         None => refuse(Refusal::UnknownDomain),
         Some(record) if record.reference != old && record.reference != new => {
@@ -64,7 +64,7 @@ pub(crate) fn set_reference(
     }
 }
 
-/// Does nothing if the order was proven meanwhile, or is another one.
+/// Removes the order. Does nothing if it was proven meanwhile, or has another code.
 pub(crate) fn end(kv: &mut dyn Kv, name: &Domain, code: &str) -> Result<Reply, KvError> {
     match query::order(kv, name)? {
         Some(order) if order.code == code => cancel(kv, name),
@@ -105,7 +105,7 @@ fn refusal(kv: &dyn KvRead, terms: &Terms) -> Result<Option<Refusal>, KvError> {
     })
 }
 
-/// The code names the order, so that the proof of a former order does not count for this one.
+/// Turns the order into a domain. The code must match, so that the proof of a former order does not count.
 pub(crate) fn prove(tx: &mut Tx<'_>, name: &Domain, code: &str) -> Result<Reply, KvError> {
     let order = match query::order(tx.kv, name)? {
         Some(_) if query::is_erasing(tx.kv, name)? => return refuse(Refusal::Erasing),
@@ -161,7 +161,11 @@ pub(crate) fn amend(
 }
 
 /// Records the account in each of these orders, so that ProveOrder need not read all accounts.
-pub(crate) fn give_to(kv: &mut dyn Kv, ordered: &[String], account: &str) -> Result<(), KvError> {
+pub(crate) fn add_account(
+    kv: &mut dyn Kv,
+    ordered: &[String],
+    account: &str,
+) -> Result<(), KvError> {
     for name in ordered
         .iter()
         .filter_map(|name| Domain::from_stored(name).ok())

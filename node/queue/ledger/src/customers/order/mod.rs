@@ -1,4 +1,4 @@
-//! A domain that a billing system has ordered, and that has not proven itself in the DNS yet.
+//! A domain that a billing system has ordered, and whose ownership is not yet proven in the DNS.
 //!
 //! Any person can order any name. So an order has no record, no policy and no route: for all mail, bounces and
 //! notices, the name is still an external domain. The proof turns the order into a domain, in one entry.
@@ -39,7 +39,7 @@ pub struct Order {
     pub accounts: Vec<String>,
 }
 
-/// What the domain gets when it has proven itself.
+/// What the domain gets when its ownership is proven.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Terms {
     pub primary: Primary,

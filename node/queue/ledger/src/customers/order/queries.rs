@@ -2,7 +2,7 @@
 
 use holdfast_mail::Domain;
 
-use crate::query::behind;
+use crate::query::page_start;
 use crate::row::unreadable;
 use crate::{KvError, KvRead, Order, Policy, Terms, query, row, tables};
 
@@ -27,7 +27,7 @@ pub fn orders(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<Order>, KvError> {
-    let from = behind(tables::ORDERS, after);
+    let from = page_start(tables::ORDERS, after);
     row::list(kv, tables::ORDERS, &from, limit, order_of)
 }
 

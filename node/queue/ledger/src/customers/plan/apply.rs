@@ -41,7 +41,7 @@ pub(crate) fn set(
         None if must_exist => return refuse(Refusal::UnknownPlan),
         _ => {}
     }
-    let Some(new) = plan::upon(in_force.clone().unwrap_or_default(), change) else {
+    let Some(new) = plan::changed_terms(in_force.clone().unwrap_or_default(), change) else {
         return refuse(Refusal::Malformed);
     };
     if in_force.as_ref() == Some(&new) {
@@ -52,7 +52,7 @@ pub(crate) fn set(
     }
     if let Some(old) = &in_force {
         let lifetimes = (plan::lifetime(old), plan::lifetime(&new));
-        grace::apply::of_plan(tx, &mut row, lifetimes)?;
+        grace::apply::update_plan(tx, &mut row, lifetimes)?;
     }
     let month = Month::of(tx.now);
     // The last terms of a month decide its bill.
@@ -144,7 +144,7 @@ pub(crate) fn subscribe(
         return Ok(Reply::Done);
     }
     if old.cancelled_ms == 0 {
-        usage::apply::charge(tx, domain, name, extra_steps)?;
+        usage::apply::set_plan(tx, domain, name, extra_steps)?;
     }
     if is_another {
         leave(tx.kv, &old.plan)?;

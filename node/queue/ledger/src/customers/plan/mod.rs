@@ -25,15 +25,13 @@ pub const PLANS_MAX: usize = 1_000;
 /// Octets of a plan's name. It fits on an invoice.
 pub const PLAN_NAME_OCTETS_MAX: usize = 64;
 
-/// Steps of extra quota for one domain. This is much more than anyone sells, and low enough that amounts cannot
-/// overflow.
+/// Steps of extra quota for one domain. The limit keeps amounts from overflowing.
 pub const EXTRA_STEPS_MAX: u32 = 100_000;
 
 /// Minor units of a price. This is much more than anyone charges, and low enough that amounts cannot overflow.
 pub const PRICE_MAX: u64 = 1_000_000_000_000;
 
-/// Octets of a plan's quota or of one step: 1 EiB. A larger sum is cut at the largest number, which is no real
-/// limit.
+/// Octets of a plan's quota or of one step: 1 EiB. Sums saturate at `u64::MAX`.
 pub const QUOTA_OCTETS_MAX: u64 = 1 << 60;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,7 +71,7 @@ pub struct Plan {
     pub domains: u64,
 }
 
-/// A change to a plan. Only the given fields change. The log's format describes the units and the defaults.
+/// A change to a plan. Only the given fields change. `ledger.proto` describes the units and the defaults.
 pub use proto::Plan as PlanChange;
 
 impl Plan {
@@ -126,7 +124,6 @@ impl Plan {
         }
     }
 
-    /// The quota with additional steps.
     #[must_use]
     pub fn quota_with(&self, extra_steps: u32) -> Option<u64> {
         let extra = self.step_bytes.saturating_mul(extra_steps.into());
@@ -210,7 +207,7 @@ pub(crate) fn plan_row(kv: &dyn KvRead, name: &str) -> Result<Option<proto::Plan
 }
 
 /// The changed terms. `None` if a plan cannot have them.
-pub(crate) fn upon(old: proto::Plan, change: &PlanChange) -> Option<proto::Plan> {
+pub(crate) fn changed_terms(old: proto::Plan, change: &PlanChange) -> Option<proto::Plan> {
     let new = changed(old, change);
     let currency = new.currency.as_deref().unwrap_or_default().as_bytes();
     let is_within = |number: Option<u64>, max| number.is_none_or(|number| number <= max);
@@ -234,7 +231,7 @@ mod tests {
     use super::*;
 
     fn terms(plan: &PlanChange) -> Option<proto::Plan> {
-        upon(proto::Plan::default(), plan)
+        changed_terms(proto::Plan::default(), plan)
     }
 
     #[test]

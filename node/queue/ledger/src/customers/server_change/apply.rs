@@ -5,7 +5,7 @@ use std::time::Duration;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{ServerChange, is_sound, is_witness, obstacle, waiting};
+use super::{ServerChange, is_sound, is_trusted_mailbox, obstacle, waiting};
 use crate::customers::allowance::Allowance;
 use crate::customers::notice::{Event, EventKind, announce};
 use crate::customers::{allowance, audit};
@@ -45,13 +45,13 @@ pub(crate) fn request(
         None => {}
     }
     // The daily limit refuses the request itself, because notices about a change must never be delayed.
-    if Allowance::of(tx.kv, domain)?.has_acted_too_often(tx.now) {
+    if Allowance::of(tx.kv, domain)?.is_at_action_limit(tx.now) {
         return refuse(Refusal::TooManyNotices);
     }
     if !use_code(tx, account)? {
         return refuse(Refusal::NoTrustedFactor);
     }
-    allowance::apply::act(tx.kv, domain, tx.now)?;
+    allowance::apply::count_action(tx.kv, domain, tx.now)?;
     let wait = query::policy(tx.kv, domain)?
         .server_change
         .unwrap_or_default();
@@ -69,7 +69,7 @@ pub(crate) fn request(
     Ok(Reply::Done)
 }
 
-/// A code counts for one request, so a late repetition cannot undo a cancellation.
+/// Consumes the account's recent TOTP check, if any. So a late duplicate request cannot undo a cancellation.
 fn use_code(tx: &mut Tx<'_>, account: &str) -> Result<bool, KvError> {
     let key = tables::account(account);
     let mut row: proto::AccountRow = row::get(tx.kv, &key)?.unwrap_or_default();
@@ -98,7 +98,7 @@ pub(crate) fn note_delivered(
     let targets = query::targets(tx.kv, Some(domain))?;
     if targets
         .iter()
-        .any(|it| it.id == target && is_witness(it, change.asked_at))
+        .any(|it| it.id == target && is_trusted_mailbox(it, change.asked_at))
     {
         change.is_notified = true;
         row::put(tx.kv, &tables::server_change(domain), &change.to_row());

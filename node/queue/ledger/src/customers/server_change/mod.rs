@@ -22,7 +22,7 @@ pub const MAIL_PORTS: [u16; 3] = [25, 587, 2525];
 /// Octets of a name in the DNS.
 const HOST_OCTETS_MAX: usize = 255;
 
-/// A change that waits.
+/// A requested change that has not taken effect yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ServerChange {
     pub from: Primary,
@@ -73,8 +73,11 @@ pub fn obstacle(
         return Ok(Some(Refusal::NoTrustedFactor));
     }
     let all: proto::TargetsRow = row::get(kv, &tables::targets(Some(domain)))?.unwrap_or_default();
-    let has_witness = all.targets.iter().any(|it| is_witness(it, asked_at));
-    Ok((!has_witness || !is_old(all.removed_at_ms, asked_at)).then_some(Refusal::NoWitness))
+    let has_trusted = all
+        .targets
+        .iter()
+        .any(|it| is_trusted_mailbox(it, asked_at));
+    Ok((!has_trusted || !is_old(all.removed_at_ms, asked_at)).then_some(Refusal::NoWitness))
 }
 
 /// Whether a customer may choose this server. The proposer checks its IP addresses, because the ledger has no DNS.
@@ -86,7 +89,7 @@ pub(crate) fn is_sound(kv: &dyn KvRead, to: &Primary) -> Result<bool, KvError> {
         && !row::exists(kv, &tables::former_name(&to.host))?)
 }
 
-pub(crate) fn is_witness(target: &Target, asked_at: Timestamp) -> bool {
+pub(crate) fn is_trusted_mailbox(target: &Target, asked_at: Timestamp) -> bool {
     target.kind() == TargetKind::Mail && target.confirmed && is_old(target.added_at_ms, asked_at)
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn add(
     write(tx.kv, domain, &keys)
 }
 
-pub(crate) fn see(
+pub(crate) fn note_dns(
     tx: &mut Tx<'_>,
     domain: &Domain,
     selector: &str,

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Keys, PrivateKey, WaitingKey};
-use crate::query::behind;
+use crate::query::page_start;
 use crate::{KvError, KvRead, row, tables};
 
 pub fn signing_keys(kv: &dyn KvRead, domain: &Domain) -> Result<Keys, KvError> {
@@ -27,7 +27,7 @@ pub fn waiting_keys(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<WaitingKey>, KvError> {
-    let from = behind(tables::WAITING_KEYS, after);
+    let from = page_start(tables::WAITING_KEYS, after);
     row::list(kv, tables::WAITING_KEYS, &from, limit, |key, value| {
         let row: proto::WaitingKeyRow = row::decode(key, value)?;
         Ok(WaitingKey {

@@ -2,7 +2,7 @@
 
 use holdfast_mail::Domain;
 
-use crate::query::behind;
+use crate::query::page_start;
 use crate::{KvError, KvRead, SourceRecord, row, tables};
 
 pub fn source(kv: &dyn KvRead, domain: &Domain) -> Result<Option<SourceRecord>, KvError> {
@@ -16,7 +16,7 @@ pub fn sources(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<SourceRecord>, KvError> {
-    let from = behind(tables::SOURCES, after);
+    let from = page_start(tables::SOURCES, after);
     row::list(kv, tables::SOURCES, &from, limit, |key, value| {
         Ok(SourceRecord::from_row(
             tables::domain_of(key)?,

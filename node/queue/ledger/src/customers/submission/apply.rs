@@ -15,7 +15,7 @@ use crate::mail::domain::host;
 use crate::{KvError, KvRead, Refusal, Tx, level, query, row, tables};
 
 /// What was sent in one hour, and where that is counted.
-pub(crate) struct Total {
+pub(crate) struct HourlyTotal {
     key: Vec<u8>,
     row: proto::SentRow,
     limits: SendLimits,
@@ -28,13 +28,13 @@ pub(crate) fn may_send(
     tx: &Tx<'_>,
     account: &str,
     envelope: &Envelope,
-) -> Result<Result<Total, Refusal>, KvError> {
+) -> Result<Result<HourlyTotal, Refusal>, KvError> {
     let Some(known) = query::account(tx.kv, account)? else {
         return Ok(Err(Refusal::UnknownAccount));
     };
-    // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is
-    // allowed, but not before a domain has proven itself.
-    let theirs = match &envelope.reverse_path {
+    // The sender must be in one of the account's domains. Mail with the null sender gets no answers, so it is allowed,
+    // but not before the ownership of a domain is proven.
+    let is_own_sender = match &envelope.reverse_path {
         ReversePath::Null
             if known.domains.is_empty() && query::level(tx.kv)? >= level::PROVIDERS =>
         {
@@ -45,7 +45,7 @@ pub(crate) fn may_send(
             .domain()
             .is_some_and(|domain| known.domains.contains(domain)),
     };
-    if !theirs {
+    if !is_own_sender {
         return Ok(Err(Refusal::NotYourDomain));
     }
     let domain = query::sending_domain(tx.kv, &known, &envelope.reverse_path)?;
@@ -58,7 +58,7 @@ pub(crate) fn may_send(
             recipients: u64::MAX,
             bytes: u64::MAX,
         };
-        return Ok(Ok(Total {
+        return Ok(Ok(HourlyTotal {
             key,
             row,
             limits,
@@ -98,7 +98,7 @@ pub(crate) fn may_send(
     Ok(if has_too_many || row.bytes > limits.bytes {
         Err(Refusal::TooMuchSent)
     } else {
-        Ok(Total {
+        Ok(HourlyTotal {
             key,
             row,
             limits,
@@ -130,8 +130,8 @@ fn limits_of(kv: &dyn KvRead, account: &Account) -> Result<(Vec<u8>, SendLimits,
 }
 
 /// Stores the new total, and counts the message of `len` bytes in its domain's usage.
-pub(crate) fn sent(tx: &mut Tx<'_>, total: &Total, len: u64) -> Result<(), KvError> {
-    let Total {
+pub(crate) fn count_sent(tx: &mut Tx<'_>, total: &HourlyTotal, len: u64) -> Result<(), KvError> {
+    let HourlyTotal {
         key,
         row,
         limits,
@@ -141,8 +141,8 @@ pub(crate) fn sent(tx: &mut Tx<'_>, total: &Total, len: u64) -> Result<(), KvErr
     let Some(domain) = domain else {
         return Ok(());
     };
-    let is_low = |used: u64, limit: u64| used >= limit - limit / 10;
-    if is_low(row.recipients, limits.recipients) || is_low(row.bytes, limits.bytes) {
+    let is_near_limit = |used: u64, limit: u64| used >= limit - limit / 10;
+    if is_near_limit(row.recipients, limits.recipients) || is_near_limit(row.bytes, limits.bytes) {
         let until = (row.period + 1).saturating_mul(HOUR_MS);
         allowance::apply::change(tx.kv, domain, |it| it.sending_low_until_ms = until)?;
     }

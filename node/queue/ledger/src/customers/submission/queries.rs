@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use crate::query::envelope_of;
 use crate::{KvError, KvRead, Policy, Seq, State, level, query, row, tables};
 
-/// Sent mail that has waited so long is not only greylisted.
+/// Sent mail that has waited so long is delayed by more than greylisting.
 pub const SENT_LATE_AFTER: Duration = Duration::from_secs(30 * 60);
 
 /// When the sender gets a delay notice. RFC 5321 section 4.5.4.1 expects several attempts within this time.
@@ -22,7 +22,7 @@ pub enum Progress {
     Failed(String),
 }
 
-/// For each recipient of the message's envelope. Empty: the envelope is gone.
+/// The delivery status of each recipient in the message's envelope. Empty: the envelope is gone.
 pub fn progress(kv: &dyn KvRead, id: MessageId) -> Result<Vec<Progress>, KvError> {
     let key = tables::message(id);
     let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? else {
@@ -64,7 +64,7 @@ pub struct WaitingOutside {
     pub last_reply: String,
 }
 
-/// The oldest first. Mail that a person has put on hold counts for the `limit`, and is left out.
+/// The domain's sent mail that is queued for external domains, oldest first. Mail on hold only counts for `limit`.
 pub fn waiting_outside(
     kv: &dyn KvRead,
     sender: &Domain,

@@ -1,4 +1,4 @@
-//! Follows mail that a customer has sent: where it waits, and which recipients have not got it.
+//! Tracks mail that a customer has sent: where it waits, and which recipients have not got it.
 
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_proto::ledger as proto;
@@ -6,7 +6,7 @@ use holdfast_proto::ledger as proto;
 use crate::{Fate, Kv, KvError, Seq, query, row, tables};
 
 /// Indexes the message at `seq` under its sender, if it now waits for the external domain `to`.
-pub(crate) fn waits(
+pub(crate) fn index(
     kv: &mut dyn Kv,
     sender: &Domain,
     seq: Seq,
@@ -18,7 +18,7 @@ pub(crate) fn waits(
     Ok(())
 }
 
-pub(crate) fn has_left(kv: &mut dyn Kv, sender: &Domain, seq: Seq, to: &Domain) {
+pub(crate) fn unindex(kv: &mut dyn Kv, sender: &Domain, seq: Seq, to: &Domain) {
     kv.delete(&tables::waiting_outside(sender, seq, to));
 }
 
@@ -28,7 +28,7 @@ pub(crate) fn forget(kv: &mut dyn Kv, sender: &Domain) -> Result<(), KvError> {
 
 /// Records undelivered recipients in the message's own row, because their rows of finished mail may be deleted long
 /// before the sender's copy.
-pub(crate) fn ended<'a>(
+pub(crate) fn record_fates<'a>(
     kv: &mut dyn Kv,
     envelope: &Envelope,
     fates: impl Iterator<Item = (u32, &'a Fate)>,
@@ -36,10 +36,10 @@ pub(crate) fn ended<'a>(
     if envelope.account.is_none() {
         return Ok(());
     }
-    revised(kv, envelope.id, fates)
+    revise_fates(kv, envelope.id, fates)
 }
 
-pub(crate) fn revised<'a>(
+pub(crate) fn revise_fates<'a>(
     kv: &mut dyn Kv,
     id: MessageId,
     fates: impl Iterator<Item = (u32, &'a Fate)>,
@@ -52,8 +52,10 @@ pub(crate) fn revised<'a>(
     let before = message.undelivered.clone();
     for (recipient, fate) in fates {
         message.undelivered.retain(|it| *it != recipient);
-        let has_it = *fate == Fate::Delivered || fate.is_expired_redelivery();
-        message.undelivered.extend((!has_it).then_some(recipient));
+        let was_delivered = *fate == Fate::Delivered || fate.is_expired_redelivery();
+        message
+            .undelivered
+            .extend((!was_delivered).then_some(recipient));
     }
     if message.undelivered != before {
         row::put(kv, &key, &message);

@@ -3,7 +3,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{UpToNow, begin_stay, is_worth_a_row, since, sum, up_to_now};
+use super::{UpToNow, begin_period, has_usage, since, sum, up_to_now};
 use crate::mail::fate;
 use crate::query::DomainRecord;
 use crate::{Fate, FateCounts, Kv, KvError, Month, Tx, USAGE_MONTHS, level, query, row, tables};
@@ -98,7 +98,7 @@ pub(crate) fn count_fates(
 
 /// Changes the plan or the number of steps for billing. A plan that a domain leaves still counts for the current
 /// month.
-pub(crate) fn charge(
+pub(crate) fn set_plan(
     tx: &mut Tx<'_>,
     domain: &Domain,
     plan: &str,
@@ -109,7 +109,7 @@ pub(crate) fn charge(
         return Ok(());
     };
     if query::level(tx.kv)? >= level::CUSTOMER_LIFE {
-        begin_stay(&mut counted.current, tx.now, plan, extra_steps);
+        begin_period(&mut counted.current, tx.now, plan, extra_steps);
     }
     if !plan.is_empty() {
         plan.clone_into(&mut counted.current.plan);
@@ -124,11 +124,11 @@ pub(crate) fn close(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
     let domain = &record.name;
     if query::level(tx.kv)? < level::CUSTOMER_LIFE {
         return match query::subscription(tx.kv, domain)? {
-            Some((plan, extra_steps)) => charge(tx, domain, &plan, extra_steps),
+            Some((plan, extra_steps)) => set_plan(tx, domain, &plan, extra_steps),
             None => Ok(()),
         };
     }
-    charge(tx, domain, "", 0)?;
+    set_plan(tx, domain, "", 0)?;
     let this = Month::of(tx.now);
     for month in (0..USAGE_MONTHS)
         .map(|back| this.back(back))
@@ -140,7 +140,7 @@ pub(crate) fn close(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
         };
         let mut formers = std::mem::take(&mut own.formers);
         let until_ms = own.until_ms;
-        if is_worth_a_row(&own) {
+        if has_usage(&own) {
             own.reference.clone_from(&record.reference);
             // This limits the row's size: further owners in one month are added to the last line.
             let last = if formers.len() >= FORMERS_MAX {
@@ -174,7 +174,7 @@ pub(crate) fn of_former_owner(
         formers: Vec::new(),
         ..it
     });
-    Ok(own.filter(|it| level < level::CUSTOMER_LIFE || is_worth_a_row(it)))
+    Ok(own.filter(|it| level < level::CUSTOMER_LIFE || has_usage(it)))
 }
 
 /// Adds up the usage of two names, month by month.

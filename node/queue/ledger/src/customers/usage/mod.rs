@@ -34,7 +34,7 @@ impl Month {
         Self(civil.year * 12 + civil.month - 1)
     }
 
-    /// The first millisecond of the month. The result stops at the first and the last possible time.
+    /// The first millisecond of the month. The result saturates at the first and the last possible time.
     #[must_use]
     pub fn start(self) -> Timestamp {
         // In years that begin in March, the leap day is the last day.
@@ -201,8 +201,8 @@ pub(crate) struct UpToNow {
     pub(crate) current: UsageRow,
 }
 
-/// `None`: usage is not counted yet. Reads at most [`USAGE_MONTHS`] rows, and only one if there was an event this
-/// month.
+/// Computes the usage up to `now`, and writes nothing. `None`: usage is not counted yet. Reads at most [`USAGE_MONTHS`]
+/// rows, and only one if there was an event this month.
 pub(crate) fn up_to_now(
     kv: &dyn KvRead,
     domain: &Domain,
@@ -244,7 +244,7 @@ pub(crate) fn up_to_now(
         let end = month.next().start();
         add_storage(&mut current, stored_bytes, end);
         let over = std::mem::replace(&mut current, begun(end));
-        if is_worth_a_row(&over) {
+        if has_usage(&over) {
             closed.push((month, over));
         }
         month = month.next();
@@ -317,7 +317,7 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
 }
 
 /// Begins a period on a plan. Call this before `row.plan` changes. With an empty plan, billing ends after today.
-pub(crate) fn begin_stay(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
+pub(crate) fn begin_period(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
     let first_day = Month::of(now).day_of(now) + u32::from(plan.is_empty());
     row.stays = stays(row);
     row.stays.retain(|it| it.first_day < first_day);
@@ -346,7 +346,7 @@ fn stays(row: &UsageRow) -> Vec<Stay> {
 }
 
 /// Whether there was any mail, or there is something to pay.
-pub(crate) fn is_worth_a_row(row: &UsageRow) -> bool {
+pub(crate) fn has_usage(row: &UsageRow) -> bool {
     let empty = UsageRow {
         until_ms: row.until_ms,
         ..UsageRow::default()
@@ -365,8 +365,8 @@ pub(crate) fn usage(
     let Some(counted) = up_to_now(kv, domain, stored, now)? else {
         return Ok((Vec::new(), None));
     };
-    let made_up = counted.closed.into_iter().find(|(of, _)| *of == month);
-    let mut row = match made_up {
+    let computed = counted.closed.into_iter().find(|(of, _)| *of == month);
+    let mut row = match computed {
         _ if month == counted.month => counted.current,
         Some((_, row)) => row,
         None => row::get(kv, &tables::usage(month, domain))?.unwrap_or_default(),
@@ -376,7 +376,7 @@ pub(crate) fn usage(
         .into_iter()
         .map(of)
         .collect::<Result<_, _>>()?;
-    if !is_worth_a_row(&row) {
+    if !has_usage(&row) {
         return Ok((formers, None));
     }
     let record = query::domain(kv, domain)?.filter(|it| Month::of(it.created_at) <= month);

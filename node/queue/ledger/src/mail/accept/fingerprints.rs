@@ -20,7 +20,6 @@ pub(crate) struct Bucket {
 }
 
 impl Bucket {
-    /// Reads the row for this fingerprint.
     pub(crate) fn of(kv: &dyn KvRead, fingerprint: &[u8; 16]) -> Result<Self, KvError> {
         let key = tables::fingerprint(fingerprint);
         let row = row::get(kv, &key)?;

@@ -81,7 +81,7 @@ pub(crate) fn accept(
     };
     let recipient_bytes = quota::recipient_bytes(tx.kv, &stored)?;
     let sender = sent.as_ref().and_then(|total| total.domain.as_ref());
-    // What a domain sends to itself counts as sent mail, so that it never takes the room of incoming mail.
+    // What a domain sends to itself counts as sent mail, so that it never uses the quota for incoming mail.
     let shares = recipients
         .iter()
         .filter(|(domain, _)| Some(**domain) != sender);
@@ -96,7 +96,7 @@ pub(crate) fn accept(
     }
 
     if let Some(total) = &sent {
-        submission::apply::sent(tx, total, envelope.body.len)?;
+        submission::apply::count_sent(tx, total, envelope.body.len)?;
     }
     let message = proto::MessageRow {
         seq: tx.seq.0,
@@ -123,10 +123,10 @@ pub(crate) fn accept(
         };
         row::put(tx.kv, &tables::queued(domain, tx.seq), &queued);
         if let Some(sender) = sender {
-            submission::sent::waits(tx.kv, sender, tx.seq, domain)?;
+            submission::sent::index(tx.kv, sender, tx.seq, domain)?;
         }
-        let came = [(Movement::Accepted, envelope.body.len)];
-        counts::change_domain(tx, domain, change.and_queue_at(tx.seq), &came)?;
+        let movements = [(Movement::Accepted, envelope.body.len)];
+        counts::change_domain(tx, domain, change.and_queue_at(tx.seq), &movements)?;
         tx.effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });

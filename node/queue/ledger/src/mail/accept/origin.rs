@@ -14,7 +14,7 @@ pub struct Origin {
     pub node: NodeId,
     /// Whether the sender may have disconnected already.
     pub client_may_be_gone: bool,
-    /// An equal message that exists. This one is accepted anyway.
+    /// An earlier message with the same fingerprint. This one is not treated as its duplicate.
     pub besides: Option<MessageId>,
     /// Whether the primary may have the message already. The node has sent it there, and got no answer.
     pub primary_may_have_it: bool,

@@ -26,7 +26,7 @@ pub(crate) fn recipient_bytes(kv: &dyn KvRead, envelope: &proto::Envelope) -> Re
 
 /// What a message would take of one quota.
 #[derive(Default)]
-struct Share {
+struct QuotaNeed {
     /// One for the domain, and one for each of its hosts.
     messages: u64,
     bytes: u64,
@@ -38,7 +38,7 @@ pub(crate) fn refusal<'a>(
     kv: &dyn KvRead,
     shares: impl Iterator<Item = (&'a Domain, u64)>,
 ) -> Result<Option<Refusal>, KvError> {
-    let mut by_owner: BTreeMap<Domain, Share> = BTreeMap::new();
+    let mut by_owner: BTreeMap<Domain, QuotaNeed> = BTreeMap::new();
     for (domain, bytes) in shares {
         let parent = host::parent_domain(kv, domain)?;
         let has_too_many_hosts = match &parent {

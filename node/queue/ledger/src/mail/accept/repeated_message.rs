@@ -65,15 +65,15 @@ pub(crate) fn receive(
                 client_may_be_gone: false,
             });
         }
-        let is_open = record.heard != i32::from(Heard::Yes);
+        let lacks_250 = record.heard != i32::from(Heard::Yes);
         let is_other = origin.besides != Some(message);
         let wants_confirmation = origin.wants_confirmation && !mutant("dead-node-has-answered");
         let attempt = wire::message_id(last_attempt_id(&record));
         let attempt = attempt.map_err(|error| unreadable(&bucket.key, error))?;
-        // Some senders close their side and still wait for the answer. Two of them may bring equal messages.
+        // Some senders half-close the connection and still wait for the answer. Two of them may bring equal messages.
         let is_overtaken =
-            is_doubtful && !is_open && !record.was_doubtful && envelope.id.at() < attempt.at();
-        if (is_open || wants_confirmation || is_overtaken)
+            is_doubtful && !lacks_250 && !record.was_doubtful && envelope.id.at() < attempt.at();
+        if (lacks_250 || wants_confirmation || is_overtaken)
             && is_other
             && !tombstone::is_stale(message, tx.now)
             && !is_known(tx.kv, envelope.id)?

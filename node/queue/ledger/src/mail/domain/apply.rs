@@ -59,13 +59,13 @@ pub(crate) fn set(
         }
     }
     grace::apply::after_change(tx, domain, &policy)?;
-    // The record of the old primary says nothing about the new one.
+    // The old primary's history says nothing about the new one.
     match old {
         Some(_) => health::restart(tx, domain)?,
         None => health::forget(tx.kv, domain),
     }
     tx.kv.delete(&tables::reach(domain));
-    verify_cache::apply::doubt(tx.kv, domain)?;
+    verify_cache::apply::forget_negative(tx.kv, domain)?;
     tx.domain_changed(domain);
     Ok(Reply::Done)
 }
@@ -108,7 +108,7 @@ pub(crate) fn set_policy(
     if new != policy {
         let policy = Some(new);
         grace::apply::put_policy(tx, domain, &proto::PolicyRow { policy, ..old })?;
-        outage::apply::follow_policy(tx, domain)?;
+        outage::apply::apply_policy(tx, domain)?;
         tx.policy_changed(domain);
     }
     Ok(Reply::Done)

@@ -1,4 +1,4 @@
-//! Hosts below a domain: mail for `user@host.example.org`, if `example.org` accepts mail for its hosts.
+//! Subdomains, called *hosts*: mail for `user@host.example.org`, if `example.org` accepts mail for its hosts.
 //!
 //! A name with a *record* (a configured domain) uses its own settings. For any other name, the nearest parent domain
 //! with a record decides by its route whether the host's mail is accepted. Such a host has its own queue and lease, so
@@ -28,7 +28,7 @@ pub(crate) fn accepting_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<
     if row::exists(kv, &tables::domain(name))? {
         return Ok(Some(name.clone()));
     }
-    above(kv, name)
+    accepting_parent(kv, name)
 }
 
 /// The parent domain of a host without a record. `None`: the name decides for itself.
@@ -40,7 +40,7 @@ pub fn parent_domain(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, K
     let counts: Option<proto::CountsRow> = row::get(kv, &key)?;
     match counts {
         Some(counts) if !counts.parent_name.is_empty() => parent_of(&key, &counts),
-        _ => above(kv, name),
+        _ => accepting_parent(kv, name),
     }
 }
 
@@ -55,7 +55,7 @@ pub(crate) fn parent_of(key: &[u8], counts: &proto::CountsRow) -> Result<Option<
 
 /// The nearest parent domain with a record, if it accepts mail for its hosts. Hosts get no mail if the domain's
 /// mail needs a receive session.
-pub(crate) fn above(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, KvError> {
+pub(crate) fn accepting_parent(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, KvError> {
     if name.is_literal() {
         return Ok(None);
     }
@@ -77,8 +77,7 @@ pub(crate) fn above(kv: &dyn KvRead, name: &Domain) -> Result<Option<Domain>, Kv
     Ok(None)
 }
 
-/// The policy for a host. The host is not asked about its recipients, and is not checked before there is mail for
-/// it.
+/// The policy for a host. It has no address verification, and its mail is always queued.
 pub(crate) fn policy_of_host(policy: Policy) -> Policy {
     Policy {
         verify: false,

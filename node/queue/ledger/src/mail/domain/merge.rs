@@ -43,13 +43,13 @@ pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<Rep
     {
         return refuse(Refusal::TryAgain);
     }
-    if is_served(tx, from)? {
+    if stop_delivery(tx, from)? {
         return Ok(Reply::Swept { more: true });
     }
     for record in [&records.0, &records.1].into_iter().flatten() {
-        usage::apply::charge(tx, &record.name, "", 0)?;
+        usage::apply::set_plan(tx, &record.name, "", 0)?;
     }
-    let says = settings(tx, from, into, &records)?;
+    let audit_text = move_settings(tx, from, into, &records)?;
     let has_record = row::exists(tx.kv, &tables::domain(into))?;
     if has_record {
         counts::leave_parent(tx, into)?;
@@ -58,16 +58,16 @@ pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<Rep
     tx.kv.delete(&tables::allowance(from));
     sent::forget(tx.kv, from)?;
     allowance::apply::change(tx.kv, into, |row| row.inboxes = None)?;
-    hosts(tx.kv, from, into)?;
-    mail(tx, from, into)?;
-    finished_mail(tx.kv, from, into)?;
+    move_hosts(tx.kv, from, into)?;
+    move_open_mail(tx, from, into)?;
+    move_finished_mail(tx.kv, from, into)?;
     if has_record {
         let (plan, extra_steps) = query::subscription(tx.kv, into)?.unwrap_or_default();
-        usage::apply::charge(tx, into, &plan, extra_steps)?;
+        usage::apply::set_plan(tx, into, &plan, extra_steps)?;
     }
     account::apply::rename_domain(tx.kv, from, into)?;
     audit::apply::rename_domain(tx.kv, from, into)?;
-    if let Some(what) = says {
+    if let Some(what) = audit_text {
         audit::apply::note_of_cluster(tx, into, &Act::Other, what)?;
     }
     tx.kv.delete(&tables::receive_session(from));
@@ -81,9 +81,9 @@ pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<Rep
     Ok(Reply::Swept { more: false })
 }
 
-/// Whether a node delivers for the name, or a customer receives its mail, now. Delivering nodes finish their
-/// current messages and stop, as for a customer's connection to another node. So no message is delivered twice.
-fn is_served(tx: &mut Tx<'_>, domain: &Domain) -> Result<bool, KvError> {
+/// Makes the node with the lease finish its current messages and stop, so that none is delivered twice. Returns true
+/// while the merge must wait for a lease or for a customer's receive session.
+fn stop_delivery(tx: &mut Tx<'_>, domain: &Domain) -> Result<bool, KvError> {
     let key = tables::receive_session(domain);
     let session: Option<proto::ReceiveSessionRow> = row::get(tx.kv, &key)?;
     if session.is_some_and(|it| it.session[..] != NO_CUSTOMER && it.until_ms > tx.now.0) {
@@ -109,7 +109,7 @@ fn is_served(tx: &mut Tx<'_>, domain: &Domain) -> Result<bool, KvError> {
 /// Moves the settings. If both names have a record, the older one stays with its settings, because the newer one
 /// was only added when mail for its name was refused. Recipients who got mail under either name still get it.
 /// Returns a text for the audit if settings have changed.
-fn settings(
+fn move_settings(
     tx: &mut Tx<'_>,
     from: &Domain,
     into: &Domain,
@@ -120,7 +120,7 @@ fn settings(
         (_, new) => new.is_none(),
     };
     let (stays, goes) = if is_moved { (from, into) } else { (into, from) };
-    let taken = (whose_mail(tx.kv, stays)?, whose_mail(tx.kv, goes)?);
+    let taken = (valid_names(tx.kv, stays)?, valid_names(tx.kv, goes)?);
     if let Some((plan, _)) = query::subscription(tx.kv, goes)? {
         plan::apply::leave(tx.kv, &plan)?;
     }
@@ -180,7 +180,7 @@ fn settings(
 }
 
 /// The recipients that a domain accepts. `None`: all.
-fn whose_mail(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Vec<String>>, KvError> {
+fn valid_names(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Vec<String>>, KvError> {
     if !query::policy(kv, domain)?.listed_only {
         return Ok(None);
     }
@@ -190,7 +190,7 @@ fn whose_mail(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Vec<String>>, K
 }
 
 /// Changes the parent domain of its hosts to the new name.
-fn hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+fn move_hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
     let key = tables::subdomain_counts(from);
     let Some(hosts) = row::get::<proto::CountsRow>(kv, &key)? else {
         return Ok(());
@@ -212,7 +212,7 @@ fn hosts(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
 }
 
 /// Moves queued and refused mail, and mail on hold. A message may be in the queues of both names.
-fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
+fn move_open_mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
     let Some(counts) = row::get::<proto::CountsRow>(tx.kv, &tables::counts(from))? else {
         return Ok(());
     };
@@ -225,7 +225,7 @@ fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
             seqs.insert(tables::seq_of(&key)?);
         }
     }
-    let mut came = Change::all_of(&counts);
+    let mut added = Change::all_of(&counts);
     for seq in seqs {
         let mut is_in_both = false;
         let mut waits_in_both = false;
@@ -243,7 +243,7 @@ fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
             id = Some(wire::message_id(&moved.message).map_err(|e| unreadable(&old, e))?);
             waits_in_both |= index == 0 && there.is_some();
             let queued = match there {
-                Some(there) => in_one(there, moved),
+                Some(there) => merge_rows(there, moved),
                 None => moved,
             };
             row::put(tx.kv, &new, &queued);
@@ -254,9 +254,9 @@ fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
             row::get(tx.kv, &key)?.ok_or_else(|| unreadable(&key, "a queue has it"))?;
         let envelope = message.envelope.get_or_insert_default();
         if is_in_both {
-            came += -Change::one_message(envelope.body_len);
+            added += -Change::one_message(envelope.body_len);
         }
-        came += -Change::default().and_pending(waits_in_both.into());
+        added += -Change::default().and_pending(waits_in_both.into());
         readdress(envelope, from, into);
         if message.sent_by == from.as_str() {
             message.sent_by = into.to_string();
@@ -273,10 +273,10 @@ fn mail(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
         return Ok(());
     }
     counts::change_domain(tx, from, -Change::all_of(&counts), &[])?;
-    counts::change_domain(tx, into, came, &[])
+    counts::change_domain(tx, into, added, &[])
 }
 
-fn finished_mail(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
+fn move_finished_mail(kv: &mut dyn Kv, from: &Domain, into: &Domain) -> Result<(), KvError> {
     for mail in query::finished(kv, from, None, usize::MAX)? {
         let key = tables::message(mail.message);
         if let Some(mut message) = row::get::<proto::MessageRow>(kv, &key)? {
@@ -302,7 +302,7 @@ fn readdress(envelope: &mut proto::Envelope, from: &Domain, into: &Domain) {
 }
 
 /// Merges two rows of one message. If it is on hold under one name and deleted under the other, it stays on hold.
-fn in_one(mut there: proto::QueueRow, moved: proto::QueueRow) -> proto::QueueRow {
+fn merge_rows(mut there: proto::QueueRow, moved: proto::QueueRow) -> proto::QueueRow {
     there.retry_at_ms = there.retry_at_ms.max(moved.retry_at_ms);
     there.on_hold |= moved.on_hold;
     there.discard_at_ms = match (there.discard_at_ms, moved.discard_at_ms) {

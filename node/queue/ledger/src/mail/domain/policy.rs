@@ -20,19 +20,16 @@ pub(crate) const KEEP_FINISHED_DEFAULT: Duration = Duration::from_secs(7 * 24 * 
 /// server has enough time to notice that it refuses mail, and the sender of a mistyped address is told soon.
 pub(crate) const PROBATION_DEFAULT: Duration = Duration::from_secs(10 * 60);
 
-/// How long a primary's yes about a recipient counts, by default. Mailboxes exist for years, and one question a day
-/// is not much.
+/// How long address verification caches a positive result, by default. Mailboxes exist for years.
 pub(crate) const YES_DEFAULT: Duration = Duration::from_secs(24 * 3600);
 
-/// How long a primary's no about a recipient counts, by default. It is short, because the user of a new mailbox
-/// waits for the first mail.
+/// How long it caches a negative result, by default. This is short, so that a new mailbox gets mail soon.
 pub(crate) const NO_DEFAULT: Duration = Duration::from_secs(30 * 60);
 
 /// How often a primary is checked, by default. Earlier backup services used the same value.
 pub(crate) const PROBE_DEFAULT: Duration = Duration::from_secs(5 * 60);
 
-/// The shortest time between two checks. A shorter one would be a burden. The next constant is the longest useful
-/// one.
+/// The shortest time between two checks. The next constant is the longest.
 const PROBE_MIN: Duration = Duration::from_secs(10);
 const PROBE_MAX: Duration = Duration::from_secs(24 * 3600);
 
@@ -43,7 +40,7 @@ const NOTIFY_AFTER_MAX: Duration = Duration::from_secs(24 * 3600);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Policy {
-    /// How long a message is queued before it is returned. `None`: for ever.
+    /// The queue lifetime, after which a message expires. `None`: unlimited. It is unrelated to mail on hold.
     pub hold: Option<Duration>,
     /// After how long the sender gets a delay notice. `None`: never.
     pub delay: Option<Duration>,
@@ -52,20 +49,19 @@ pub struct Policy {
     pub quota_bytes: Option<u64>,
     /// The limit for queued mail, messages. `None`: no limit.
     pub quota_messages: Option<u64>,
-    /// Whether a full domain refuses mail for good (552) instead of deferring it (452).
+    /// Whether a full domain rejects mail permanently (552) instead of deferring it (452).
     pub full_for_good: bool,
     /// Whether only the listed recipients get mail.
     pub listed_only: bool,
-    /// The character between a recipient's name and a sub-address, as in `joe+lists`. `None`: there are no
-    /// sub-addresses.
+    /// The recipient delimiter, as in `joe+lists`. `None`: there are no address extensions.
     pub delimiter: Option<char>,
-    /// Whether the primary is asked about each recipient.
+    /// Whether recipients are verified at the primary (address verification).
     pub verify: bool,
-    /// After this time, a yes must be checked again.
+    /// After this time, a positive result of verification is refreshed.
     pub yes: Duration,
-    /// After this time, a no is forgotten.
+    /// After this time, a negative result of verification expires.
     pub no: Duration,
-    /// Whether mail needs a receive session, and goes to the address from which the customer is signed in.
+    /// Whether mail is delivered only during a receive session (`mail/pickup/receive_session.rs`).
     pub signed_in_only: bool,
     /// During a receive session, mail goes to the configured primary instead. This is for customers behind a proxy.
     pub at_host: bool,
@@ -111,7 +107,7 @@ pub struct Policy {
     pub cancelled: Option<Timestamp>,
     /// No mail is delivered, and none expires. This is state, not a setting.
     pub stop: Option<Stop>,
-    /// When the last suspension or pause ended. The lifetime of queued mail began again then.
+    /// When the last suspension or pause ended. The lifetime of queued mail restarted then.
     pub resumed_at: Timestamp,
 }
 
@@ -136,7 +132,7 @@ pub enum Probation {
     Endless,
 }
 
-/// A change to a policy. Only the given fields change. The log's format describes the units and the defaults.
+/// A change to a policy. Only the given fields change. `ledger.proto` describes the units and the defaults.
 pub use proto::{Filter, Policy as PolicyChange, SenderCheck};
 
 impl Default for Policy {
@@ -265,7 +261,7 @@ impl Policy {
         Some(received_at.max(self.resumed_at).plus(hold))
     }
 
-    /// How long the content of delivered mail is kept, for either reason.
+    /// How long the content of delivered mail is kept, for redelivery or for inboxes.
     #[must_use]
     pub fn delivered_kept_for(&self) -> Duration {
         self.keep_delivered.max(self.readable_for)

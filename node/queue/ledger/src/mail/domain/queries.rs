@@ -7,7 +7,7 @@ use holdfast_proto::ledger as proto;
 
 use super::host;
 use crate::customers::inbox::{READABLE_FOR, Reading};
-use crate::query::{behind, plan};
+use crate::query::{page_start, plan};
 use crate::row::unreadable;
 use crate::{
     Grace, KvError, KvRead, Pause, Policy, PolicyChange, Primary, Route, level, query, row, tables,
@@ -37,7 +37,7 @@ pub fn domains(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<DomainRecord>, KvError> {
-    let from = behind(tables::DOMAINS, after);
+    let from = page_start(tables::DOMAINS, after);
     row::list(kv, tables::DOMAINS, &from, limit, |key, value| {
         domain_record(key, value, tables::domain_of(key)?)
     })

@@ -42,12 +42,12 @@ pub struct Route {
     pub tls: RouteTls,
     /// The name and the secret for AUTH.
     pub login: Option<(String, String)>,
-    /// Whether a host's name may lead to a private address. A configured address always may.
+    /// Whether a host's name is allowed to resolve to a private address. A configured IP address is always allowed.
     pub private: bool,
     /// SHA-256 of the primary's public key (its SubjectPublicKeyInfo). A server with another key gets no mail.
     pub key: Option<[u8; 32]>,
     pub client_info: ClientInfo,
-    /// Whether the primary may ask for the cluster's certificate. Microsoft 365 can know a partner by it.
+    /// Whether the node offers a TLS client certificate. Microsoft 365 can identify a partner by it.
     pub certificate: bool,
     /// Whether mail for hosts below the domain without a record is accepted. It goes to the host with that name.
     pub direct: bool,
@@ -107,8 +107,7 @@ impl std::fmt::Debug for Route {
 }
 
 impl Route {
-    /// Whether the settings are consistent: a secret needs TLS, and LMTP does not use MX records (RFC 2033 section
-    /// 5).
+    /// Whether the settings are valid: a login or pinned key needs TLS, and LMTP uses no MX (RFC 2033 section 5).
     #[must_use]
     pub fn is_sound(&self) -> bool {
         let encrypted = self.tls != RouteTls::Opportunistic;

@@ -1,4 +1,4 @@
-//! Writes the rows of finished mail, together with their two indexes and their counts. Sweep and GiveWay remove them.
+//! Writes the rows of finished mail, together with their two indexes and their counts. Also expires and evicts them.
 
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -11,7 +11,7 @@ use crate::{
     Content, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, Tx, query, row, tables,
 };
 
-/// Finished messages that one Sweep or GiveWay changes, so that it does not delay the commands after it.
+/// Finished messages that one Sweep or eviction changes, so that it does not delay the commands after it.
 pub const SWEEP_FINISHED_MAX: usize = 500;
 
 /// Adds recipients to the domain's row of their message. If the row exists, the later deadlines apply.

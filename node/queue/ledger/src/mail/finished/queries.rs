@@ -6,7 +6,7 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::Rank;
-use crate::query::behind;
+use crate::query::page_start;
 use crate::row::unreadable;
 use crate::{
     FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row, tables, wire,
@@ -82,7 +82,7 @@ pub fn domains_with_finished_mail(
     limit: usize,
 ) -> Result<Vec<(Domain, FinishedCounts)>, KvError> {
     let table = tables::FINISHED_COUNTS;
-    let from = behind(table, after);
+    let from = page_start(table, after);
     row::list(kv, table, &from, limit, |key, value| {
         Ok((tables::domain_of(key)?, row::decode(key, value)?))
     })

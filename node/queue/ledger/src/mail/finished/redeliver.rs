@@ -48,19 +48,19 @@ pub(crate) fn change(
     let Some((owner, old)) = places.find(|(owner, _)| owner == books.domain) else {
         return Ok(false);
     };
-    let is_meant = |to: &Ended| scope.contains(&to.fate.state());
+    let in_scope = |to: &Ended| scope.contains(&to.fate.state());
     let mut new = old.clone();
     match how {
         Disposal::Redeliver => {
-            let queued = queue(tx, books, &old, is_meant)?;
+            let queued = queue(tx, books, &old, in_scope)?;
             new.recipients.retain(|to| !queued.contains(&to.recipient));
         }
         Disposal::Dismiss => {
-            for to in new.recipients.iter_mut().filter(|to| is_meant(to)) {
+            for to in new.recipients.iter_mut().filter(|to| in_scope(to)) {
                 to.is_dismissed |= to.is_unseen();
             }
         }
-        _ => new.recipients.retain(|to| !is_meant(to)),
+        _ => new.recipients.retain(|to| !in_scope(to)),
     }
     if new == old {
         return Ok(false);
@@ -70,19 +70,19 @@ pub(crate) fn change(
     Ok(true)
 }
 
-/// Queues recipients again, with a new lifetime and whatever the quota says. Returns them.
+/// Queues recipients again, with a new lifetime and regardless of the quota. Returns them.
 fn queue(
     tx: &mut Tx<'_>,
     books: &mut Books<'_>,
     mail: &Finished,
-    is_meant: impl Fn(&Ended) -> bool,
+    in_scope: impl Fn(&Ended) -> bool,
 ) -> Result<Vec<u32>, KvError> {
     let envelope = query::envelope(tx.kv, mail.message)?;
     let Some(envelope) = envelope.filter(|_| mail.has_content()) else {
         return Ok(Vec::new());
     };
     let mut by_domain: BTreeMap<&Domain, Vec<&Ended>> = BTreeMap::new();
-    for to in mail.recipients.iter().filter(|to| is_meant(to)) {
+    for to in mail.recipients.iter().filter(|to| in_scope(to)) {
         let recipient = envelope.recipients.get(to.recipient as usize);
         let Some(domain) = recipient.and_then(|it| it.address.domain()) else {
             continue;
@@ -100,8 +100,8 @@ fn queue(
         let Some(mut rows) = MessageRows::find(tx.kv, domain, mail.message)? else {
             continue;
         };
-        let mut theirs = Books::open(tx, domain)?;
-        let lifetime = theirs.policy.hold.unwrap_or(GRACE_TIME);
+        let mut domain_books = Books::open(tx, domain)?;
+        let lifetime = domain_books.policy.hold.unwrap_or(GRACE_TIME);
         let answer = |to: &&Ended| proto::Answer {
             recipient: to.recipient,
             before: known_to_sender(to, &unnotified).into(),
@@ -118,8 +118,8 @@ fn queue(
             ..proto::QueueRow::default()
         };
         rows.queue(row, tx.effects);
-        rows.put(tx, &mut theirs, Movement::Accepted)?;
-        theirs.close(tx)?;
+        rows.put(tx, &mut domain_books, Movement::Accepted)?;
+        domain_books.close(tx)?;
     }
     Ok(all)
 }

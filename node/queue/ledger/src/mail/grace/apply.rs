@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use crate::customers::plan;
 use crate::{Grace, Kv, KvError, Policy, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
-/// Stores the domain's own settings and its plan.
+/// Stores the domain's policy row, and begins a grace period if that shortens the queue lifetime.
 pub(crate) fn put_policy(
     tx: &mut Tx<'_>,
     domain: &Domain,
@@ -19,10 +19,9 @@ pub(crate) fn put_policy(
     after_change(tx, domain, &old)
 }
 
-/// Begins a grace period if the lifetime is now shorter than in `old`. Every change of a domain's queue lifetime passes
-/// here.
+/// Begins a grace period if the lifetime is now shorter than in `old`. Call it after each change of a policy.
 pub(crate) fn after_change(tx: &mut Tx<'_>, domain: &Domain, old: &Policy) -> Result<(), KvError> {
-    if !is_given(tx.kv)? || query::charged(tx.kv, domain)?.messages == 0 {
+    if !is_enabled(tx.kv)? || query::charged(tx.kv, domain)?.messages == 0 {
         return Ok(());
     }
     let new = query::policy(tx.kv, domain)?;
@@ -36,19 +35,19 @@ pub(crate) fn after_change(tx: &mut Tx<'_>, domain: &Domain, old: &Policy) -> Re
 }
 
 /// Updates a plan's grace period. `lifetimes` are the old and the new one.
-pub(crate) fn of_plan(
+pub(crate) fn update_plan(
     tx: &Tx<'_>,
     row: &mut proto::PlanRow,
     lifetimes: (Option<Duration>, Option<Duration>),
 ) -> Result<(), KvError> {
-    if is_given(tx.kv)? && row.domains > 0 {
+    if is_enabled(tx.kv)? && row.domains > 0 {
         let grace = Grace::after_change(row.grace.map(Grace::from_row), lifetimes, tx.now);
         row.grace = grace.map(Grace::to_row);
     }
     Ok(())
 }
 
-fn is_given(kv: &dyn Kv) -> Result<bool, KvError> {
+fn is_enabled(kv: &dyn Kv) -> Result<bool, KvError> {
     Ok(query::level(kv)? >= level::GRACE && !mutant("shorter-lifetime-has-no-grace"))
 }
 

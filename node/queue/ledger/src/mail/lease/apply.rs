@@ -1,8 +1,8 @@
 //! Leases: which node delivers for a domain.
 //!
-//! The epoch of a lease is the [`Seq`] of the command that granted it. So it is greater than every earlier epoch,
-//! and never used twice. A node names the epoch in everything that it does under a lease. Once another node has the
-//! domain, or the same node after a restart, the old epoch is refused.
+//! The epoch of a lease is its fencing token: the [`Seq`] of the command that granted it. So it is greater than every
+//! earlier epoch, and never used twice. A node names the epoch in everything that it does under a lease. Once another
+//! node has the domain, or the same node after a restart, the old epoch is refused.
 //!
 //! An expired lease is not lost at once. Until another node takes the domain, the holder may renew the lease and
 //! record results under it.
@@ -104,7 +104,7 @@ pub(crate) fn end_all_of(tx: &mut Tx<'_>, node: NodeId) -> Result<(), KvError> {
 /// Deletes the leases of domains that are gone, if their nodes did not release them. This scans all leases. Each node
 /// has a limited number.
 pub(crate) fn sweep(kv: &mut dyn Kv, now: Timestamp) -> Result<(), KvError> {
-    if query::level(kv)? < level::LEFTOVERS_GO {
+    if query::level(kv)? < level::ORPHAN_CLEANUP {
         return Ok(());
     }
     for (key, value) in kv.scan(tables::LEASES, &[], usize::MAX)? {

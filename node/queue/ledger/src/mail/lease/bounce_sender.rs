@@ -1,7 +1,7 @@
 //! LeaseBounceSender: the lease of the node that writes and sends notifications.
 //!
-//! One node does it for the whole cluster, because notifications are few, and go to external domains. The lease
-//! works like a domain's lease (see `apply.rs`), and its epoch protects in the same way.
+//! One node does it for the whole cluster, because notifications are few, and go to external domains. The lease works
+//! like a domain's lease (see `apply.rs`), and its epoch is a fencing token too.
 
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger::LeaseRow;
@@ -9,7 +9,7 @@ use holdfast_proto::ledger::LeaseRow;
 use super::apply;
 use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, refuse, row, tables};
 
-pub(crate) fn take(
+pub(crate) fn acquire(
     tx: &mut Tx<'_>,
     node: NodeId,
     ttl_ms: u64,
@@ -53,7 +53,7 @@ pub(crate) fn is_held_by(kv: &dyn KvRead, node: NodeId, epoch: u64) -> Result<bo
 }
 
 /// Ends the lease of a node that leaves the cluster.
-pub(crate) fn end_of(kv: &mut dyn Kv, node: NodeId) -> Result<(), KvError> {
+pub(crate) fn release_of(kv: &mut dyn Kv, node: NodeId) -> Result<(), KvError> {
     let lease: Option<LeaseRow> = row::get(kv, tables::BOUNCE_SENDER)?;
     if lease.is_some_and(|lease| lease.node == node.0) {
         kv.delete(tables::BOUNCE_SENDER);

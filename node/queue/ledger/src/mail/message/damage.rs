@@ -1,8 +1,8 @@
 //! MarkDamaged and MarkRepaired: no node that answers can read a body, or one can again.
 //!
-//! A node that is away may still have a copy, so a damaged message does not end. It is on hold: it is not tried, delays
-//! no other mail, and does not expire. Whatever would queue it keeps it on hold. It is released when a good copy is
-//! found, and ends if a person discards, bounces or deletes it.
+//! An offline node may still have a copy, so a damaged message does not end. It is on hold: it is not tried, delays no
+//! other mail, and does not expire. Whatever would queue it keeps it on hold. It is released when a good copy is found,
+//! and ends if a person discards, bounces or deletes it.
 
 use std::mem;
 
@@ -74,7 +74,7 @@ pub(crate) fn hold(rows: &mut MessageRows<'_>) -> Vec<u32> {
 }
 
 /// Lists a damaged message for as long as it has open recipients. `held`: those that [`hold`] has returned.
-pub(crate) fn list(tx: &mut Tx<'_>, id: MessageId, held: Vec<u32>) -> Result<(), KvError> {
+pub(crate) fn update_index(tx: &mut Tx<'_>, id: MessageId, held: Vec<u32>) -> Result<(), KvError> {
     let key = tables::damaged(id);
     let is_open = match query::message(tx.kv, id)? {
         Some((seq, envelope)) => !in_queue(tx.kv, &envelope, seq)?.is_empty(),

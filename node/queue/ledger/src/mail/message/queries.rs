@@ -61,9 +61,7 @@ pub fn is_cancelled(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError
     }))
 }
 
-/// When the message was cancelled or completed, if its tombstone still exists. From then on, no Accept can queue it
-/// again. A repeated Accept is refused, or gets the answer of the first one. A tombstone is removed only when the
-/// Accept would be refused for its age.
+/// When the message was cancelled or completed, if its tombstone still exists (`mail/accept/tombstone.rs`).
 pub fn marked_at(kv: &dyn KvRead, message: MessageId) -> Result<Option<Timestamp>, KvError> {
     let tombstone: Option<proto::TombstoneRow> = row::get(kv, &tables::tombstone(message))?;
     Ok(tombstone.map(|tombstone| Timestamp(tombstone.at_ms)))
@@ -121,7 +119,7 @@ pub struct LastAttempt {
     pub attempt: MessageId,
     /// The node that answers the sender.
     pub node: NodeId,
-    /// That node has said that the sender may not have the answer. Such a sender sends the message again.
+    /// That node has said that the sender might have missed the `250`. Such a sender sends the message again.
     pub is_unanswered: bool,
 }
 

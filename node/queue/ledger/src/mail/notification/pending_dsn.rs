@@ -83,7 +83,7 @@ pub(crate) fn add(
     }
     if before == 0
         && is_unproven(envelope)
-        && !allowance::apply::bounce(tx.kv, &books.owner, books.now)?
+        && !allowance::apply::count_bounce(tx.kv, &books.owner, books.now)?
     {
         pending.beyond_bound_of = books.owner.to_string();
     }

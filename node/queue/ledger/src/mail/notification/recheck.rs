@@ -1,4 +1,4 @@
-//! Recheck: the DNS failed when a message came, and its sender was checked again.
+//! Recheck: records a repeated sender check, after a temporary DNS error in the first one.
 //!
 //! Until then the sender counts as one who is notified. If the result says otherwise, the notifications that are not
 //! written yet are withdrawn.

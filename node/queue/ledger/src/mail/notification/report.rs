@@ -90,16 +90,16 @@ pub(crate) fn report(
     };
 
     let is_for_customer = host::accepting_domain(tx.kv, domain)?.is_some();
-    let waits_for = beyond_bound(tx.kv, about)?.filter(|_| !is_for_customer);
-    let is_followed_in_queue = is_for_customer && query::level(tx.kv)? >= level::ARRIVED_BOUNCES;
+    let throttled = throttled_domain(tx.kv, about)?.filter(|_| !is_for_customer);
+    let is_tracked_in_queue = is_for_customer && query::level(tx.kv)? >= level::ARRIVED_BOUNCES;
     let key = tables::message(envelope.id);
     let message = proto::MessageRow {
         seq: tx.seq.0,
         envelope: Some(wire::envelope_to(envelope)),
-        bounced_by: waits_for
+        bounced_by: throttled
             .as_ref()
             .map_or_else(String::new, Domain::to_string),
-        about: if is_followed_in_queue {
+        about: if is_tracked_in_queue {
             to_rows(&bounced)
         } else {
             Vec::new()
@@ -119,20 +119,20 @@ pub(crate) fn report(
             ..proto::QueueRow::default()
         };
         row::put(tx.kv, &tables::queued(domain, tx.seq), &queued);
-        let came = [(Movement::Accepted, envelope.body.len)];
+        let movements = [(Movement::Accepted, envelope.body.len)];
         let change = arrived.and_pending(1).and_queue_at(tx.seq);
-        counts::change_domain(tx, domain, change, &came)?;
+        counts::change_domain(tx, domain, change, &movements)?;
         tx.effects.push(Effect::MailQueued {
             domain: domain.clone(),
         });
-        if !is_followed_in_queue {
+        if !is_tracked_in_queue {
             settle_all(tx, &key, &to_rows(&bounced), true)?;
         }
     } else {
         for (id, _) in &bounced {
-            link(tx.kv, *id, tx.seq)?;
+            link_bounce(tx.kv, *id, tx.seq)?;
         }
-        let turn = match &waits_for {
+        let send_at = match &throttled {
             Some(domain) => allowance::apply::reserve_bounce_time(tx.kv, domain, tx.now)?,
             None => tx.now,
         };
@@ -140,8 +140,8 @@ pub(crate) fn report(
             message: envelope.id.to_bytes().to_vec().into(),
             attempts: 0,
             last_reply: String::new(),
-            next_at_ms: turn.0,
-            give_up_at_ms: turn.plus(REPORT_KEPT).0,
+            next_at_ms: send_at.0,
+            give_up_at_ms: send_at.plus(REPORT_KEPT).0,
             about: to_rows(&bounced),
         };
         row::put(tx.kv, &tables::report(tx.seq), &report);
@@ -177,7 +177,7 @@ pub(crate) fn settle_all(
 }
 
 /// Called when a message with one recipient ends. If it is a bounce to a customer, records whether it was delivered.
-pub(crate) fn has_left_queue(
+pub(crate) fn settle_if_bounce(
     tx: &mut Tx<'_>,
     envelope: &Envelope,
     how: &How,
@@ -218,7 +218,7 @@ pub(crate) fn withhold(tx: &mut Tx<'_>, messages: &[MessageId]) -> Result<Reply,
 }
 
 /// Notes a new bounce in the row of the message that it is about, and forgets those that are gone.
-fn link(kv: &mut dyn Kv, message: MessageId, bounce: Seq) -> Result<(), KvError> {
+fn link_bounce(kv: &mut dyn Kv, message: MessageId, bounce: Seq) -> Result<(), KvError> {
     if query::level(kv)? < level::WITHDRAWN_BOUNCES {
         return Ok(());
     }
@@ -262,7 +262,7 @@ pub(crate) fn withdraw(
 
 /// The domain whose rate limit delays the notification. A notification that is also about other domains' mail is not
 /// delayed.
-fn beyond_bound(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvError> {
+fn throttled_domain(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvError> {
     let mut domains = Vec::new();
     for (id, _) in &about.messages {
         let key = tables::pending_dsn(*id, about.kind);
@@ -271,7 +271,7 @@ fn beyond_bound(kv: &dyn KvRead, about: &About) -> Result<Option<Domain>, KvErro
     }
     domains.dedup();
     Ok(match &domains[..] {
-        [only] => allowance::apply::named(only),
+        [only] => allowance::apply::domain_in(only),
         _ => None,
     })
 }

@@ -1,4 +1,4 @@
-//! Keeps the list of a domain's outages. Observe begins and ends them, and the exit counts their mail.
+//! Keeps the list of a domain's outages. Observe begins and ends them, and their mail is counted when it ends.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -54,8 +54,8 @@ pub(crate) fn begin(
         }
     }
     row::put(tx.kv, &key, &proto::OutagesRow { outages });
-    inbox::keys::follow_primary(tx.kv, since, domain)?;
-    announce::outdate(tx.kv, domain)
+    inbox::keys::track_downtime(tx.kv, since, domain)?;
+    announce::raise_version(tx.kv, domain)
 }
 
 /// Ends the running outage, if there is one.
@@ -70,12 +70,12 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     outage.last_seq = tx.seq.0;
     outage.waiting = query::counts(tx.kv, domain)?.messages;
     row::put(tx.kv, &key, &all);
-    inbox::keys::follow_primary(tx.kv, tx.now, domain)?;
-    announce::outdate(tx.kv, domain)
+    inbox::keys::track_downtime(tx.kv, tx.now, domain)?;
+    announce::raise_version(tx.kv, domain)
 }
 
 /// Applies changed settings to an outage that is not over.
-pub(crate) fn follow_policy(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+pub(crate) fn apply_policy(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     let policy = query::policy(tx.kv, domain)?;
     if is_fetched(&policy) {
         end(tx, domain)?;
@@ -89,7 +89,7 @@ pub(crate) fn follow_policy(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvEr
         is_changed
     })?;
     if is_changed {
-        announce::outdate(tx.kv, domain)?;
+        announce::raise_version(tx.kv, domain)?;
     }
     Ok(())
 }

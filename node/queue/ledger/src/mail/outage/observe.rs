@@ -62,7 +62,7 @@ pub(crate) fn observe(
             health::came_back(tx, domain)?;
         }
         let same = old.filter(|old| old.up == up);
-        let is_news = same.is_none();
+        let has_changed = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
         if !up && level >= OUTAGES_COUNT {
             round::apply::went_down(tx, domain)?;
@@ -76,11 +76,11 @@ pub(crate) fn observe(
         };
         row::put(tx.kv, &key, &new);
         // A failure is not listed as an outage if the same command reports the recovery.
-        let is_over = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
+        let has_recovered = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
         match down {
             _ if level < EVENTS => {}
-            Some(why) if !is_over => apply::begin(tx, domain, Timestamp(new.since_ms), why)?,
-            None if is_news => apply::end(tx, domain)?,
+            Some(why) if !has_recovered => apply::begin(tx, domain, Timestamp(new.since_ms), why)?,
+            None if has_changed => apply::end(tx, domain)?,
             _ => {}
         }
     }

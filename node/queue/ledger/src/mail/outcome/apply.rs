@@ -33,7 +33,7 @@ pub(crate) fn record(
         return refuse(Refusal::Fenced);
     }
     let mut books = Books::open(tx, domain)?;
-    let mut judging = RefusalJudge::open(tx.kv, &books, outcomes)?;
+    let mut judge = RefusalJudge::open(tx.kv, &books, outcomes)?;
     let mut rounds = RoundJudge::open(tx.kv, &books, node, outcomes)?;
     let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
     for outcome in outcomes {
@@ -48,13 +48,13 @@ pub(crate) fn record(
                 rows,
                 node,
                 &outcomes,
-                &mut judging,
+                &mut judge,
                 rounds.as_mut(),
             )?;
         }
     }
     books.close(tx)?;
-    judging.close(tx.kv, domain)?;
+    judge.close(tx.kv, domain)?;
     if let Some(rounds) = rounds {
         rounds.close(tx.kv, domain)?;
     }
@@ -68,7 +68,7 @@ fn settle(
     mut rows: MessageRows<'_>,
     node: NodeId,
     outcomes: &[&Outcome],
-    judging: &mut RefusalJudge,
+    judge: &mut RefusalJudge,
     rounds: Option<&mut RoundJudge>,
 ) -> Result<(), KvError> {
     let is_spared = outcomes.iter().all(|o| o.verdict == Verdict::Spared);
@@ -77,7 +77,7 @@ fn settle(
     let mut settled = Vec::new();
     let mut late = Vec::new();
     let mut is_answered = false;
-    let ruling = rule(tx.kv, books, &mut rows, outcomes, judging, rounds)?;
+    let ruling = judge_attempt(tx.kv, books, &mut rows, outcomes, judge, rounds)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let now = proto::Answer {
@@ -131,7 +131,7 @@ fn settle(
             }
             Some(standing) => {
                 rows.refused.attempts = attempts;
-                judging.refused(books, &mut rows, refusal, standing);
+                judge.refused(books, &mut rows, refusal, standing);
             }
             None => {
                 rows.queued.last_reply.clone_from(&refusal.reply);
@@ -144,11 +144,11 @@ fn settle(
     for bounce in rows.bounces.iter().filter(|_| !delivered.is_empty()) {
         report::withdraw(tx, *bounce, rows.envelope.id, &delivered)?;
     }
-    let reprieved = delivered_after_all(tx, &rows, &late)?;
-    settled.extend(&reprieved);
+    let corrected = delivered_after_all(tx, &rows, &late)?;
+    settled.extend(&corrected);
     notify_of_relays(tx, books, &rows, outcomes, &settled)?;
     if !is_answered {
-        if !reprieved.is_empty() {
+        if !corrected.is_empty() {
             books.total += message::close(tx, &rows.envelope, rows.seq)?;
         }
         return Ok(());
@@ -169,23 +169,23 @@ fn settle(
 }
 
 /// Records the attempt in the acceptance history, then lets the round decide what follows.
-fn rule(
+fn judge_attempt(
     kv: &mut dyn Kv,
     books: &mut Books<'_>,
     rows: &mut MessageRows<'_>,
     outcomes: &[&Outcome],
-    judging: &mut RefusalJudge,
+    judge: &mut RefusalJudge,
     rounds: Option<&mut RoundJudge>,
 ) -> Result<Ruling, KvError> {
     let before = |outcome: &Outcome| answer(&rows.queued, outcome.recipient);
     // If several nodes are refused in one round, only the first refusal enters the history.
-    let mut news = outcomes.to_vec();
-    news.retain(|outcome| !(outcome.verdict.is_refused() && before(outcome).awaits_round));
-    judging.learn(kv, books, rows, &news)?;
+    let mut unrecorded = outcomes.to_vec();
+    unrecorded.retain(|outcome| !(outcome.verdict.is_refused() && before(outcome).awaits_round));
+    judge.learn(kv, books, rows, &unrecorded)?;
     let mut open = outcomes.to_vec();
     open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
     let mut refusals = open.iter().filter(|outcome| outcome.verdict.is_refused());
-    let would_count = refusals.all(|outcome| judging.would_count(books, &before(outcome)));
+    let would_count = refusals.all(|outcome| judge.would_count(books, &before(outcome)));
     Ok(match rounds.filter(|_| !open.is_empty()) {
         Some(rounds) => rounds.attempt(books, rows, &open, would_count),
         None => Ruling::now(Standing::Counts),
@@ -236,7 +236,7 @@ fn delivered_after_all(
     Ok(changed)
 }
 
-/// The cluster reports a delivery that the sender asked about, if the primary does not.
+/// Adds a "relayed" DSN if the sender asked for NOTIFY=SUCCESS and the primary does not support DSN (RFC 3461).
 fn notify_of_relays(
     tx: &mut Tx<'_>,
     books: &Books<'_>,
@@ -248,11 +248,11 @@ fn notify_of_relays(
         return Ok(());
     }
     let now = books.now;
-    let is_news = |outcome: &&&Outcome| {
+    let is_first_relay = |outcome: &&&Outcome| {
         let is_first = answer(&rows.queued, outcome.recipient).before() != proto::State::Delivered;
         outcome.verdict == Verdict::Relayed && settled.contains(&outcome.recipient) && is_first
     };
-    let relayed = outcomes.iter().filter(is_news).map(|outcome| {
+    let relayed = outcomes.iter().filter(is_first_relay).map(|outcome| {
         let answer = proto::Answer {
             recipient: outcome.recipient,
             reply: shortened(&outcome.reply),

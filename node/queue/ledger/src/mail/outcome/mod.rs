@@ -37,12 +37,11 @@ pub enum Verdict {
     /// if their answers differed from this message's. From the node that was refused, an empty reply means that the
     /// server has accepted later mail.
     Spared,
-    /// A refusal that no other node would escape, such as a certain "no such user".
+    /// A refusal that every node would get, such as a certain "no such user".
     RefusedForAll,
-    /// 5xx. The message is kept: a primary that comes back half-built must not cost mail that it would accept
-    /// tomorrow.
+    /// 5xx. The message is kept until the refusal counts (`mail/probation/`).
     Refused,
-    /// Refused because of the message's content or reputation. A sender who is not proven does not hear of it.
+    /// Refused because of the message's content or reputation. A sender who is not proven gets no bounce.
     RefusedAsSpam,
 }
 
@@ -59,12 +58,11 @@ pub enum ReportFate {
     Delivered,
     /// To be tried again.
     Deferred,
-    /// Refused for good, or too old. A notification has no sender who could be notified.
+    /// Refused permanently, or too old. A notification has no sender who could be notified.
     Dropped,
 }
 
 impl Verdict {
-    /// Whether the primary accepted the message.
     #[must_use]
     pub fn is_delivered(self) -> bool {
         matches!(self, Self::Delivered | Self::Relayed)

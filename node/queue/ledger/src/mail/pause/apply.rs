@@ -1,7 +1,7 @@
 //! PauseDelivery, EndPause and ReviewPause: mail is queued, and none is delivered, while the primary is restored.
 //!
-//! As in a suspension, no mail expires, and its lifetime begins again at the end. The primary then counts as one that
-//! has just come back.
+//! No mail expires during a pause. At its end, the queue lifetime of all mail restarts, and so does the primary's
+//! probation (`mail/probation/`).
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -26,7 +26,7 @@ pub(crate) fn set(tx: &mut Tx<'_>, domain: &Domain, until: Timestamp) -> Result<
     });
     pause.until_ms = until.clamp(tx.now, tx.now.plus(PAUSE_MAX)).0;
     row::put(tx.kv, &tables::policy(domain), &row);
-    inbox::keys::follow_primary(tx.kv, tx.now, domain)?;
+    inbox::keys::track_downtime(tx.kv, tx.now, domain)?;
     tx.policy_changed(domain);
     Ok(Reply::Done)
 }
@@ -41,8 +41,8 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     };
     row.resumed_ms = tx.now.0;
     row::put(tx.kv, &tables::policy(domain), &row);
-    inbox::keys::follow_primary(tx.kv, tx.now, domain)?;
-    distrust_primary(tx, domain)?;
+    inbox::keys::track_downtime(tx.kv, tx.now, domain)?;
+    reset_primary_history(tx, domain)?;
     tx.policy_changed(domain);
     tx.effects.push(Effect::FlushRequested {
         domain: domain.clone(),
@@ -58,6 +58,7 @@ pub(crate) fn end(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     Ok(Reply::Done)
 }
 
+/// Does what is due: ends the pause, announces it, or sends a reminder.
 pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
     let mut row = read(tx.kv, domain)?;
     let notify_after = query::policy(tx.kv, domain)?.notify_after;
@@ -70,8 +71,8 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError>
         audit::apply::note_of_cluster(tx, domain, &Act::Other, what)?;
         return end(tx, domain);
     }
-    // If the daily limit is reached, the first notice waits, and the pause continues. Reminders follow only after it.
-    if pause.announced.is_none() && !allowance::apply::act(tx.kv, domain, tx.now)? {
+    // The first notice counts against the domain's `ACTS_PER_DAY`. Over that limit, a later review sends it.
+    if pause.announced.is_none() && !allowance::apply::count_action(tx.kv, domain, tx.now)? {
         return Ok(Reply::Done);
     }
     row.pause = row.pause.map(|it| proto::Pause {
@@ -88,15 +89,15 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError>
     Ok(Reply::Done)
 }
 
-/// What the primary did before the restore says nothing about it now.
-fn distrust_primary(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+/// Restarts probation and uptime, and drops negative verification results: the primary may have been restored.
+fn reset_primary_history(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     health::restart(tx, domain)?;
     let key = tables::reach(domain);
     if let Some(reach) = row::get::<proto::ReachRow>(tx.kv, &key)?.filter(|it| it.up) {
         let since_ms = tx.now.0;
         row::put(tx.kv, &key, &proto::ReachRow { since_ms, ..reach });
     }
-    verify_cache::apply::doubt(tx.kv, domain)
+    verify_cache::apply::forget_negative(tx.kv, domain)
 }
 
 fn event(kv: &dyn Kv, domain: &Domain, kind: EventKind, pause: Pause) -> Result<Event, KvError> {

@@ -15,13 +15,13 @@ pub const PAUSE_MAX: Duration = Duration::from_secs(7 * 24 * 3600);
 const REMIND_EVERY: Duration = Duration::from_secs(24 * 3600);
 
 /// The last reminder comes so long before the end.
-const LAST_CALL_MS: u64 = 3_600_000;
+const LAST_REMINDER_MS: u64 = 3_600_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Pause {
     pub since: Timestamp,
     pub until: Timestamp,
-    /// The last event that was announced about this.
+    /// When the pause was last announced, by the first notice or a reminder.
     pub announced: Option<Timestamp>,
 }
 
@@ -45,7 +45,7 @@ impl Pause {
     /// When ReviewPause has work: an event, or the end. A pause that is shorter than `notify_after` makes no event.
     #[must_use]
     pub fn review_at(self, notify_after: Duration) -> Timestamp {
-        let last_call = Timestamp(self.until.0.saturating_sub(LAST_CALL_MS));
+        let last_call = Timestamp(self.until.0.saturating_sub(LAST_REMINDER_MS));
         let event = match self.announced {
             None => self.since.plus(notify_after),
             Some(announced) if announced < last_call => announced.plus(REMIND_EVERY).min(last_call),

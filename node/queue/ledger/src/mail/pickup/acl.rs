@@ -10,8 +10,8 @@ use crate::Undecodable;
 /// Networks of one domain. Customers need only a few.
 pub const NETWORKS_MAX: usize = 64;
 
-/// Mail always goes to the configured primary, so a request gives nothing away. It only costs the primary a
-/// connection, and shows how many messages wait.
+/// Mail always goes to the configured primary, so a request discloses no mail. It only costs the primary a connection,
+/// and shows how many messages wait.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum PickupAcl {
     #[default]

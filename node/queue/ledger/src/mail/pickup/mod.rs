@@ -1,4 +1,4 @@
-//! Delivery that a customer's server asks for.
+//! Delivery that a customer's server asks for: ETRN, ATRN and receive sessions.
 
 pub(crate) mod acl;
 pub(crate) mod flush;

@@ -1,5 +1,5 @@
-//! RenewReceiveSession and EndReceiveSession: receive sessions. The mail goes only to the address from which the
-//! customer is signed in.
+//! RenewReceiveSession and EndReceiveSession: in a *receive session*, a customer keeps an authenticated connection to a
+//! node, and the domain's mail goes to the IP address of that connection.
 //!
 //! This is for customers whose address changes. The machine from which they sign in receives the mail, and only while
 //! its connection to a node is open. A second session is refused while the first one lasts. So a thief with the
@@ -62,10 +62,10 @@ pub(crate) fn renew(
         until_ms: tx.now.plus(ttl).0,
         over: over.map_or(0, |node| node.0),
     };
-    let goes_there = |old: &proto::ReceiveSessionRow| {
+    let has_same_target = |old: &proto::ReceiveSessionRow| {
         (&old.address, old.port, old.over) == (&new.address, new.port, new.over)
     };
-    if !same.is_some_and(goes_there) {
+    if !same.is_some_and(has_same_target) {
         tx.effects.push(Effect::FlushRequested {
             domain: domain.clone(),
         });

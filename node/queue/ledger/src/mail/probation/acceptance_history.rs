@@ -20,7 +20,7 @@ use std::time::Duration;
 use holdfast_mail::{Address, MessageId, Proof, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
-/// So many refused messages without an accepted one in between are not ordinary.
+/// This many refused messages, with no accepted one in between, are a *long streak*.
 pub const REFUSED_IN_A_ROW: u32 = 5;
 
 /// Two accepted messages of any kind end a doubt, if they are so far apart.
@@ -61,8 +61,8 @@ impl AcceptanceHistory {
                 history.other_mail_since_ms = now.0;
             }
             let kinds = [mailbox, content_kind(sender, mailbox)];
-            let is_mended = kinds.iter().any(|kind| history.refused_mail.contains(kind));
-            if is_mended || now.since(Timestamp(history.other_mail_since_ms)) >= OTHER_MAIL_FOR {
+            let is_repaired = kinds.iter().any(|kind| history.refused_mail.contains(kind));
+            if is_repaired || now.since(Timestamp(history.other_mail_since_ms)) >= OTHER_MAIL_FOR {
                 (history.doubted_since_ms, history.other_mail_since_ms) = (0, 0);
             }
         }
@@ -111,9 +111,9 @@ impl AcceptanceHistory {
         now: Timestamp,
     ) {
         // Servers exempt postmaster from their lists and filters (RFC 5321 section 4.5.1).
-        let is_telling =
+        let is_evidence =
             |refusal: &&Refused<'_>| !refusal.to.local().eq_ignore_ascii_case("postmaster");
-        for refusal in refusals.iter().filter(is_telling) {
+        for refusal in refusals.iter().filter(is_evidence) {
             let mailbox = hash(refusal.to.local());
             let (kind, is_familiar) = if refusal.is_about_content() {
                 (

@@ -1,4 +1,4 @@
-//! Writes what is known of a primary's answers, and begins its probation again.
+//! Writes what is known of a primary's answers, and restarts its probation.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
@@ -37,7 +37,7 @@ pub(crate) fn restart(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     Ok(())
 }
 
-/// An outage has ended. Mail that the server has accepted before a node reported that still counts.
+/// An outage has ended. Restarts the probation, but keeps the counts of mail accepted since the recovery.
 pub(crate) fn came_back(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
     if query::level(tx.kv)? >= level::ACCEPTANCE_HISTORY {
         let (mut health, history) = query::health_and_history(tx.kv, domain)?;

@@ -19,7 +19,7 @@
 //!
 //! Otherwise the message is **kept**, and tried again automatically: first after the probation, then after twice that
 //! time, up to [`RETRY_MAX`]. So mail that a partly restored server refused is delivered once the server is complete,
-//! without an operator. Mail to an address that never existed is returned after the probation. Mail that is still
+//! without an operator. Mail to an address that never existed is bounced after the probation. Mail that is still
 //! refused at the end of its lifetime expires like all mail.
 //!
 //! With a probation of zero every refusal counts, and with an endless one none does.
@@ -57,7 +57,7 @@ pub struct Health {
     pub taken: u64,
     /// Refused recipients in this run, including repeated refusals.
     pub refused: u64,
-    /// When the probation last began again: at an outage, a pause, or a change of the server. Zero if it never has.
+    /// When the probation last restarted: at an outage, a pause, or a change of the server. Zero if it never has.
     pub restarted: Timestamp,
     /// See [`crate::AcceptanceHistory::refuses_all`].
     pub refuses_all: bool,
@@ -78,7 +78,7 @@ pub struct Before {
 
 impl Health {
     /// Records accepted recipients.
-    pub(crate) fn took(&mut self, now: Timestamp, recipients: u64) {
+    pub(crate) fn add_accepted(&mut self, now: Timestamp, recipients: u64) {
         if self.taken == 0 || now.since(self.last) > PROOF_KEPT {
             *self = Self {
                 since: now,
@@ -276,10 +276,10 @@ mod tests {
     }
 
     /// A primary that accepted `taken` recipients at each of these minutes.
-    fn took(minutes: impl IntoIterator<Item = u32>, taken: u64) -> Health {
+    fn add_accepted(minutes: impl IntoIterator<Item = u32>, taken: u64) -> Health {
         let mut health = Health::default();
         for minute in minutes {
-            health.took(at(minute), taken);
+            health.add_accepted(at(minute), taken);
         }
         health
     }
@@ -293,7 +293,7 @@ mod tests {
 
     #[test]
     fn one_wrong_address_at_a_healthy_primary_is_believed_at_once() {
-        let health = took((0..20).step_by(5), 1);
+        let health = add_accepted((0..20).step_by(5), 1);
         assert_eq!(
             judge(TEN, health, Before::default(), at(15)),
             Judgement::Counts
@@ -322,8 +322,8 @@ mod tests {
     #[test]
     fn a_primary_that_is_newly_back_is_believed_when_it_refuses_again_after_its_probation() {
         // After a long outage, earlier accepted mail proves nothing.
-        let mut health = took([0], 5);
-        health.took(at(100), 5);
+        let mut health = add_accepted([0], 5);
+        health.add_accepted(at(100), 5);
         assert_eq!(
             judge(TEN, health, Before::default(), at(100)),
             Judgement::Kept {
@@ -343,7 +343,7 @@ mod tests {
 
     #[test]
     fn a_primary_that_refuses_more_than_it_takes_is_not_believed() {
-        let mut health = took(0..20, 1);
+        let mut health = add_accepted(0..20, 1);
         health.refused = 21;
         assert!(matches!(
             judge(TEN, health, Before::default(), at(20)),
@@ -358,7 +358,7 @@ mod tests {
 
     #[test]
     fn a_refusal_from_before_the_probation_began_again_is_no_earlier_refusal() {
-        let mut health = took([20], 5);
+        let mut health = add_accepted([20], 5);
         assert_eq!(judge(TEN, health, refused_at(0), at(20)), Judgement::Counts);
         health.restarted = at(19);
         assert_ne!(judge(TEN, health, refused_at(0), at(20)), Judgement::Counts);
@@ -373,12 +373,12 @@ mod tests {
         };
         let working = Health {
             restarted: at(0),
-            ..took(0..2, 1)
+            ..add_accepted(0..2, 1)
         };
         // Whether the no is doubted for an unknown recipient, and for a known one.
         for (probation, health, minute, expected) in [
             (TEN, Health::default(), 1, [false, false]),
-            (TEN, took([0], 1), 1, [false, false]),
+            (TEN, add_accepted([0], 1), 1, [false, false]),
             (TEN, back, 9, [true, true]),
             (TEN, back, 10, [false, true]),
             (TEN, working, 10, [false, false]),
@@ -410,7 +410,7 @@ mod tests {
         };
         let broken = Health {
             refuses_all: true,
-            ..took([0], 1)
+            ..add_accepted([0], 1)
         };
         for (probation, health, refuses_all, minute, expected) in [
             (TEN, Health::default(), false, 9, Some(Doubt::TooNew)),
@@ -442,7 +442,7 @@ mod tests {
             judge(none, Health::default(), Before::default(), at(0)),
             Judgement::Counts
         );
-        let health = took(0..20, 1);
+        let health = add_accepted(0..20, 1);
         assert_eq!(
             judge(Probation::Endless, health, refused_at(0), at(20)),
             Judgement::Kept { retry_at: None }

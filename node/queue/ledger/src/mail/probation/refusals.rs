@@ -31,7 +31,7 @@ pub(crate) struct RefusalJudge {
     history: AcceptanceHistory,
     has_history: bool,
     /// This Settle also reports a delivery, so its refusals are not part of a streak.
-    has_taken: bool,
+    has_delivery: bool,
 }
 
 impl RefusalJudge {
@@ -57,7 +57,7 @@ impl RefusalJudge {
         let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
         let taken = taken.count() as u64;
         if taken > 0 {
-            health.took(books.now, taken);
+            health.add_accepted(books.now, taken);
             history.end_streak();
         }
         health.refuses_all = history.refuses_all();
@@ -73,7 +73,7 @@ impl RefusalJudge {
             health,
             history,
             has_history,
-            has_taken: taken > 0,
+            has_delivery: taken > 0,
         })
     }
 
@@ -117,7 +117,7 @@ impl RefusalJudge {
                 });
             }
         }
-        if self.has_taken || refusals.is_empty() {
+        if self.has_delivery || refusals.is_empty() {
             return Ok(());
         }
         self.history.refused(from, proof, &refusals);

@@ -35,7 +35,6 @@ impl Change {
         }
     }
 
-    /// The complete counts of a row.
     pub(crate) fn all_of(row: &CountsRow) -> Self {
         let count = |count| i64::try_from(count).unwrap_or(i64::MAX);
         Self {
@@ -139,17 +138,17 @@ pub(crate) fn change_domain(
         Some(old) => host::parent_of(&key, old)?,
         None => host::parent_domain(tx.kv, domain)?,
     };
-    let was = old.is_some();
+    let had_mail = old.is_some();
     let old = old.unwrap_or_default();
     let new = CountsRow {
         parent_name: parent.as_ref().map_or(String::new(), Domain::to_string),
         first_queued: first_queued(tx.kv, domain, &old, change)?,
         ..sum(&key, &old, change)?
     };
-    let is = put(tx.kv, &key, &new);
-    if !is
+    let has_mail = put(tx.kv, &key, &new);
+    if !has_mail
         && !row::exists(tx.kv, &tables::domain(domain))?
-        && query::level(tx.kv)? >= level::LEFTOVERS_GO
+        && query::level(tx.kv)? >= level::ORPHAN_CLEANUP
     {
         health::forget(tx.kv, domain);
     }
@@ -157,7 +156,7 @@ pub(crate) fn change_domain(
     let (payer, stored) = match &parent {
         Some(parent) => {
             let before = query::charged(tx.kv, parent)?.bytes;
-            let hosts = i64::from(is) - i64::from(was);
+            let hosts = i64::from(has_mail) - i64::from(had_mail);
             // The parent's row counts hosts instead of pending messages.
             let of_parent = change.and_pending(hosts);
             self::change(tx.kv, &tables::subdomain_counts(parent), of_parent)?;

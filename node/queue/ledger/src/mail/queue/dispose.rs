@@ -49,7 +49,7 @@ pub enum Disposal {
 }
 
 impl Disposal {
-    /// The released keyword, in the audit and in traces.
+    /// The stable keyword, in the audit and in traces.
     #[must_use]
     pub fn word(self) -> &'static str {
         match self {
@@ -87,7 +87,6 @@ impl Disposal {
     }
 }
 
-/// The requested change, and the user who requested it.
 pub(crate) struct Request<'a> {
     pub(crate) how: Disposal,
     pub(crate) messages: &'a [MessageId],
@@ -133,7 +132,7 @@ pub(crate) fn dispose(
     }
     let scope = request.scope();
     let (messages, mut more) = if request.messages.is_empty() {
-        all(tx.kv, domain, &scope)?
+        find_in_scope(tx.kv, domain, &scope)?
     } else {
         (request.messages.to_vec(), false)
     };
@@ -145,7 +144,7 @@ pub(crate) fn dispose(
     for id in messages {
         // Finished mail is outside the quota. Without this limit, a customer could fill the disks by emptying the queue
         // again and again.
-        if is_bounded && Allowance::of(tx.kv, &books.owner)?.has_too_much_kept(&books.policy) {
+        if is_bounded && Allowance::of(tx.kv, &books.owner)?.is_at_kept_limit(&books.policy) {
             if done.is_empty() {
                 return refuse(Refusal::PurgeFirst);
             }
@@ -161,7 +160,7 @@ pub(crate) fn dispose(
     }
     books.close(tx)?;
     if !done.is_empty() {
-        note(tx, domain, request, &done)?;
+        add_to_audit(tx, domain, request, &done)?;
     }
     Ok(Reply::Disposed {
         messages: done.len() as u64,
@@ -257,7 +256,11 @@ fn change_state(
 }
 
 /// The first messages of the domain with recipients in `scope`, and whether there may be more.
-fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>, bool), KvError> {
+fn find_in_scope(
+    kv: &dyn Kv,
+    domain: &Domain,
+    scope: &[State],
+) -> Result<(Vec<MessageId>, bool), KvError> {
     let mut found = Vec::new();
     for (table, states) in [
         (tables::REFUSED, &[State::Refused][..]),
@@ -291,7 +294,7 @@ fn all(kv: &dyn Kv, domain: &Domain, scope: &[State]) -> Result<(Vec<MessageId>,
     Ok((found, more))
 }
 
-fn note(
+fn add_to_audit(
     tx: &mut Tx<'_>,
     domain: &Domain,
     request: &Request<'_>,

@@ -61,7 +61,7 @@ impl<'a> MessageRows<'a> {
         let seq = Seq(message.seq);
         let recipient_bytes = message.recipient_bytes;
         let is_damaged = message.damaged;
-        let sender = allowance::apply::named(&message.sent_by);
+        let sender = allowance::apply::domain_in(&message.sent_by);
         let bounces = message.bounces.iter().copied().map(Seq).collect();
         let envelope = envelope_of(&key, message)?;
         // A recipient is in one row at most, and usually all are in the first.
@@ -253,8 +253,8 @@ impl<'a> MessageRows<'a> {
         books.in_domain += counted;
         books.in_domain += -self.was_counted;
         match &self.sender {
-            Some(sender) if was_here && !is_here => sent::has_left(tx.kv, sender, seq, self.domain),
-            Some(sender) if is_here && !was_here => sent::waits(tx.kv, sender, seq, self.domain)?,
+            Some(sender) if was_here && !is_here => sent::unindex(tx.kv, sender, seq, self.domain),
+            Some(sender) if is_here && !was_here => sent::index(tx.kv, sender, seq, self.domain)?,
             _ => {}
         }
         let len = self.envelope.body.len;
@@ -278,7 +278,7 @@ impl<'a> MessageRows<'a> {
             books.total += message::reopen(tx.kv, &self.envelope)?;
         }
         match held {
-            Some(held) => damage::list(tx, self.envelope.id, held),
+            Some(held) => damage::update_index(tx, self.envelope.id, held),
             None => Ok(()),
         }
     }
@@ -354,7 +354,7 @@ pub(crate) fn set_answer(queued: &mut proto::QueueRow, answer: proto::Answer) {
         .sort_unstable_by_key(|answer| answer.recipient);
 }
 
-/// The text, cut between two characters.
+/// Truncates the text to [`REPLY_TEXT_OCTETS_MAX`], at a character boundary.
 pub(crate) fn shortened(reply: &str) -> String {
     reply[..reply.floor_char_boundary(REPLY_TEXT_OCTETS_MAX)].to_owned()
 }

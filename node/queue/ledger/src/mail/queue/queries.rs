@@ -8,7 +8,7 @@ use holdfast_proto::ledger as proto;
 use crate::mail::accept::quota;
 use crate::mail::domain::host;
 use crate::mail::round::Round;
-use crate::query::{behind, time};
+use crate::query::{page_start, time};
 use crate::row::unreadable;
 use crate::{
     Cause, KvError, KvRead, Policy, Refusal, Seq, Silence, State, query, row, tables, wire,
@@ -130,7 +130,7 @@ pub fn queued_domains(
     /// Rows that are read at once.
     const PAGE: usize = 256;
     let mut found = Vec::new();
-    let mut from = behind(tables::COUNTS, after);
+    let mut from = page_start(tables::COUNTS, after);
     loop {
         let page = kv.scan(tables::COUNTS, &from, PAGE)?;
         for (key, value) in &page {
@@ -155,7 +155,7 @@ pub fn domains_with_mail(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<Domain>, KvError> {
-    let from = behind(tables::COUNTS, after);
+    let from = page_start(tables::COUNTS, after);
     row::list(kv, tables::COUNTS, &from, limit, |key, _| {
         tables::domain_of(key)
     })
@@ -167,7 +167,7 @@ pub fn open_mail(
     after: Option<&Domain>,
     limit: usize,
 ) -> Result<Vec<OpenMail>, KvError> {
-    let from = behind(tables::COUNTS, after);
+    let from = page_start(tables::COUNTS, after);
     row::list(kv, tables::COUNTS, &from, limit, |key, value| {
         let row: proto::CountsRow = row::decode(key, value)?;
         let is_known = row.first_queued != 0 && row.pending == row.messages;
@@ -217,7 +217,6 @@ pub fn queued(
     queue(kv, tables::QUEUED, domain, after.max(before_first), limit)
 }
 
-/// The domain's queued message at this position.
 pub fn queued_at(
     kv: &dyn KvRead,
     domain: &Domain,

@@ -20,8 +20,8 @@ use crate::{Cause, Effect, KvError, Refusal, Reply, Seq, State, Tx, query, refus
 /// Messages that one Review checks, so that it does not delay the commands after it.
 pub const REVIEW_MAX: usize = 256;
 
-/// How much later a failure is reported if a node may have been delivering the message when it expired. A primary
-/// may take this long to answer its end (RFC 5321 section 4.5.3.2.6). If the primary accepts the message after all,
+/// How much later a failure is reported if a node may have been delivering the message when it expired. A primary may
+/// take this long to answer the final dot (RFC 5321 section 4.5.3.2.6). If the primary accepts the message after all,
 /// no failure is reported.
 const EXPIRY_GRACE: Duration = Duration::from_secs(10 * 60);
 
@@ -43,9 +43,9 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
         let Some(mut rows) = MessageRows::at(tx.kv, domain, *queued)? else {
             continue;
         };
-        let purged = purge(&mut rows, tx.now);
+        let purged = end_deleted(&mut rows, tx.now);
         let mut movement = Movement::Discarded;
-        if is_over(&books, &mut rows) {
+        if has_expired(&books, &mut rows) {
             if !round::apply::before_expiry(tx, &books, &mut rows)? {
                 expire(&books, &mut rows, is_leased);
                 if !fate::is_forged(&rows.envelope, books.level) {
@@ -69,7 +69,7 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
     })
 }
 
-/// `None`: the message has no end.
+/// `None`: the message never expires.
 fn expires_at(books: &Books<'_>, rows: &MessageRows<'_>) -> Option<Timestamp> {
     let kept_until = rows.queued.kept_until_ms.max(rows.refused.kept_until_ms);
     let end = books.policy.expires_at(rows.envelope.received_at)?;
@@ -77,7 +77,7 @@ fn expires_at(books: &Books<'_>, rows: &MessageRows<'_>) -> Option<Timestamp> {
 }
 
 /// Whether the lifetime of queued or refused recipients is over. Mail on hold does not expire.
-fn is_over(books: &Books<'_>, rows: &mut MessageRows<'_>) -> bool {
+fn has_expired(books: &Books<'_>, rows: &mut MessageRows<'_>) -> bool {
     let waits = rows.has(State::Queued) || rows.has(State::Refused);
     waits && expires_at(books, rows).is_some_and(|end| end <= books.now)
 }
@@ -104,7 +104,7 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) {
 }
 
 /// Ends deleted recipients when their time is over.
-fn purge(rows: &mut MessageRows<'_>, now: Timestamp) -> bool {
+fn end_deleted(rows: &mut MessageRows<'_>, now: Timestamp) -> bool {
     let due = rows.has(State::Deleted) && rows.deleted.discard_at_ms <= now.0;
     if due {
         let by = rows.deleted.deleted_by.clone();

@@ -14,7 +14,7 @@ use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables}
 pub const RECIPIENTS_PER_COMMAND_MAX: usize = 1_000;
 
 /// Names in one list. This is enough for a large company, and one node can still read, show and replace the list at
-/// once. For longer lists, the primary can be asked instead.
+/// once. For longer lists, there is address verification.
 pub const RECIPIENTS_MAX: usize = 100_000;
 
 pub(crate) fn set(
@@ -32,7 +32,7 @@ pub(crate) fn set(
     }
     let before = query::recipients_count(tx.kv, domain)?;
     let added: BTreeSet<String> = add.iter().map(|name| listed_name(name)).collect();
-    let gone = gone(tx.kv, domain, &added, remove, clear)?;
+    let gone = removed_names(tx.kv, domain, &added, remove, clear)?;
     let mut names = before.saturating_sub(gone.len() as u64);
     for name in &added {
         names += u64::from(!row::exists(tx.kv, &tables::listed(domain, name))?);
@@ -73,7 +73,7 @@ pub(crate) fn fits(add: &[String], remove: &[String]) -> bool {
 }
 
 /// The listed names that the change removes and does not add again.
-fn gone(
+fn removed_names(
     kv: &dyn KvRead,
     domain: &Domain,
     added: &BTreeSet<String>,

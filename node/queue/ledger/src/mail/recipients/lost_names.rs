@@ -23,8 +23,8 @@ pub fn is_collapse(listed: u64, gone: u64, lost: u64, found: u64) -> bool {
     // A list that is short only because of an earlier loss is still protected.
     let is_long = listed >= LONG_LIST || lost > 0;
     // The next good export brings most lost names back, and removes what the failed one has added.
-    let mends = found > lost / 2 && found >= gone;
-    is_long && gone > listed / 2 && !mends
+    let is_repair = found > lost / 2 && found >= gone;
+    is_long && gone > listed / 2 && !is_repair
 }
 
 /// What a change of a list does to its lost names.

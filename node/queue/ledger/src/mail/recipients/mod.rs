@@ -1,4 +1,4 @@
-//! The recipients that a domain accepts: its list, and the primary's cached answers.
+//! The list of a domain's valid recipients. `mail/verify_cache/` has the results of address verification.
 
 pub(crate) mod apply;
 pub(crate) mod import;

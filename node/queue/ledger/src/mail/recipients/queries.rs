@@ -71,7 +71,6 @@ pub fn losses(kv: &dyn KvRead, limit: usize) -> Result<Vec<(Domain, Loss)>, KvEr
     Ok(found)
 }
 
-/// The names of the domain's [`Loss`].
 pub fn lost_names(
     kv: &dyn KvRead,
     domain: &Domain,

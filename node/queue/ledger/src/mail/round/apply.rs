@@ -22,7 +22,7 @@ use crate::{
     query, refuse, row, tables,
 };
 
-/// A round that still waits for a node begins again after this time. The server may accept one of the others by then.
+/// A round that still waits for a node restarts after this time. The server may accept one of the others by then.
 const OPEN_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// What an attempt means for a message.
@@ -128,7 +128,7 @@ impl RoundJudge {
         if round.is_open() && !round.failed.contains(&self.node) {
             self.server.prefer(self.node, self.now);
             if round.failure() == Failure::Refused {
-                self.server.shuts_out(&round.failed);
+                self.server.end_welcome_of(&round.failed);
             }
         }
         self.server.accepted(self.node, self.now);
@@ -207,7 +207,7 @@ impl RoundJudge {
 
     fn failed(&mut self, round: &mut Round, failure: Failure) -> Ruling {
         let was_welcome = self.server.has_accepted(self.node, WELCOME_TIME, self.now);
-        // A more severe failure restarts the round: nodes that were only deferred or cut off may not be refused.
+        // A more severe failure restarts the round: nodes that were only deferred or cut off might get through.
         let is_more_severe = failure > round.failure();
         if !round.is_open() {
             let had_round =
@@ -268,13 +268,13 @@ impl RoundJudge {
         let is_complete = next.untried.is_empty();
         let is_refusal = round.failure() == Failure::Refused;
         let is_common = self.is_common(round.likeness()) && !round.is_in_doubt();
-        // The same words can mean an unknown mailbox for one node, and a block for another.
+        // The same reply can mean an unknown mailbox for one node, and a block for another.
         let welcome = self.server.last_accepted(self.now);
         let lacks_welcome_node = is_refusal && welcome.is_some() && !round.notes.has_welcome_node;
         let is_known = is_common && !lacks_welcome_node && !round.is_last();
-        // Mail that stays queued in any case goes on waiting for a node that is away.
-        let is_passed_over = next.may_end && (is_refusal || round.is_last());
-        if !(is_complete || is_known || is_passed_over) {
+        // Mail that stays queued in any case goes on waiting for a node that is offline.
+        let has_timed_out = next.may_end && (is_refusal || round.is_last());
+        if !(is_complete || is_known || has_timed_out) {
             return Ruling {
                 refusals: None,
                 retry_at: is_refusal.then(|| round.since.plus(TURN_TIME)),
@@ -312,18 +312,18 @@ impl RoundJudge {
     }
 }
 
-/// Empty if only one node can deliver, as over a connection that the customer has made.
+/// The nodes that take part in a round. Empty if only one node can deliver, as with ATRN.
 fn nodes_of_a_round(kv: &dyn KvRead, books: &Books<'_>) -> Result<Vec<NodeId>, KvError> {
     let on_duty = query::on_duty(kv)?;
     let session = query::receive_session(kv, books.domain)?;
-    let is_reversed =
+    let is_atrn =
         session.is_some_and(|session| session.over.is_some() && books.now < session.until);
-    let is_alone = on_duty.len() < 2 || is_reversed || mutant("refusal-needs-no-round");
+    let is_alone = on_duty.len() < 2 || is_atrn || mutant("refusal-needs-no-round");
     Ok(if is_alone { Vec::new() } else { on_duty })
 }
 
-/// Begins a last round for a message whose lifetime is over, if it needs one. A primary counts as down only after all
-/// nodes have tried it.
+/// Begins a last round for a message whose lifetime is over, if it needs one. Returns whether the expiry must wait. A
+/// primary that is down needs no round, because all nodes have tried it.
 pub(crate) fn before_expiry(
     tx: &mut Tx<'_>,
     books: &Books<'_>,

@@ -1,7 +1,7 @@
 //! Which node tries next when a server accepts nothing from one node.
 //!
-//! The fault may be that of the node alone: its address is on a blocklist, or missing from an allow list. The words of
-//! the answer cannot tell, because servers use the same ones for an unknown mailbox. So the other nodes try. That is a
+//! The fault may be that of the node alone: its address is on a blocklist, or missing from an allow list. The reply
+//! text does not show this, because servers use the same one for an unknown mailbox. So the other nodes try. That is a
 //! *round*. [`next`] decides it for primaries, the relay and the outbox.
 //!
 //! A queued message has its [`Round`], and a domain has a [`ServerRecord`] of what the rounds have shown.
@@ -18,7 +18,7 @@ use holdfast_proto::ledger as proto;
 pub use proto::Failure;
 pub use server::{ServerRecord, WELCOME_TIME};
 
-/// How long a round waits for its next node. After that the node is passed over.
+/// How long a round waits for its next node. After that the node is skipped.
 pub const TURN_TIME: Duration = Duration::from_secs(15 * 60);
 
 /// How long a node repeats a deferred message before another node tries. Greylisting wants the same address again.
@@ -32,7 +32,7 @@ pub const RESULT_KEPT: Duration = Duration::from_secs(24 * 3600);
 pub struct Next {
     /// The nodes that have not tried, in the order of `on_duty`. Any fit one takes the work.
     pub untried: Vec<NodeId>,
-    /// Whether the mail may end: all nodes have tried, or the others are passed over.
+    /// Whether the mail may end: all nodes have tried, or the wait for the others has timed out.
     pub may_end: bool,
 }
 

@@ -13,14 +13,14 @@ use proto::rounds_row::{CommonAnswer, Node};
 /// How long an accepted message shows that a server takes mail from a node.
 pub const WELCOME_TIME: Duration = PROOF_KEPT;
 
-/// After so many refusals in a row, a node may have been shut out since its last accepted message.
+/// After so many refusals in a row, a node may have been blocked since its last accepted message.
 const REFUSALS_MAX: u32 = 2;
 
 /// The time of a node's last accepted message is this exact, so that most deliveries do not write the row.
 const PRECISION: Duration = Duration::from_secs(60);
 
-/// So many rounds in an hour may end with the same answer for all nodes. Some filters have new words for each spam.
-const VAIN_ROUNDS_MAX: usize = 3;
+/// The hourly limit for rounds in which all nodes get the same failure. Some filters vary their reply for each spam.
+const FAILED_ROUNDS_MAX: usize = 3;
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// Common answers that are remembered. The oldest one goes first.
@@ -79,7 +79,7 @@ impl ServerRecord {
             .common
             .iter()
             .filter(|answer| is_within(answer.since_ms, HOUR, now));
-        recent.count() < VAIN_ROUNDS_MAX
+        recent.count() < FAILED_ROUNDS_MAX
     }
 
     pub(crate) fn accepted(&mut self, node: NodeId, now: Timestamp) {
@@ -102,7 +102,7 @@ impl ServerRecord {
     }
 
     /// Ends the welcome of these nodes, because another node has delivered a message that they could not.
-    pub(crate) fn shuts_out(&mut self, nodes: &[NodeId]) {
+    pub(crate) fn end_welcome_of(&mut self, nodes: &[NodeId]) {
         self.0
             .nodes
             .retain(|node| !nodes.contains(&NodeId(node.id)));
@@ -113,7 +113,7 @@ impl ServerRecord {
         self.0.preferred_ms = now.0;
     }
 
-    /// A node that was passed over may be back soon, so a round that is not complete is valid for an hour only.
+    /// A node that was skipped may be back soon, so a round that is not complete is valid for an hour only.
     pub(crate) fn add_common(&mut self, likeness: u32, is_complete: bool, now: Timestamp) {
         let common = &mut self.0.common;
         common.retain(|answer| now.0 < answer.until_ms);

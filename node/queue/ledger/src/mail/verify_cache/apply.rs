@@ -1,4 +1,4 @@
-//! CacheAnswer and ForgetAnswers: the cached answers of the primary about its recipients.
+//! CacheAnswer and ForgetAnswers: write the address verification cache.
 //!
 //! Senders choose the names that are checked, so the rows of a domain are limited, and a negative answer never evicts a
 //! positive one.
@@ -49,11 +49,11 @@ pub(crate) fn store(
     let key = tables::cached_answer(domain, &listed_name(name));
     if !row::exists(tx.kv, &key)? {
         if all.names >= CACHED_ANSWERS_MAX {
-            let gone = make_room(tx, domain, &key, answer.takes)?;
-            if gone == 0 {
+            let deleted = make_room(tx, domain, &key, answer.takes)?;
+            if deleted == 0 {
                 return refuse(Refusal::VerifyCacheFull);
             }
-            all.names = all.names.saturating_sub(gone);
+            all.names = all.names.saturating_sub(deleted);
         }
         all.names += 1;
         row::put(tx.kv, &of_domain, &all);
@@ -62,9 +62,14 @@ pub(crate) fn store(
     Ok(Reply::Done)
 }
 
-/// Deletes the expired rows among those after `key`. If there are none, deletes the oldest no, or for a new yes the
-/// oldest yes. Returns the number of deleted rows.
-fn make_room(tx: &mut Tx<'_>, domain: &Domain, key: &[u8], for_yes: bool) -> Result<u64, KvError> {
+/// Deletes the expired rows among those after `key`. If there are none, deletes the oldest negative answer. Only a new
+/// positive answer can evict a positive one. Returns the number of deleted rows.
+fn make_room(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    key: &[u8],
+    for_positive: bool,
+) -> Result<u64, KvError> {
     let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
     let mut rows = tx.kv.scan(&prefix, key, LOOKED_AT_MAX)?;
     if rows.len() < LOOKED_AT_MAX {
@@ -73,27 +78,27 @@ fn make_room(tx: &mut Tx<'_>, domain: &Domain, key: &[u8], for_yes: bool) -> Res
         rows.extend(tx.kv.scan(&prefix, &first, LOOKED_AT_MAX - rows.len())?);
     }
     let policy = query::policy(tx.kv, domain)?;
-    let mut gone = 0;
+    let mut deleted = 0;
     let mut oldest: Option<(bool, u64, Vec<u8>)> = None;
     for (key, value) in rows {
         let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
-        if is_useless(&cached, tx.now, &policy) {
+        if is_obsolete(&cached, tx.now, &policy) {
             tx.kv.delete(&key);
-            gone += 1;
-        } else if for_yes || !cached.takes {
+            deleted += 1;
+        } else if for_positive || !cached.takes {
             let this = (cached.takes, cached.at_ms, key);
             if oldest.as_ref().is_none_or(|oldest| this < *oldest) {
                 oldest = Some(this);
             }
         }
     }
-    if gone == 0
+    if deleted == 0
         && let Some((_, _, key)) = oldest
     {
         tx.kv.delete(&key);
-        gone = 1;
+        deleted = 1;
     }
-    Ok(gone)
+    Ok(deleted)
 }
 
 pub(crate) fn forget_answers(
@@ -134,7 +139,7 @@ pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
 
 /// Forgets the negative answers, because a new primary may have more names. Positive ones stay, because a new server
 /// often replaces a failed one and has its mailboxes.
-pub(crate) fn doubt(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+pub(crate) fn forget_negative(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     let of_domain = tables::cached_answer(domain, "");
     let Some(mut all) = row::get::<proto::VerifyCacheRow>(kv, &of_domain)? else {
         return Ok(());
@@ -151,7 +156,7 @@ pub(crate) fn doubt(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     Ok(())
 }
 
-/// Checks the next part of the table, and starts again at its end.
+/// Deletes obsolete answers in the next part of the table. Wraps around at the table's end.
 pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), KvError> {
     let swept: Option<proto::SweptRow> = row::get(tx.kv, tables::VERIFY_CACHE)?;
     let from = match &swept {
@@ -168,7 +173,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), KvError> {
             continue;
         }
         let cached: proto::CachedAnswerRow = row::decode(&key, &value)?;
-        if is_useless(&cached, tx.now, &query::policy(tx.kv, &domain)?) {
+        if is_obsolete(&cached, tx.now, &query::policy(tx.kv, &domain)?) {
             tx.kv.delete(&key);
             let of_domain = tables::cached_answer(&domain, "");
             let mut all: proto::VerifyCacheRow = row::get(tx.kv, &of_domain)?.unwrap_or_default();
@@ -187,6 +192,6 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<(), KvError> {
     Ok(())
 }
 
-fn is_useless(cached: &proto::CachedAnswerRow, now: Timestamp, policy: &Policy) -> bool {
-    CachedAnswer::from_row(cached.clone()).is_useless(policy, now)
+fn is_obsolete(cached: &proto::CachedAnswerRow, now: Timestamp, policy: &Policy) -> bool {
+    CachedAnswer::from_row(cached.clone()).is_obsolete(policy, now)
 }

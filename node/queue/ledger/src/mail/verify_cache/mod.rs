@@ -1,4 +1,4 @@
-//! The cached answers of a primary about its recipients.
+//! The address verification cache: which recipients a primary has accepted or refused when it was probed.
 
 pub(crate) mod apply;
 pub(crate) mod queries;
@@ -10,9 +10,9 @@ use holdfast_proto::ledger as proto;
 
 use crate::Policy;
 
-/// How long a yes counts, at least, if the primary cannot be asked again. No primary is down for longer, even if
-/// mail is queued without a time limit.
-const YES_KEPT: Duration = Duration::from_secs(366 * 24 * 3600);
+/// How long a positive answer counts, at least, if the primary cannot be asked again. No primary is down for longer,
+/// even if mail is queued without a time limit.
+const POSITIVE_KEPT: Duration = Duration::from_secs(366 * 24 * 3600);
 
 /// The primary's answer about one name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,7 +46,7 @@ impl CachedAnswer {
         }
     }
 
-    /// An expired yes still counts if the primary does not answer, because that says nothing about the recipient.
+    /// An expired positive answer still counts while the primary cannot be reached.
     #[must_use]
     pub fn status(&self, policy: &Policy, now: Timestamp) -> RecipientStatus {
         let fresh = self
@@ -56,15 +56,14 @@ impl CachedAnswer {
         match (self.takes, fresh) {
             (true, true) => RecipientStatus::Taken,
             (false, true) => RecipientStatus::Refused,
-            (true, false) if !self.is_useless(policy, now) => RecipientStatus::TakenUnlessRefused,
+            (true, false) if !self.is_obsolete(policy, now) => RecipientStatus::TakenUnlessRefused,
             _ => RecipientStatus::Unknown,
         }
     }
 
-    /// Whether the answer has no effect any more.
-    pub(crate) fn is_useless(&self, policy: &Policy, now: Timestamp) -> bool {
+    pub(crate) fn is_obsolete(&self, policy: &Policy, now: Timestamp) -> bool {
         let kept = if self.takes {
-            policy.yes.max(YES_KEPT)
+            policy.yes.max(POSITIVE_KEPT)
         } else {
             policy.no
         };

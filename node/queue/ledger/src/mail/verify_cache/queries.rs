@@ -43,9 +43,9 @@ pub fn cached_answers(
         .collect()
 }
 
-/// What to do with a recipient of a domain whose primary is asked. If the primary accepts a name that does not
-/// exist, it accepts all names, so its yes means nothing. It is never asked about postmaster, nor during
-/// a pause, when it may lack mailboxes.
+/// What to do with a recipient of a domain with address verification. If the primary accepts a name that does not
+/// exist, it accepts all names, so its positive answers mean nothing. It is never asked about postmaster, nor during a
+/// pause, when it may lack mailboxes.
 pub fn recipient_status(
     kv: &dyn KvRead,
     domain: &Domain,

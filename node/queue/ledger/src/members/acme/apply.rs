@@ -11,7 +11,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
     }
     let known: Option<proto::AcmeRow> = row::get(tx.kv, tables::ACME)?;
     if let AcmeChange::Use(directory) = change {
-        forget_answers(tx.kv)?;
+        forget_challenges(tx.kv)?;
 
         let next_key = known.as_ref().and_then(|known| known.next_key.clone());
         let credentials = known
@@ -39,7 +39,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
         // Handled above, because there may be no row yet.
         AcmeChange::Use(_) => {}
         AcmeChange::Stop => {
-            forget_answers(tx.kv)?;
+            forget_challenges(tx.kv)?;
             tx.kv.delete(tables::ACME);
             tx.kv.delete(tables::ACME_ISSUED);
         }
@@ -47,14 +47,14 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
             if known.tries != *tries {
                 return refuse(Refusal::TryAgain);
             }
-            forget_answers(tx.kv)?;
+            forget_challenges(tx.kv)?;
             known.tries = known.tries.saturating_add(1);
             known.tried_at_ms = tx.now.0;
             known.why = String::new();
             row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::Failed { why } => {
-            forget_answers(tx.kv)?;
+            forget_challenges(tx.kv)?;
             known.why.clone_from(why);
             row::put(tx.kv, tables::ACME, &known);
         }
@@ -88,7 +88,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
             if url != Some(&issued.directory) {
                 return refuse(Refusal::NoAcme);
             }
-            forget_answers(tx.kv)?;
+            forget_challenges(tx.kv)?;
             let row = proto::AcmeIssuedRow {
                 directory: issued.directory.clone(),
                 chain: issued.chain.clone(),
@@ -114,6 +114,6 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
     Ok(Reply::Done)
 }
 
-fn forget_answers(kv: &mut dyn Kv) -> Result<(), KvError> {
+fn forget_challenges(kv: &mut dyn Kv) -> Result<(), KvError> {
     row::delete_all(kv, tables::ACME_ANSWERS)
 }

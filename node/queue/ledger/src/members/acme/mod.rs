@@ -1,7 +1,7 @@
 //! A certificate for all SMTP names of the cluster, ordered from an authority by ACME (RFC 8555) once for all
 //! nodes.
 //!
-//! Account, answers and certificate are entered in the log. So any node can continue the order of another one,
+//! Account, challenge responses and certificate are replicated. So any node can continue the order of another one,
 //! answer the authority, and present the certificate. The certificate's private key is a normal row. It stays the same
 //! over renewals, because TLSA records and pins name it, until an operator announces another one.
 
@@ -25,8 +25,7 @@ pub const ACME_CONTACTS_MAX: usize = 8;
 /// Octets of one contact: `mailto:` and an address (RFC 5321 section 4.5.3.1).
 pub const ACME_CONTACT_OCTETS_MAX: usize = 330;
 
-/// Octets of the authorities that may have signed the directory's own certificate, as PEM. This is enough for about
-/// thirty.
+/// Octets of the authorities that may have signed the directory's own certificate, as PEM. About thirty fit.
 pub const ACME_AUTHORITIES_OCTETS_MAX: usize = 64 << 10;
 
 /// Octets of an account's URL and its signing key. The usual size is a few hundred.
@@ -62,7 +61,7 @@ pub enum AcmeChange {
     Use(AcmeDirectory),
     /// Stop the orders, and delete the account and the certificate with its key.
     Stop,
-    /// The leader is about to order. The answers of earlier orders are deleted.
+    /// The leader is about to order. The challenge responses of earlier orders are deleted.
     Try {
         /// The number of attempts since the last certificate. Refused if another node has made an attempt in
         /// between.
@@ -78,7 +77,7 @@ pub enum AcmeChange {
         /// The account's URL and key, in the format of the client library.
         credentials: Vec<u8>,
     },
-    /// The answer of every node to an authority that asks for the token (RFC 8555 section 8.3).
+    /// The response that every node gives to an HTTP-01 challenge (RFC 8555 section 8.3).
     Answer {
         token: String,
         key_authorization: String,

@@ -31,7 +31,7 @@ impl Acme {
     }
 }
 
-/// `None`: there are no orders.
+/// `None`: ACME is not configured.
 pub fn acme(kv: &dyn KvRead) -> Result<Option<Acme>, KvError> {
     let Some(row) = row::get::<proto::AcmeRow>(kv, tables::ACME)? else {
         return Ok(None);
@@ -48,7 +48,7 @@ pub fn acme(kv: &dyn KvRead) -> Result<Option<Acme>, KvError> {
     }))
 }
 
-/// The answer to an authority that asks for this token. `None`: the token is unknown.
+/// The key authorization for an HTTP-01 challenge. `None`: the token is unknown.
 pub fn acme_answer(kv: &dyn KvRead, token: &str) -> Result<Option<String>, KvError> {
     let row: Option<proto::AcmeAnswerRow> = row::get(kv, &tables::acme_answer(token))?;
     Ok(row.map(|row| row.key_authorization))

@@ -1,4 +1,4 @@
-//! BeginDrill, NoteDrill, EndDrill and ScheduleDrill.
+//! BeginDrill, NoteDrill, EndDrill and ScheduleDrill: record drills, their reports and their schedules.
 
 use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
@@ -44,7 +44,7 @@ pub(crate) fn begin(tx: &mut Tx<'_>, id: MessageId, plan: &DrillPlan) -> Result<
 }
 
 pub(crate) fn note(tx: &mut Tx<'_>, id: MessageId, event: &DrillEvent) -> Result<Reply, KvError> {
-    let Some(mut row) = under_way(tx.kv, id)? else {
+    let Some(mut row) = unfinished_row(tx.kv, id)? else {
         return refuse(Refusal::UnknownDrill);
     };
     if row.events.len() >= DRILL_EVENTS_MAX || event.what.len() > DRILL_EVENT_OCTETS_MAX {
@@ -59,7 +59,7 @@ pub(crate) fn note(tx: &mut Tx<'_>, id: MessageId, event: &DrillEvent) -> Result
 /// The first report counts. It comes from the node that runs the drill, or from one that noticed the loss of that
 /// node.
 pub(crate) fn end(tx: &mut Tx<'_>, id: MessageId, report: &DrillReport) -> Result<Reply, KvError> {
-    let Some(mut row) = under_way(tx.kv, id)? else {
+    let Some(mut row) = unfinished_row(tx.kv, id)? else {
         return refuse(Refusal::UnknownDrill);
     };
     let is_long = |seconds: &Vec<u32>| seconds.len() > SECONDS_MAX;
@@ -104,7 +104,7 @@ pub(crate) fn schedule(
     Ok(Reply::Done)
 }
 
-fn under_way(kv: &dyn Kv, id: MessageId) -> Result<Option<proto::DrillRow>, KvError> {
+fn unfinished_row(kv: &dyn Kv, id: MessageId) -> Result<Option<proto::DrillRow>, KvError> {
     let row: Option<proto::DrillRow> = row::get(kv, &tables::drill(id))?;
     Ok(row.filter(|row| row.report.is_none()))
 }

@@ -99,7 +99,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         is_rehearsal,
     };
     row::put(kv, tables::RESTORED, &new_row);
-    cancellation::apply::begin_again(kv, Timestamp(at_ms))?;
+    cancellation::apply::restart_all(kv, Timestamp(at_ms))?;
     // An older version does not know rehearsals, and would send mail. It cannot run at this level.
     let level = if is_rehearsal { NEWEST } else { founding.level };
     row::put(kv, tables::LEVEL, &proto::LevelRow { level });
@@ -143,7 +143,7 @@ pub fn sort_mail(
     };
     Ok(Sorted {
         put_on_hold,
-        notifications: notifications(kv)?,
+        notifications: count_notifications(kv)?,
         without_content,
     })
 }
@@ -179,7 +179,7 @@ fn drop_lost_mail(
     }
 }
 
-/// Also for domains without queued mail, because refused mail is tried again automatically.
+/// Puts all queued mail on hold, and refused mail too, because that is retried automatically. Returns the count.
 fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvError> {
     let mut put_on_hold = 0;
     let mut after: Option<Domain> = None;
@@ -215,10 +215,10 @@ fn put_on_hold(kv: &mut dyn Kv, when: &mut Logged, by: &str) -> Result<u64, KvEr
     }
 }
 
-fn notifications(kv: &dyn KvRead) -> Result<u64, KvError> {
+fn count_notifications(kv: &dyn KvRead) -> Result<u64, KvError> {
     let pending = kv.scan(tables::PENDING_DSNS, &[], usize::MAX)?.len();
-    let on_their_way = kv.scan(tables::REPORTS, &[], usize::MAX)?.len();
-    Ok((pending + on_their_way) as u64)
+    let queued = kv.scan(tables::REPORTS, &[], usize::MAX)?.len();
+    Ok((pending + queued) as u64)
 }
 
 /// Returns the number of messages, and whether there are more.

@@ -44,7 +44,7 @@ pub fn take_domains(
         let is_anothers = query::reference(kv, name)?.is_some_and(|it| it != record.reference);
         if !is_known && !is_anothers && !query::is_erasing(other, name)? {
             let effects = &mut Vec::new();
-            survivor::take_over_domain(&mut Tx::new(kv, when, effects), &record, other)?;
+            survivor::copy_domain(&mut Tx::new(kv, when, effects), &record, other)?;
             taken.push(record.name);
         }
     }
@@ -89,7 +89,7 @@ pub fn take_messages(
             when.step();
             let seq = when.seq();
             let effects = &mut Vec::new();
-            survivor::take_over(&mut Tx::new(kv, *when, effects), &envelope, other, was)?;
+            survivor::copy_message(&mut Tx::new(kv, *when, effects), &envelope, other, was)?;
             taken.taken += 1;
             for domain in domains(&envelope) {
                 if is_old && would_be_tried(kv, domain, seq)? {
@@ -137,7 +137,7 @@ fn would_be_tried(kv: &dyn KvRead, domain: &Domain, seq: Seq) -> Result<bool, Kv
     Ok(is_in(tables::QUEUED)? || is_in(tables::REFUSED)?)
 }
 
-/// Returns the number of messages.
+/// Puts messages on hold that may have been delivered already. Returns their number.
 fn hold_in_doubt(
     kv: &mut dyn Kv,
     when: &mut Logged,

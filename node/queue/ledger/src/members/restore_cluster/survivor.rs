@@ -13,7 +13,7 @@ use crate::{Finished, KvError, KvRead, Reply, Seq, Tx, query, row, tables, wire}
 
 /// Copies the message and the states of its recipients from position `was` in `other` to the position of `tx`. No quota
 /// applies, because the message was acknowledged and its sender no longer has it.
-pub(crate) fn take_over(
+pub(crate) fn copy_message(
     tx: &mut Tx<'_>,
     envelope: &Envelope,
     other: &dyn KvRead,
@@ -34,8 +34,8 @@ pub(crate) fn take_over(
             }
         }
         if is_there {
-            let came = [(Movement::Accepted, envelope.body.len)];
-            counts::change_domain(tx, domain, arrived.and_pending(pending), &came)?;
+            let movements = [(Movement::Accepted, envelope.body.len)];
+            counts::change_domain(tx, domain, arrived.and_pending(pending), &movements)?;
         }
     }
     for (key, pending) in other.scan(&tables::pending_dsns_of(envelope.id), &[], usize::MAX)? {
@@ -69,7 +69,7 @@ pub(crate) fn take_over(
 }
 
 /// Adds a domain with all that decides which mail it accepts, how long that is kept, and where it goes.
-pub(crate) fn take_over_domain(
+pub(crate) fn copy_domain(
     tx: &mut Tx<'_>,
     record: &DomainRecord,
     other: &dyn KvRead,
@@ -118,5 +118,5 @@ pub(crate) fn take_over_domain(
     if query::policy(tx.kv, name)?.cancelled.is_some() {
         return Ok(());
     }
-    usage::apply::charge(tx, name, &plan, extra_steps)
+    usage::apply::set_plan(tx, name, &plan, extra_steps)
 }
