@@ -32,7 +32,6 @@ impl Fault {
     }
 }
 
-/// The current failure, if any.
 #[derive(Debug, Default)]
 pub struct Faults(watch::Sender<Option<Arc<Fault>>>);
 

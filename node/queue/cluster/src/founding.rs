@@ -54,7 +54,7 @@ pub(crate) fn first_command(identity: &Identity, ca_key: Vec<u8>, member: &Membe
 /// Commits the first entry, unless it was committed before.
 pub(crate) async fn found_cluster(replica: &Replica, bootstrap: Command) -> Result<(), StartError> {
     let raft_error = |e: &dyn std::fmt::Display| StartError::Raft(e.to_string());
-    // The node may have ended right after the first entry was committed.
+    // The node may have stopped right after the first entry was committed.
     let known = query::cluster(&replica.view()).map_err(|e| raft_error(&e))?;
     if known.is_some() {
         return Ok(());

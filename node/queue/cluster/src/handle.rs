@@ -46,7 +46,7 @@ use crate::upkeep::state_hash::StateHash;
 use crate::{Fatal, acceptor, links};
 
 /// How long a caller waits until this node's state shows a change that the caller has made: some round trips.
-const SEEN_TIME_MAX: Duration = Duration::from_secs(2);
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// This node's running part of the cluster. Clones are cheap.
 #[derive(Clone)]
@@ -103,7 +103,7 @@ pub(crate) struct Inner {
     pub(crate) snapshots_installed: Arc<AtomicU64>,
 }
 
-/// The ways in which a node goes out of service.
+/// Whether this node is stopping, drained, retiring or removed.
 #[derive(Default)]
 pub(crate) struct Phase {
     /// Consensus is being stopped on purpose, so its end is not a failure.
@@ -172,7 +172,7 @@ impl Replica {
         // Nodes that do not know a command would stop at it.
         let is_too_new = |command: &Command| {
             command.level() > holdfast_ledger::level::FIRST
-                && !raises(command)
+                && !raises_level(command)
                 && command.level() > self.level()
         };
         if commands.iter().any(is_too_new) {
@@ -294,7 +294,7 @@ impl Replica {
             return false;
         };
         if leader == self.me().id {
-            return self.knows_earlier_terms(SEEN_TIME_MAX).await;
+            return self.wait_for_earlier_terms(APPLY_WAIT_MAX).await;
         }
         let seen = async {
             let status = self.request_status(leader.0).await.ok()?;
@@ -304,7 +304,7 @@ impl Replica {
             let shown = applied.wait_for(|id| id.is_some_and(|id| id.index >= wanted));
             shown.await.ok().map(drop)
         };
-        let is_seen = tokio::time::timeout(SEEN_TIME_MAX, seen).await == Ok(Some(()));
+        let is_seen = tokio::time::timeout(APPLY_WAIT_MAX, seen).await == Ok(Some(()));
         if !is_seen {
             tracing::debug!("local state is still behind the leader");
         }
@@ -371,7 +371,7 @@ impl Replica {
         &self.0.faults
     }
 
-    /// Sets a check that may forbid the removal of members, with a reason. May be called once.
+    /// Sets a check that may forbid the removal of members, with a reason. Only the first call has an effect.
     pub fn guard_members(&self, guard: Guard) {
         let _set_before = self.0.hooks.guard.set(guard);
     }
@@ -385,7 +385,7 @@ impl Replica {
         }
     }
 
-    /// Sets a function that adds a feature's data to this node's status. May be called once.
+    /// Sets a function that adds a feature's data to this node's status. Only the first call has an effect.
     pub fn extend_status(
         &self,
         extend: impl Fn(&View, &wire::MemberStatusRequest, &mut wire::MemberStatus)
@@ -443,10 +443,10 @@ impl Replica {
 
 /// Whether the command raises the feature level. Only this command may be above the cluster's level, because every
 /// member was asked first.
-fn raises(command: &Command) -> bool {
+fn raises_level(command: &Command) -> bool {
     match command {
         Command::RaiseLevel { .. } => true,
-        Command::Audited { command, .. } => raises(command),
+        Command::Audited { command, .. } => raises_level(command),
         _ => false,
     }
 }

@@ -91,7 +91,6 @@ pub use upkeep::state_hash::StateHash;
 
 type Fatal = Arc<dyn Fn(String) + Send + Sync>;
 
-/// What a replica needs to start.
 pub struct Options {
     pub data_dir: PathBuf,
     /// The id is ignored: it comes from the identity.
@@ -108,7 +107,6 @@ pub struct Options {
     pub flush_times: holdfast_storage::FlushTimes,
 }
 
-/// Why a replica does not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     #[error(transparent)]

@@ -49,7 +49,7 @@ const EFFECTS_KEPT: usize = 8192;
 const REASON_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// Starts this node: answers the other members on `listener` and takes part in Raft. With `bootstrap`, it is the first
-/// and only member of a new cluster. A founding node that ended before the first entry was committed needs no
+/// and only member of a new cluster. A founding node that stopped before the first entry was committed needs no
 /// `bootstrap`: its directory has what the entry needs.
 pub async fn start(
     options: Options,
@@ -73,7 +73,7 @@ pub async fn start(
     if !is_complete {
         complete(&options.data_dir, &identity, &ledger).await?;
     }
-    // The node may have ended before it had founded its cluster. Only then does it have the authority's key.
+    // The node may have stopped before it had founded its cluster. Only then does it have the authority's key.
     let ca_key = identity.ca_key.clone();
     let unfinished = ca_key
         .filter(|_| identity.node_id == FOUNDER)
@@ -127,8 +127,8 @@ pub async fn start(
     .await
     .map(Raft::new)
     .map_err(|e| StartError::Raft(e.to_string()))?;
-    // openraft counts the entries until the next snapshot from this start. So a node that restarts often would
-    // never shorten its log.
+    // openraft counts the entries until the next snapshot from this start. So a node that restarts often would never
+    // purge its log.
     let last = *applied.borrow();
     if let Some(upto) = last.and_then(|id| id.index.checked_sub(entries_kept)) {
         let purged = raft.trigger().purge_log(upto).await;
@@ -262,10 +262,10 @@ impl Replica {
 /// itself healthy, and accept no mail.
 async fn end_with_consensus(inner: Arc<Inner>, machine_ended: CancellationToken) {
     // The full metrics change with every entry. The server metrics change rarely, and end with openraft's core.
-    let mut seldom = inner.raft.server_metrics();
+    let mut server_metrics = inner.raft.server_metrics();
     // openraft gives a reason if it returns an error, and none for a panic.
     let reason = async {
-        while seldom.changed().await.is_ok() {}
+        while server_metrics.changed().await.is_ok() {}
         let state = inner.raft.metrics().borrow_watched().running_state.clone();
         state.err().map(|error| error.to_string())
     };

@@ -110,7 +110,7 @@ pub fn is_there(data_dir: &Path) -> bool {
         .any(|part| data_dir.join(part).exists())
 }
 
-/// Opens the stores of a node that is already a member, or was about to become one when it ended. `None` if it never
+/// Opens the stores of a node that is already a member, or was about to become one when it stopped. `None` if it never
 /// joined.
 pub fn reopen(options: &Options) -> Result<Option<Stores>, StartError> {
     reopen_with(options, DamagedBodies::SetAside)
@@ -155,7 +155,7 @@ pub(crate) fn reopen_with(
     }))
 }
 
-/// Opens the stores of a node that ended before its identity was complete. It never voted, so it may lack data.
+/// Opens the stores of a node that stopped before its identity was complete. It never voted, so missing data is safe.
 fn reopen_begun(options: &Options, identity: Identity) -> Result<Stores, StartError> {
     let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
     if ledger.meta(SEAL)?.is_some_and(|it| it != identity.seal()) {
@@ -170,8 +170,7 @@ fn reopen_begun(options: &Options, identity: Identity) -> Result<Stores, StartEr
     })
 }
 
-/// Creates the stores of a node that has just got `identity`. If the node ends before it has them, it goes on at its
-/// next start.
+/// Creates the stores of a node that has just got `identity`. After a crash midway, the next start completes them.
 pub async fn create(options: &Options, identity: Identity) -> Result<Stores, StartError> {
     let dir = &options.data_dir;
     if let Some(known) = Identity::read(dir)? {

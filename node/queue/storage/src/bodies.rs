@@ -3,8 +3,8 @@
 //! The row of a chunk follows from its offset. So writing a body again, or by two writers, puts the same bytes into
 //! the same rows. A body is present once its end row is durable.
 //!
-//! RocksDB writes each body twice: to its log and to a blob file. A plain file for each large body would gain too
-//! little (`ops/bench/README.md`).
+//! RocksDB writes each body twice: to its write-ahead log and to a blob file. A plain file for each large body would
+//! gain too little (`ops/bench/README.md`).
 
 mod garbage;
 mod streaming;
@@ -35,12 +35,12 @@ pub const CHUNK_BYTES: usize = 256 << 10;
 /// The chunk number of the end row.
 const END: u32 = u32::MAX;
 
-/// The size of the cache for keys, end rows and very small bodies.
+/// The size of the block cache for keys, end rows and very small bodies.
 const CACHE_BYTES: usize = 8 << 20;
 
 const BLOB_FILE_BYTES: u64 = 64 << 20;
 
-/// Ids remembered as present, so that the gate rarely reads the disk.
+/// How many ids are cached as present, so that [`BodyStore::present`] rarely reads the disk.
 const RECENT_MAX: usize = 16_384;
 
 /// The expected length and digest of a body.
@@ -60,12 +60,12 @@ struct Inner {
     database: Arc<BodyDatabase>,
     cache: Cache,
     dir: PathBuf,
-    known: Arc<Mutex<IdCache>>,
+    id_cache: Arc<Mutex<IdCache>>,
     /// The sequence number of the last durable write. 0 until the first flush.
     durable: Arc<AtomicU64>,
     /// A body was deleted after the last [`BodyStore::reclaim`].
     deleted: AtomicBool,
-    collects_garbage: Mutex<bool>,
+    is_blob_gc_on: Mutex<bool>,
     has_lost_data: bool,
 }
 
@@ -198,7 +198,7 @@ impl BodyStore {
         db_options.set_enable_blob_gc(true);
         db_options.set_blob_gc_age_cutoff(0.0);
         db_options.set_blob_gc_force_threshold(0.5);
-        // Earlier releases made no mark. Without one nothing is known, and the node checks all bodies anyway.
+        // Earlier releases wrote no durability mark, so a missing one is no error. The node checks all bodies anyway.
         let mark = Mark::open(&dir.join(durability_mark::FILE), false).map_err(in_dir)?;
         let mut mark = mark.ok_or_else(|| in_dir(io::ErrorKind::NotFound.into()))?;
         mark.check_manifest(dir)?;
@@ -236,16 +236,16 @@ impl BodyStore {
             move |moment| follow(moment).map(drop),
         )
         .map_err(in_dir)?;
-        let known = Arc::default();
+        let id_cache = Arc::default();
         Ok(Self(Arc::new(Inner {
             flusher,
             database,
             cache,
             dir: dir.to_owned(),
-            known,
+            id_cache,
             durable,
             deleted: AtomicBool::new(true),
-            collects_garbage: Mutex::new(false),
+            is_blob_gc_on: Mutex::new(false),
             has_lost_data: has_lost_writes || has_broken_files,
         })))
     }
@@ -256,7 +256,7 @@ impl BodyStore {
         self.0.has_lost_data
     }
 
-    /// Whether RocksDB has failed to move a body. It moves none until [`Self::resume_garbage_collection`].
+    /// Whether blob garbage collection has met corrupt data. It is off until [`Self::resume_garbage_collection`].
     #[must_use]
     pub fn has_damaged_blobs(&self) -> bool {
         self.0.database.is(Compaction::BlobsDamaged)
@@ -278,11 +278,11 @@ impl BodyStore {
     /// Whether the body is on this disk, complete and durable.
     pub fn present(&self, id: MessageId) -> io::Result<bool> {
         {
-            let known = self.0.known.lock();
-            if known.recent.contains_key(&id) {
+            let id_cache = self.0.id_cache.lock();
+            if id_cache.recent.contains_key(&id) {
                 return Ok(true);
             }
-            if known.pending.contains(&id) {
+            if id_cache.pending.contains(&id) {
                 return Ok(false);
             }
         }
@@ -292,8 +292,12 @@ impl BodyStore {
     /// Whether the body became durable within this time, or is about to. Only the last bodies are remembered.
     #[must_use]
     pub fn has_arrived_within(&self, id: MessageId, time: Duration) -> bool {
-        let known = self.0.known.lock();
-        known.recent.get(&id).is_some_and(|at| at.elapsed() < time) || known.pending.contains(&id)
+        let id_cache = self.0.id_cache.lock();
+        id_cache
+            .recent
+            .get(&id)
+            .is_some_and(|at| at.elapsed() < time)
+            || id_cache.pending.contains(&id)
     }
 
     pub fn end(&self, id: MessageId) -> io::Result<Option<End>> {
@@ -307,7 +311,7 @@ impl BodyStore {
         chunk.map(Bytes::from).ok_or_else(missing)
     }
 
-    /// Reads all rows of a body, complete or not, as RocksDB does when it moves them. `NotFound`: a file is gone.
+    /// Reads all rows of a body, complete or not, as blob garbage collection does. `NotFound`: a file is gone.
     pub fn read_rows(&self, id: MessageId) -> io::Result<()> {
         let db = self.0.db()?;
         let mut rows = rows_of(&db, id, id);
@@ -328,7 +332,7 @@ impl BodyStore {
     pub fn delete(&self, ids: &[MessageId]) -> io::Result<()> {
         let mut counts = Vec::with_capacity(ids.len());
         for id in ids {
-            self.0.known.lock().recent.remove(id);
+            self.0.id_cache.lock().recent.remove(id);
             let count = match self.0.end(*id) {
                 Ok(Some(end)) => Some(chunks(end.len)),
                 Ok(None) => self.0.unfinished_chunks(*id),
@@ -397,12 +401,12 @@ impl BodyStore {
         self.0.db().unwrap().flush_wal(false).unwrap();
     }
 
-    /// Moves everything out of memory and the write-ahead log.
+    /// Flushes the memtables to table and blob files.
     pub fn settle(&self) {
         self.0.db().unwrap().flush().unwrap();
     }
 
-    /// Makes RocksDB move all bodies, as its garbage collection does.
+    /// Runs blob garbage collection on all blob files.
     pub fn move_all(&self) -> io::Result<()> {
         self.rewrite_tables(1.0)
     }

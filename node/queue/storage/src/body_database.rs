@@ -1,12 +1,11 @@
-//! The database of the bodies, which is opened again when RocksDB has stopped at damaged data.
+//! The RocksDB database of the bodies. It is reopened when a compaction finds corrupt data.
 //!
 //! After a compaction has read a wrong checksum, RocksDB refuses all writes until it is opened again
-//! (`db/error_handler.cc`). Nothing is lost by that: the compaction's files never count, and a refused write has not
+//! (`db/error_handler.cc`). Nothing is lost by that: the compaction's output is discarded, and a refused write has not
 //! begun. The bindings cannot clear the error. Without paranoid checks, RocksDB would ignore failed flushes too.
 //!
-//! So the log is synced, and the database is opened with less [`Compaction`]. Readers and writers wait meanwhile. A
-//! compaction that moves no bodies reads no blob file. If it fails too, a table file is damaged, and that has no
-//! repair.
+//! So the write-ahead log is synced, and the database is reopened without blob garbage collection, while readers and
+//! writers wait. Compactions then read no blob file. If one fails again, a table file is damaged beyond repair.
 
 use std::fs::File;
 use std::io;
@@ -16,13 +15,13 @@ use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use rocksdb::{DB, ErrorKind, WriteBatch};
 
 use crate::broken_blobs::{self, UnsealedBlobs};
-use crate::disk_errors::NEEDS_A_START;
+use crate::disk_errors::NEEDS_RESTART;
 use crate::{Options, StoreError, broken, not_opened, wal};
 
-/// The file that tells the next start of a damaged table file.
+/// The marker file that records a damaged table file for the next start.
 const DAMAGED_TABLE: &str = "DAMAGED_TABLE";
 
-/// What RocksDB may rewrite.
+/// Which files compactions are allowed to rewrite.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Compaction {
     All,
@@ -44,8 +43,8 @@ pub(crate) struct BodyDatabase {
 
 struct Opened {
     db: DB,
-    /// Counts the openings, so that writers that are refused together cause only one.
-    turn: u64,
+    /// Increases at each reopening, so that writers that fail together reopen the database only once.
+    open_count: u64,
     compaction: Mutex<Compaction>,
     unsealed: Mutex<UnsealedBlobs>,
 }
@@ -55,43 +54,43 @@ impl Opened {
         dir: &Path,
         mut db_options: rocksdb::Options,
         mut compaction: Compaction,
-        turn: u64,
+        open_count: u64,
     ) -> Result<Self, StoreError> {
         let in_dir = StoreError::in_dir(dir);
-        // The bodies before a gap in the log are worth keeping, so the durability mark is ignored here.
+        // 0 instead of the mark (`durability_mark.rs`): the bodies before a gap in the WAL are worth keeping.
         wal::prepare(dir, 0)?;
-        // No compaction may create or delete a file before the files are checked.
+        // Compactions must not create or delete a file before the files are checked.
         db_options.set_disable_auto_compactions(true);
         let db = DB::open(&db_options, dir).map_err(|error| not_opened(dir, error))?;
         let mut unsealed = UnsealedBlobs::find(dir).map_err(in_dir)?;
         unsealed.delete_unused(&db).map_err(in_dir)?;
         if dir.join(DAMAGED_TABLE).try_exists().map_err(in_dir)? {
             compaction = Compaction::TableDamaged;
-        } else if compaction == Compaction::All && check_blob_files(&db, dir).map_err(in_dir)? {
+        } else if compaction == Compaction::All && has_lost_blob_bytes(&db, dir).map_err(in_dir)? {
             compaction = Compaction::BlobsLost;
         }
-        allow(&db, compaction).map_err(|error| not_opened(dir, error))?;
+        set_compaction(&db, compaction).map_err(|error| not_opened(dir, error))?;
         Ok(Self {
             db,
-            turn,
+            open_count,
             compaction: Mutex::new(compaction),
             unsealed: Mutex::new(unsealed),
         })
     }
 }
 
-/// Sets what RocksDB may rewrite. It deletes blob files without any body even while it moves no bodies.
-fn allow(db: &DB, compaction: Compaction) -> Result<(), rocksdb::Error> {
-    let moves_bodies = (compaction == Compaction::All).to_string();
+/// Even without blob garbage collection, RocksDB deletes blob files that have no live body.
+fn set_compaction(db: &DB, compaction: Compaction) -> Result<(), rocksdb::Error> {
+    let has_blob_gc = (compaction == Compaction::All).to_string();
     let is_off = (compaction == Compaction::TableDamaged).to_string();
     db.set_options(&[
-        ("enable_blob_garbage_collection", moves_bodies.as_str()),
+        ("enable_blob_garbage_collection", has_blob_gc.as_str()),
         ("disable_auto_compactions", is_off.as_str()),
     ])
 }
 
 /// Returns whether blob files are missing or short. RocksDB opens such a file only when it reads a body there.
-fn check_blob_files(db: &DB, dir: &Path) -> io::Result<bool> {
+fn has_lost_blob_bytes(db: &DB, dir: &Path) -> io::Result<bool> {
     let expected = db.property_int_value("rocksdb.live-blob-file-size");
     let expected = expected.map_err(broken)?.unwrap_or(0);
     let mut found = 0;
@@ -129,10 +128,10 @@ impl BodyDatabase {
 
     fn opened(&self) -> io::Result<MappedRwLockReadGuard<'_, Opened>> {
         RwLockReadGuard::try_map(self.opened.read(), Option::as_ref)
-            .map_err(|_| io::Error::other(NEEDS_A_START))
+            .map_err(|_| io::Error::other(NEEDS_RESTART))
     }
 
-    /// Drop the guard before the next call of any method here: an opening that waits for it blocks that call.
+    /// Drop the guard before the next call of any method here: a pending reopen would deadlock with that call.
     pub(crate) fn db(&self) -> io::Result<MappedRwLockReadGuard<'_, DB>> {
         Ok(MappedRwLockReadGuard::map(self.opened()?, |it| &it.db))
     }
@@ -142,52 +141,54 @@ impl BodyDatabase {
             .is_ok_and(|it| *it.compaction.lock() == compaction)
     }
 
-    /// `batch` is called again if RocksDB has stopped at damaged data. Any other failure ends the process.
+    /// Writes `batch()`. After a corruption error, reopens the database and retries. Other errors end the process.
     pub(crate) fn write(&self, batch: impl Fn() -> WriteBatch) -> io::Result<()> {
         loop {
-            let (turn, written) = {
+            let (open_count, written) = {
                 let opened = self.opened()?;
-                (opened.turn, opened.db.write(batch()))
+                (opened.open_count, opened.db.write(batch()))
             };
             match written {
                 Ok(()) => return Ok(()),
-                Err(error) if error.kind() == ErrorKind::Corruption => self.reopen(turn, error)?,
+                Err(error) if error.kind() == ErrorKind::Corruption => {
+                    self.reopen(open_count, error)?
+                }
                 Err(error) => return Err(self.failed("a write", broken(error))),
             }
         }
     }
 
-    /// Checks whether RocksDB has stopped. A write would show that too, but a node with a full disk may write nothing.
+    /// Reopens after a background corruption error. A write does that too, but a full node may write nothing.
     pub(crate) fn reopen_if_stopped(&self) -> io::Result<()> {
-        let (turn, written) = {
+        let (open_count, written) = {
             let opened = self.opened()?;
             let errors = opened.db.property_int_value("rocksdb.background-errors");
             if errors.map_err(broken)? == Some(0) {
                 return Ok(());
             }
             (
-                opened.turn,
+                opened.open_count,
                 opened.db.write_without_wal(WriteBatch::default()),
             )
         };
         match written {
-            Err(error) if error.kind() == ErrorKind::Corruption => self.reopen(turn, error),
+            Err(error) if error.kind() == ErrorKind::Corruption => self.reopen(open_count, error),
             // RocksDB keeps any other error for the next write.
             other => other.map_err(broken),
         }
     }
 
-    fn reopen(&self, turn: u64, damage: rocksdb::Error) -> io::Result<()> {
+    fn reopen(&self, open_count: u64, damage: rocksdb::Error) -> io::Result<()> {
         let mut opened = self.opened.write();
-        let Some(old) = opened.take_if(|it| it.turn == turn) else {
+        let Some(old) = opened.take_if(|it| it.open_count == open_count) else {
             return Ok(());
         };
-        // The flusher acknowledges earlier writes after a flush of the new database, which does not cover this log.
+        // The flusher acknowledges earlier writes after a flush of the new database, which does not cover this WAL.
         let flushed = old.db.flush_wal(true);
         flushed.map_err(|error| self.failed("a flush", broken(error)))?;
         let compaction = *old.compaction.lock();
         let new = match compaction {
-            Compaction::All => self.without_moving(old, &damage),
+            Compaction::All => self.reopen_without_blob_gc(old, &damage),
             Compaction::BlobsLost | Compaction::BlobsDamaged => {
                 self.mark_damaged_table().and_then(|()| Err(broken(damage)))
             }
@@ -195,26 +196,26 @@ impl BodyDatabase {
             Compaction::TableDamaged => return Err(self.failed("a write", broken(damage))),
         };
         *opened = Some(new.map_err(|error| {
-            let error = io::Error::other(format!("{NEEDS_A_START}: {error}"));
+            let error = io::Error::other(format!("{NEEDS_RESTART}: {error}"));
             self.failed("a compaction", error)
         })?);
         Ok(())
     }
 
-    fn without_moving(&self, old: Opened, damage: &rocksdb::Error) -> io::Result<Opened> {
+    fn reopen_without_blob_gc(&self, old: Opened, damage: &rocksdb::Error) -> io::Result<Opened> {
         tracing::error!(
             "{} has damaged data: {damage}. This node goes on, reads all its bodies, and fetches the bad ones from \
              the other nodes. Check the disk",
             self.dir.display()
         );
         let written = old.db.latest_sequence_number();
-        let turn = old.turn + 1;
+        let open_count = old.open_count + 1;
         drop(old);
         let new = Opened::new(
             &self.dir,
             self.db_options.clone(),
             Compaction::BlobsDamaged,
-            turn,
+            open_count,
         );
         let new = new.map_err(|error| match error {
             // The next start says what to do.
@@ -250,16 +251,15 @@ impl BodyDatabase {
         self.forget_broken_files()
     }
 
-    /// Once no row needs a blob file that was lost or truncated, the rest of that file is deleted, and RocksDB may move
-    /// bodies again.
+    /// Deletes truncated blob files that no row needs. Resumes blob garbage collection once no row needs a lost one.
     pub(crate) fn forget_broken_files(&self) -> io::Result<()> {
         let opened = self.opened()?;
         opened.unsealed.lock().delete_unused(&opened.db)?;
         let mut compaction = opened.compaction.lock();
         if *compaction == Compaction::BlobsLost
-            && broken_blobs::are_all_whole(&opened.db, &self.dir)?
+            && broken_blobs::are_all_complete(&opened.db, &self.dir)?
         {
-            allow(&opened.db, Compaction::All).map_err(broken)?;
+            set_compaction(&opened.db, Compaction::All).map_err(broken)?;
             *compaction = Compaction::All;
         }
         Ok(())

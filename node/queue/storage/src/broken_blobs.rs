@@ -1,5 +1,5 @@
-//! Blob files that are gone, or have no footer. A process that dies during a flush leaves one without a footer, and so
-//! does a disk that loses a file's end. A footer with a wrong checksum counts as none.
+//! Finds blob files that are missing or have no footer. A process that dies during a flush leaves one without a footer,
+//! and so does a disk that loses a file's end. A footer with a wrong checksum counts as none.
 //!
 //! RocksDB never deletes a file without a footer, because it takes it for one that is being written
 //! (`ShouldKeepFooterlessBlobFile`). So the file would keep its disk space, and its mail would outlast an erasure.
@@ -26,8 +26,8 @@ const FILE_BYTES_MIN: u64 = 30 + FOOTER_BYTES;
 pub(crate) struct UnsealedBlobs(Vec<(u64, PathBuf)>);
 
 impl UnsealedBlobs {
-    /// The caller must hold the database's lock, and nothing may flush or compact: a file that is being written has no
-    /// footer either.
+    /// The caller must hold the database's lock, and RocksDB must not flush or compact: a file that is being written
+    /// has no footer either.
     pub(crate) fn find(dir: &Path) -> io::Result<Self> {
         let mut files = Vec::new();
         for file in std::fs::read_dir(dir)? {
@@ -72,7 +72,7 @@ pub fn delete_unfinished(dir: &Path) -> io::Result<()> {
 }
 
 /// Whether every blob file that the database names is there, up to its footer.
-pub(crate) fn are_all_whole(db: &DB, dir: &Path) -> io::Result<bool> {
+pub(crate) fn are_all_complete(db: &DB, dir: &Path) -> io::Result<bool> {
     for number in used_blobs(db)? {
         match has_footer(&dir.join(format!("{number:06}.blob"))) {
             Ok(true) => {}
@@ -99,7 +99,7 @@ fn has_footer(path: &Path) -> io::Result<bool> {
     Ok(covered.starts_with(&FOOTER_BEGINS) && checksum == wal::checksum(covered).to_le_bytes())
 }
 
-/// The bindings list blob files only in this text.
+/// The numbers of the live blob files. The bindings list them only in the text of this property.
 fn used_blobs(db: &DB) -> io::Result<HashSet<u64>> {
     let files = db.property_value("rocksdb.sstables").map_err(broken)?;
     let files = files.ok_or_else(|| io::Error::other("RocksDB does not list its files"))?;

@@ -1,10 +1,10 @@
-//! Decides what a node does after an error of the disk or the operating system. One table has all errors.
+//! Decides what a node does after an error of the disk or the operating system.
 //!
-//! The question is whether bytes that were durable before may be lost. An error before a byte is written risks none
-//! of them. The same is true for missing space that only a sync reports, as with NFS and disks that allocate late:
-//! blocks with synced bytes keep them, and bytes without a block were not acknowledged. After each of these errors
-//! the process ends, so that no sync is tried twice on the same file. When RocksDB opens again, it writes the data
-//! from its logs again. So the database may be used again.
+//! The question is whether bytes that were durable before may be lost. An error before a byte is written risks none of
+//! them. The same is true for missing space that only a sync reports, as with NFS and disks that allocate late: blocks
+//! with synced bytes keep them, and bytes without a block were not acknowledged. After each of these errors the process
+//! ends, so that no sync is tried twice on the same file. When RocksDB opens again, it replays its write-ahead logs
+//! into new files. So the database is safe to use again.
 //!
 //! Errors arrive as text, because RocksDB and openraft pass on no error number. The text comes from the operating
 //! system, and is compared with the operating system's own text.
@@ -17,9 +17,9 @@ use rustix::io::Errno;
 /// What a node does about an error.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Severity {
-    /// No durable data is at risk. The node starts again and waits. The text says what an operator must do.
+    /// No durable data is at risk. The node restarts, and waits until an operator has done what the text says.
     Waits(&'static str),
-    /// No durable data is at risk. The node starts again, and reports the problem if its databases do not open.
+    /// No durable data is at risk. The node restarts, and reports the problem if its databases do not open.
     StartsAgain,
     /// Durable data may be lost, so the database is not used again.
     Final,
@@ -27,8 +27,8 @@ pub enum Severity {
 
 use Severity::{Final, StartsAgain, Waits};
 
-/// The first row whose error is in the text decides. An error without a row is final, unless it is [`ONLY_READ`].
-const TABLE: [(Errno, Severity); 13] = [
+/// The first errno found in the text decides. Other errors are final, except [`COMPACTION_READ_ERRORS`].
+const BY_ERRNO: [(Errno, Severity); 13] = [
     // The disk failed during a write. The block may also contain synced bytes, and the kernel may report it as
     // written.
     (Errno::IO, Final),
@@ -63,25 +63,24 @@ const TABLE: [(Errno, Severity); 13] = [
     (Errno::INTR, StartsAgain),
 ];
 
-pub(crate) const NEEDS_A_START: &str = "the body store has damaged data, and must be opened again";
+pub(crate) const NEEDS_RESTART: &str = "the body store has damaged data, and must be opened again";
 
 /// Damage that a compaction of the bodies has read. No write has failed. Earlier releases poisoned a store with the
 /// second text.
-const ONLY_READ: [&str; 2] = [NEEDS_A_START, "Corruption: Blob CRC mismatch"];
+const COMPACTION_READ_ERRORS: [&str; 2] = [NEEDS_RESTART, "Corruption: Blob CRC mismatch"];
 
 impl Severity {
-    /// The severity for the text of an error.
     #[must_use]
     pub fn of(error: &str) -> Self {
         if mutant("every-error-is-final") {
             return Final;
         }
-        let named = TABLE
+        let named = BY_ERRNO
             .iter()
             .find(|(errno, _)| error.contains(&text(*errno)));
         match named {
             Some((_, severity)) => *severity,
-            None if ONLY_READ.iter().any(|it| error.contains(it)) => StartsAgain,
+            None if COMPACTION_READ_ERRORS.iter().any(|it| error.contains(it)) => StartsAgain,
             None => Final,
         }
     }

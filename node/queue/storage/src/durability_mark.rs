@@ -29,7 +29,7 @@ pub(crate) const FILE: &str = "MARK";
 /// mark is also written when no more data arrives.
 const MARK_EVERY: Duration = Duration::from_secs(1);
 
-/// The file has two slots in different sectors. They are written in turn, so a torn write damages only one.
+/// The file has two slots in different sectors. They are written alternately, so a torn write damages only one.
 const SLOT_BYTES: u64 = 4096;
 
 /// The slot has four numbers, the digest of the manifest, and the digest of the slot itself.
@@ -40,7 +40,7 @@ const DIGEST_AT: usize = NUMBERS * 8 + DIGEST_BYTES;
 pub(crate) struct Mark {
     file: File,
     /// Increases with every write. The valid slot with the larger value counts.
-    turn: u64,
+    serial: u64,
     reached: Reached,
 }
 
@@ -89,7 +89,6 @@ impl Manifest {
                 && digest(&file, self.bytes)? == self.digest))
     }
 
-    /// Whether the manifest in `dir` has grown since.
     fn has_grown_in(&self, dir: &Path) -> io::Result<bool> {
         Ok(match current(dir)? {
             Some((number, file)) => (number, file.metadata()?.len()) != (self.number, self.bytes),
@@ -100,13 +99,13 @@ impl Manifest {
 
 /// The manifest that `CURRENT` names.
 fn current(dir: &Path) -> io::Result<Option<(u64, File)>> {
-    let there = |error: io::Error| match error.kind() {
+    let none_if_missing = |error: io::Error| match error.kind() {
         io::ErrorKind::NotFound => Ok(None),
         _ => Err(error),
     };
     let name = match std::fs::read_to_string(dir.join("CURRENT")) {
         Ok(name) => name,
-        Err(error) => return there(error),
+        Err(error) => return none_if_missing(error),
     };
     // If `CURRENT` names no manifest, it is damaged, and RocksDB does not open the database either.
     let number = name.trim_end().strip_prefix("MANIFEST-");
@@ -115,11 +114,10 @@ fn current(dir: &Path) -> io::Result<Option<(u64, File)>> {
     };
     match File::open(dir.join(name.trim_end())) {
         Ok(file) => Ok(Some((number, file))),
-        Err(error) => there(error),
+        Err(error) => none_if_missing(error),
     }
 }
 
-/// The BLAKE3 digest of the first `bytes` of a file.
 fn digest(file: &File, bytes: u64) -> io::Result<[u8; DIGEST_BYTES]> {
     let mut hasher = blake3::Hasher::new();
     hasher.update_reader(file.take(bytes))?;
@@ -128,31 +126,31 @@ fn digest(file: &File, bytes: u64) -> io::Result<[u8; DIGEST_BYTES]> {
 
 impl Mark {
     /// Opens the mark of an existing database, or creates the mark for a new one. `None`: the mark was lost.
-    pub(crate) fn open(path: &Path, database_there: bool) -> io::Result<Option<Self>> {
+    pub(crate) fn open(path: &Path, database_exists: bool) -> io::Result<Option<Self>> {
         let file = OpenOptions::new()
             .read(true)
             .write(true)
-            .create(!database_there)
+            .create(!database_exists)
             .truncate(false)
             .open(path);
         let file = match file {
-            Err(error) if database_there && error.kind() == io::ErrorKind::NotFound => {
+            Err(error) if database_exists && error.kind() == io::ErrorKind::NotFound => {
                 return Ok(None);
             }
             other => other?,
         };
         let slots = [read_slot(&file, 0), read_slot(&file, 1)];
         match slots.into_iter().flatten().max() {
-            Some((turn, reached)) => Ok(Some(Self {
+            Some((serial, reached)) => Ok(Some(Self {
                 file,
-                turn,
+                serial,
                 reached,
             })),
-            None if database_there => Ok(None),
+            None if database_exists => Ok(None),
             None => {
                 let mut mark = Self {
                     file,
-                    turn: 0,
+                    serial: 0,
                     reached: Reached::default(),
                 };
                 mark.set(Reached::default())?;
@@ -210,16 +208,16 @@ impl Mark {
     /// Records durably how much of the database is durable. After a failure the next call writes the same slot
     /// again, because the other one is valid.
     pub(crate) fn set(&mut self, reached: Reached) -> io::Result<()> {
-        let turn = self.turn + 1;
+        let serial = self.serial + 1;
         let manifest = reached.manifest;
-        let numbers = [turn, reached.write, manifest.number, manifest.bytes];
+        let numbers = [serial, reached.write, manifest.number, manifest.bytes];
         let mut slot = numbers.map(u64::to_be_bytes).concat();
         slot.extend_from_slice(&manifest.digest);
         let digest = blake3::hash(&slot);
         slot.extend_from_slice(digest.as_bytes());
-        self.file.write_all_at(&slot, turn % 2 * SLOT_BYTES)?;
+        self.file.write_all_at(&slot, serial % 2 * SLOT_BYTES)?;
         self.file.sync_data()?;
-        self.turn = turn;
+        self.serial = serial;
         self.reached = reached;
         Ok(())
     }

@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::{Options, Severity};
 
-/// How long the thread waits for another write before it does the postponed work.
+/// How long the thread waits for another write before it calls `after` with [`Moment::Idle`].
 const IDLE: Duration = Duration::from_secs(1);
 
 /// How long the flushes of a node's stores take. Clones are cheap and share it.
@@ -85,7 +85,7 @@ impl FlushTimes {
     }
 }
 
-type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+type Callback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// When the work after a flush runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,9 +96,9 @@ pub(crate) enum Moment {
     Idle,
 }
 
-/// The handle of the thread. Dropping it flushes the rest and ends the thread.
+/// Dropping this flushes the pending writes and ends the thread.
 pub(crate) struct Flusher {
-    queue: Option<Sender<Done>>,
+    queue: Option<Sender<Callback>>,
     thread: Mutex<Option<JoinHandle<()>>>,
 }
 
@@ -132,7 +132,7 @@ impl Flusher {
 
     /// Calls `done` once everything written so far is durable.
     pub(crate) fn flushed(&self, done: impl FnOnce(io::Result<()>) + Send + 'static) {
-        let done: Done = Box::new(done);
+        let done: Callback = Box::new(done);
         let refused = match &self.queue {
             Some(queue) => queue.send(done).err().map(|unsent| unsent.0),
             None => Some(done),
@@ -160,7 +160,7 @@ impl Drop for Flusher {
 }
 
 fn run(
-    waiting: &Receiver<Done>,
+    waiting: &Receiver<Callback>,
     dir: &Path,
     options: &Options,
     flush: impl Fn() -> io::Result<()>,
@@ -186,15 +186,15 @@ fn run(
                 options.flush_times.begin(dir);
                 let flushed = flush();
                 options.flush_times.end(dir);
-                flushed.and_then(|()| after(Moment::Busy).or_else(is_done_later))
+                flushed.and_then(|()| after(Moment::Busy).or_else(ignore_unless_final))
             }
             Err(RecvTimeoutError::Timeout) => {
                 let done = after(Moment::Idle);
                 idle = done.is_ok();
-                done.or_else(is_done_later)
+                done.or_else(ignore_unless_final)
             }
             Err(RecvTimeoutError::Disconnected) => {
-                if let Err(error) = after(Moment::Idle).or_else(is_done_later) {
+                if let Err(error) = after(Moment::Idle).or_else(ignore_unless_final) {
                     options.failed(dir, "the last flush", &error);
                 }
                 return;
@@ -217,9 +217,8 @@ fn run(
     }
 }
 
-/// Handles a failure of the work after a flush. It does not undo the flush. After a temporary error, the flush
-/// counts, and the work is tried again after the next one.
-fn is_done_later(error: io::Error) -> io::Result<()> {
+/// Filters an error of `after`. The flush itself has succeeded, so after a temporary error `after` is only retried.
+fn ignore_unless_final(error: io::Error) -> io::Result<()> {
     match Severity::of(&error.to_string()) {
         Severity::Final => Err(error),
         _ => {
@@ -234,7 +233,7 @@ fn is_done_later(error: io::Error) -> io::Result<()> {
 /// The thread as a task, for a simulated disk that can be slow or fail.
 #[cfg(any(test, feature = "simulation"))]
 async fn run_simulated(
-    waiting: Receiver<Done>,
+    waiting: Receiver<Callback>,
     dir: PathBuf,
     options: Options,
     flush: impl Fn() -> io::Result<()>,
@@ -246,7 +245,7 @@ async fn run_simulated(
     loop {
         let latency = here().map_or(1, |machine| 1 + machine.roll() % 8);
         // The queue is read before the wait, because the flush does not cover later writes.
-        let mut covered: Vec<Done> = match waiting.try_recv() {
+        let mut covered: Vec<Callback> = match waiting.try_recv() {
             Ok(first) => std::iter::once(first).chain(waiting.try_iter()).collect(),
             Err(TryRecvError::Empty) => Vec::new(),
             Err(TryRecvError::Disconnected) => return,

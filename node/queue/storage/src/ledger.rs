@@ -1,4 +1,4 @@
-//! Log, vote and state in one database with one write-ahead log.
+//! The Raft log, the vote and the state, in one database with one write-ahead log.
 //!
 //! With one write-ahead log, a crash leaves a prefix of the writes. So recovered state is never ahead of the
 //! recovered log, and applying an entry needs no flush of its own.
@@ -33,7 +33,7 @@ pub(crate) const STATE: &str = "state";
 const GENERATION: &[u8] = b"\0generation";
 const PURGED: &[u8] = b"\0purged";
 
-/// The length of a key that no row has, and how often it is written at most to make RocksDB begin a new manifest.
+/// The length of a dummy key, and how often at most it is flushed to make RocksDB roll over its manifest.
 const FILLER_BYTES: usize = 32 << 10;
 const FILLERS_MAX: usize = 256;
 
@@ -81,9 +81,9 @@ impl Store {
             family(STATE, 8 << 20),
         ];
         // Every RocksDB database has this file.
-        let database_there = dir.join("CURRENT").try_exists().map_err(in_dir)?;
+        let database_exists = dir.join("CURRENT").try_exists().map_err(in_dir)?;
         let mark_path = dir.join(durability_mark::FILE);
-        let mark = Mark::open(&mark_path, database_there).map_err(in_dir)?;
+        let mark = Mark::open(&mark_path, database_exists).map_err(in_dir)?;
         let mark = mark.ok_or(StoreError::MarkLost { path: mark_path })?;
         let marked = mark.reached();
         mark.check_manifest(dir)?;
@@ -150,8 +150,7 @@ impl Store {
         wal::begin_write(self.durable.load(Ordering::Relaxed))
     }
 
-    /// Makes one write without a sync. A failure is final, because the content of the database is uncertain after
-    /// it.
+    /// Makes one write without a sync. A failure ends the process, because the database's content is then uncertain.
     fn write(&self, batch: WriteBatch) -> io::Result<()> {
         self.db.write(batch).map_err(|e| self.failed("a write", e))
     }

@@ -9,19 +9,19 @@
 //!
 //! A failed write or flush is never retried: the kernel may have dropped the pages and called them clean. The process
 //! ends instead. After an error that can lose synced bytes, such as EIO, the database is *poisoned*: a marker file
-//! keeps it from opening again. A full disk, a quota, or too few file descriptors put nothing at risk: the node starts
-//! again and waits until its databases open. `disk_errors.rs` says for each error which of the two it is.
+//! keeps it from opening again. A full disk, a quota, or too few file descriptors put nothing at risk: the node
+//! restarts and waits until its databases open. `disk_errors.rs` says for each error which of the two it is.
 //!
 //! `durability_mark.rs` notices a database that comes back with less than it had. A node that has lost entries does not
 //! vote; lost bodies are fetched again. `tuning.rs` has the options of RocksDB, and `row_cache.rs` spares it most
-//! reads. `wal.rs` cuts off what a power cut left at the end of a log. `reserve.rs` keeps disk space for the next
-//! start. `old_files.rs` shows whether deleted data has left the disk.
+//! reads. `wal.rs` cuts off what a power cut left at the end of a write-ahead log. `reserve.rs` keeps disk space for
+//! the next start. `old_files.rs` shows whether deleted data has left the disk.
 //!
 //! | question | file |
 //! |---|---|
 //! | Which reads of the state reach RocksDB? | `row_cache.rs`, `prefetch` in `state.rs` |
-//! | Which errors of a disk pass, and which are final? | `disk_errors.rs` |
-//! | When are bodies moved to free disk space? | `bodies/garbage.rs` |
+//! | Which disk errors are temporary, and which are final? | `disk_errors.rs` |
+//! | When does blob garbage collection run? | `bodies/garbage.rs` |
 //! | What if RocksDB meets a damaged body then? | `body_database.rs` |
 
 mod bodies;
@@ -61,7 +61,6 @@ pub use old_files::OldFiles;
 pub use reserve::release as release_reserve;
 pub use state::{StateBatch, View};
 
-/// What both stores need.
 #[derive(Clone)]
 pub struct Options {
     /// Called once when a write or flush has failed. It must end the process.
@@ -118,16 +117,16 @@ impl StoreError {
 }
 
 impl Options {
-    /// Handles a failed write or flush in `dir`: nothing more may be acknowledged, and the process ends. The
-    /// directory is poisoned only after a final error. Otherwise disks that fill up together would cost every copy.
+    /// Handles a failed write or flush in `dir`: nothing more is acknowledged, and the process ends. The directory is
+    /// poisoned only after a final error. Otherwise disks that fill up together would cost every copy.
     ///
     /// After an error, RocksDB refuses further writes to the file without saying why. Such a write may be reported
     /// here before the original error. So the original error decides.
     fn failed(&self, dir: &Path, what: &str, error: &io::Error) {
         let fallback = format!("{what} in {} failed: {error}", dir.display());
-        let cause = is_aftermath(error).then(|| self.failures.cause(dir));
+        let cause = is_secondary_error(error).then(|| self.failures.cause(dir));
         let why = cause.flatten().unwrap_or(fallback);
-        if self.failures.is_news(dir, &why) && Severity::of(&why) == Severity::Final {
+        if self.failures.record_if_first(dir, &why) && Severity::of(&why) == Severity::Final {
             poison(dir, &why);
         }
         (self.fatal)(why);
@@ -147,18 +146,18 @@ impl Failures {
         }
     }
 
-    /// Whether this is the first failure in `dir`, or the first that is final.
-    fn is_news(&self, dir: &Path, why: &str) -> bool {
+    /// Records the failure if it is the first in `dir`, or the first final one. Returns whether it was recorded.
+    fn record_if_first(&self, dir: &Path, why: &str) -> bool {
         let mut all = self.0.lock();
         let is_final = |why: &str| Severity::of(why) == Severity::Final;
-        let is_news = match all.get(dir) {
+        let record_if_first = match all.get(dir) {
             None => true,
             Some(cause) => is_final(why) && !is_final(cause),
         };
-        if is_news {
+        if record_if_first {
             all.insert(dir.to_owned(), why.to_owned());
         }
-        is_news
+        record_if_first
     }
 }
 
@@ -169,7 +168,7 @@ const CAUSE_POLL: Duration = Duration::from_millis(5);
 
 /// Whether RocksDB refuses a file because of an earlier error, which it does not name
 /// (`file/writable_file_writer.h`, `db/log_writer.cc`).
-fn is_aftermath(error: &io::Error) -> bool {
+fn is_secondary_error(error: &io::Error) -> bool {
     let error = error.to_string();
     ["Seen error", "has previous error"]
         .iter()
@@ -181,13 +180,13 @@ const POISONED: &str = "POISONED";
 
 /// Durably marks the directory as unusable.
 fn poison(dir: &Path, why: &str) {
-    let left = File::create(dir.join(POISONED))
+    let written = File::create(dir.join(POISONED))
         .and_then(|mut mark| {
             mark.write_all(why.as_bytes())
                 .and_then(|()| mark.sync_all())
         })
         .and_then(|()| File::open(dir)?.sync_all());
-    if let Err(error) = left {
+    if let Err(error) = written {
         // The disk is failing, and the process ends anyway. The mark only gives a better message at the next start.
         tracing::error!("cannot mark {} as unusable: {error}", dir.display());
     }

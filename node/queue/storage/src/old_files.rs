@@ -1,4 +1,4 @@
-//! The files that a database has at some moment. A deleted row stays in a file until RocksDB deletes that file.
+//! Lists a database's files, and waits until they are deleted. A deleted row stays in a file until then.
 //!
 //! A compaction reports no errors through the bindings, and an open reader keeps its files. So only the directory shows
 //! that deleted data has left the disk.

@@ -2,8 +2,8 @@
 //!
 //! - The file shows when a quota is nearly used up. Not every file system subtracts quotas from its free blocks. If
 //!   the file cannot have its full length, the node is low on space, whatever the file system says.
-//! - The node deletes the file before it opens the databases. RocksDB needs space to write the data from its logs
-//!   again, and the cluster needs space to deliver mail and so free more.
+//! - The node deletes the file before it opens the databases. RocksDB needs space to replay its write-ahead logs, and
+//!   the cluster needs space to deliver mail and so free more.
 
 use std::fs::File;
 use std::io;
@@ -21,15 +21,15 @@ const PART: u64 = 4;
 const BYTES_MAX: u64 = 64 << 20;
 
 /// How often an existing reserve is checked, at least, and how soon a missing one is tried again.
-const LOOK_EVERY: Duration = Duration::from_secs(60);
-const TRY_EVERY: Duration = Duration::from_secs(10);
+const CHECK_EVERY: Duration = Duration::from_secs(60);
+const RETRY_EVERY: Duration = Duration::from_secs(10);
 
 pub(crate) struct Reserve {
     path: PathBuf,
-    last: Option<Try>,
+    last: Option<Attempt>,
 }
 
-struct Try {
+struct Attempt {
     at: Instant,
     fits: bool,
     /// Free bytes on the file system at that time.
@@ -67,9 +67,9 @@ impl Reserve {
         }
         if let Some(last) = &self.last {
             let is_due = if last.fits {
-                last.at.elapsed() >= LOOK_EVERY || free + bytes / 2 < last.free
+                last.at.elapsed() >= CHECK_EVERY || free + bytes / 2 < last.free
             } else {
-                last.at.elapsed() >= TRY_EVERY
+                last.at.elapsed() >= RETRY_EVERY
             };
             if !is_due {
                 return last.fits;
@@ -77,13 +77,13 @@ impl Reserve {
         }
         let fits = self.allocate(bytes);
         let at = Instant::now();
-        self.last = Some(Try { at, fits, free });
+        self.last = Some(Attempt { at, fits, free });
         fits
     }
 
-    /// Only missing space counts here, because the databases report all other errors.
+    /// Returns `false` only if space or quota is lacking. The databases report all other errors.
     fn allocate(&self, bytes: u64) -> bool {
-        let taken = File::options()
+        let allocated = File::options()
             .create(true)
             .write(true)
             .truncate(false)
@@ -97,7 +97,7 @@ impl Reserve {
             use io::ErrorKind::{QuotaExceeded, StorageFull};
             matches!(error.kind(), QuotaExceeded | StorageFull)
         };
-        let fits = !taken.is_err_and(|error| lacks_room(&error));
+        let fits = !allocated.is_err_and(|error| lacks_room(&error));
         if !fits && let Some(dir) = self.path.parent() {
             // Some of the space may have been allocated.
             release(dir);

@@ -1,11 +1,11 @@
-//! The rows that were read lately, so that a message costs the same in a large database as in a small one. Each message
+//! A cache of recently read rows, so that a message costs the same in a large database as in a small one. Each message
 //! reads the same settings and counts again, and RocksDB would look for each of them in every level.
 //!
 //! The *version* of the state counts its commits. The cache has only what is true of the newest version, each row with
 //! the version since which it is known to be true. So an older view can use a row that has not changed since.
 //!
 //! Each message also asks for rows that few messages have, such as pending notifications. If the cache knows that their
-//! table is empty, no such question reaches RocksDB.
+//! table is empty, no such look-up reaches RocksDB.
 
 use std::collections::{BTreeMap, HashMap};
 
@@ -115,7 +115,7 @@ impl RowCache {
         Ok(value)
     }
 
-    /// Keeps the keys of rows that the cache lacks, and would take in the version `at`.
+    /// Keeps the keys of rows that the cache lacks, or none if `at` is not the newest version.
     pub(crate) fn retain_unknown(&self, at: Version, keys: &mut Vec<Vec<u8>>) {
         let inner = self.0.lock();
         keys.retain(|key| inner.is_newest(at) && inner.rows.peek(&key[..]).is_none());

@@ -25,7 +25,7 @@ const GAP_DELETIONS_MAX: u64 = 256;
 type Snap<'a> = SnapshotWithThreadMode<'a, Database>;
 
 self_cell!(
-    struct Frozen {
+    struct OwnedSnapshot {
         owner: Arc<Database>,
         #[covariant]
         dependent: Snap,
@@ -34,16 +34,16 @@ self_cell!(
 
 /// The rows at one moment. Clones are cheap. A view that is kept for long keeps old versions of rows on disk.
 #[derive(Clone)]
-pub struct View(Arc<Moment>);
+pub struct View(Arc<ViewInner>);
 
-struct Moment {
-    frozen: Frozen,
+struct ViewInner {
+    frozen: OwnedSnapshot,
     generation: u8,
     cache: Arc<RowCache>,
     version: Version,
 }
 
-fn wrong(error: impl std::fmt::Display) -> KvError {
+fn kv_error(error: impl std::fmt::Display) -> KvError {
     KvError(error.to_string())
 }
 
@@ -56,21 +56,21 @@ pub(crate) fn row_key(generation: u8, key: &[u8]) -> Vec<u8> {
 
 /// Limits an iterator to the rows of one generation that begin with `prefix`. Without a limit, RocksDB steps over all
 /// deleted rows after them until it finds another row.
-fn within(generation: u8, prefix: &[u8]) -> ReadOptions {
+fn prefix_bounds(generation: u8, prefix: &[u8]) -> ReadOptions {
     let mut options = ReadOptions::default();
     options.set_iterate_range(PrefixRange(row_key(generation, prefix)));
     options
 }
 
-fn freeze(db: Arc<Database>) -> Frozen {
-    Frozen::new(db, |db| db.snapshot())
+fn take_snapshot(db: Arc<Database>) -> OwnedSnapshot {
+    OwnedSnapshot::new(db, |db| db.snapshot())
 }
 
 impl View {
     /// The rows of a generation as they are now. No other thread may write them meanwhile.
     pub(crate) fn first(db: Arc<Database>, generation: u8) -> Self {
-        Self(Arc::new(Moment {
-            frozen: freeze(db),
+        Self(Arc::new(ViewInner {
+            frozen: take_snapshot(db),
             generation,
             cache: Arc::default(),
             version: Version::default(),
@@ -83,7 +83,7 @@ impl View {
 
     fn family(&self) -> Result<Arc<rocksdb::BoundColumnFamily<'_>>, KvError> {
         let family = self.0.frozen.borrow_owner().cf_handle(STATE);
-        family.ok_or_else(|| wrong("the database has no rows of state"))
+        family.ok_or_else(|| kv_error("the database has no rows of state"))
     }
 
     /// A meta row that was committed with the rows.
@@ -104,9 +104,10 @@ impl View {
         let start = row_key(self.0.generation, prefix.max(from));
         let mode = IteratorMode::From(&start, Direction::Forward);
         let snapshot = self.0.frozen.borrow_dependent();
-        let rows = snapshot.iterator_cf_opt(&family, within(self.0.generation, prefix), mode);
+        let rows =
+            snapshot.iterator_cf_opt(&family, prefix_bounds(self.0.generation, prefix), mode);
         Ok(rows.map(|row| {
-            let (key, value) = row.map_err(wrong)?;
+            let (key, value) = row.map_err(kv_error)?;
             Ok((key[1..].to_vec(), value.into_vec()))
         }))
     }
@@ -117,7 +118,7 @@ impl View {
         let (Ok(family), Some(first)) = (self.family(), keys.first()) else {
             return Vec::new();
         };
-        let mut options = within(self.0.generation, &[]);
+        let mut options = prefix_bounds(self.0.generation, &[]);
         options.set_max_skippable_internal_keys(GAP_DELETIONS_MAX);
         let snapshot = self.0.frozen.borrow_dependent();
         let mut rows = snapshot.raw_iterator_cf_opt(&family, options);
@@ -166,7 +167,7 @@ impl KvRead for View {
         let read = || {
             let key = row_key(moment.generation, key);
             let snapshot = moment.frozen.borrow_dependent();
-            snapshot.get_cf(&self.family()?, key).map_err(wrong)
+            snapshot.get_cf(&self.family()?, key).map_err(kv_error)
         };
         let read_first = |table| self.stored(&[table], &[])?.take(1).collect();
         moment.cache.row(moment.version, key, read, read_first)
@@ -197,14 +198,14 @@ impl KvRead for View {
             keys.push(key[1..].to_vec());
             rows.prev();
         }
-        rows.status().map_err(wrong)?;
+        rows.status().map_err(kv_error)?;
         Ok(keys)
     }
 
     /// The rows of a deep queue are in files, where a single read searches every level. But the rows are mostly
     /// neighbours, so one iterator can read them into the cache.
     fn prefetch(&self, mut keys: Vec<Vec<u8>>) {
-        let Moment { cache, version, .. } = &*self.0;
+        let ViewInner { cache, version, .. } = &*self.0;
         cache.retain_unknown(*version, &mut keys);
         if keys.len() >= PREFETCH_ROWS_MIN {
             keys.sort_unstable();
@@ -236,8 +237,8 @@ impl StateBatch {
     /// The view after the changes were written. No other thread may write rows meanwhile.
     pub(crate) fn written(self) -> View {
         let base = &*self.base.0;
-        View(Arc::new(Moment {
-            frozen: freeze(base.frozen.borrow_owner().clone()),
+        View(Arc::new(ViewInner {
+            frozen: take_snapshot(base.frozen.borrow_owner().clone()),
             generation: base.generation,
             cache: base.cache.clone(),
             version: base.cache.advance(self.changes),

@@ -4,7 +4,7 @@ use holdfast_mail::mutant;
 use holdfast_system::open_files::DATABASE_FILES;
 use rocksdb::{BlockBasedIndexType, BlockBasedOptions, Cache, LruCacheOptions, Options};
 
-/// A start reads the write-ahead logs, so RocksDB moves data out of them when they have this many bytes together.
+/// A start replays the write-ahead logs, so RocksDB flushes memtables when the logs have this many bytes together.
 const LOGS_BYTES_MAX: u64 = 32 << 20;
 
 /// A table file is compacted if `DELETIONS` of `DELETIONS_AMONG` consecutive rows are deletions. A queue deletes at its
@@ -17,7 +17,7 @@ const DELETIONS_AMONG: usize = 10_000;
 const TABLE_FILE_BYTES: u64 = 8 << 20;
 const FIRST_LEVEL_BYTES: u64 = 16 << 20;
 
-/// The part of a write buffer for a filter of its keys. Most reads look for rows that are not there.
+/// The size of a memtable's Bloom filter, as a fraction of the memtable. Most reads look for rows that are not there.
 const BUFFER_FILTER_SHARE: f64 = 0.02;
 
 pub(crate) fn database_options() -> Options {
@@ -40,7 +40,7 @@ pub(crate) fn database_options() -> Options {
     options.set_max_open_files(DATABASE_FILES);
     options.set_max_background_jobs(2);
     options.set_keep_log_file_num(4);
-    // The mark needs the digest of the complete manifest each time it has grown, so the manifest must stay small.
+    // The durability mark hashes the whole manifest each time it has grown, so the manifest must stay small.
     options.set_max_manifest_file_size(1 << 20);
     options
 }

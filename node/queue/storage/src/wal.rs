@@ -46,16 +46,16 @@ const BLOCK: usize = BLOCK_BYTES as usize;
 const HEADER: usize = HEADER_BYTES as usize;
 
 /// The types of records that begin a write: the whole write, and its first part.
-const BEGINS: [u8; 2] = [1, 2];
+const FIRST_TYPES: [u8; 2] = [1, 2];
 
 /// The types of records that continue in the next one: first part and middle part.
-const GOES_ON: [u8; 2] = [2, 3];
+const CONTINUED_TYPES: [u8; 2] = [2, 3];
 
 /// The types of records in recycled logs: full, first, middle, last, size of timestamps, and the state of the
 /// previous log.
-const RECYCLED: [u8; 6] = [5, 6, 7, 8, 11, 131];
+const RECYCLED_TYPES: [u8; 6] = [5, 6, 7, 8, 11, 131];
 
-/// The type of an operation that only the log has (`db/dbformat.h`).
+/// `kTypeLogData`: an operation that goes only to the write-ahead log (`db/dbformat.h`).
 const LOG_DATA: u8 = 3;
 
 /// Sequence number and number of operations of a write (`db/write_batch.cc`), and the operation of [`begin_write`].
@@ -106,7 +106,7 @@ pub(crate) fn prepare(dir: &Path, marked: u64) -> Result<(), StoreError> {
         if let Some(end) = end {
             truncate(&path, log.len(), end).map_err(in_dir)?;
         }
-        if ends_in_a_loop(&path).map_err(in_dir)? {
+        if has_recycled_record(&path).map_err(in_dir)? {
             return Err(damaged(
                 "its last record is followed by data that RocksDB never wrote",
             ));
@@ -115,7 +115,6 @@ pub(crate) fn prepare(dir: &Path, marked: u64) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The number in the name of a write-ahead log.
 fn log_number(path: &Path) -> Option<u64> {
     let name = path.file_name()?.to_str()?;
     name.strip_suffix(".log")?.parse().ok()
@@ -164,7 +163,7 @@ fn find_gap(log: &[u8], marked: u64) -> Option<Gap> {
     let before = torn.write.unwrap_or_else(|| Write::before(log));
     let durable = before
         .durable
-        .max(durable_behind(log, torn.record.start))?
+        .max(durable_stated_from(log, torn.record.start))?
         .max(marked);
     has_gap(log, &torn.record).then_some(Gap {
         begin: torn.end,
@@ -187,13 +186,16 @@ fn has_gap(log: &[u8], record: &Range<usize>) -> bool {
 
 /// The highest durable sequence number that the complete records from `at` on state, if any does. Behind damage it is
 /// not known where records begin, so each place is tried.
-fn durable_behind(log: &[u8], mut at: usize) -> Option<u64> {
+fn durable_stated_from(log: &[u8], mut at: usize) -> Option<u64> {
     let mut durable = None;
     while at + HEADER <= log.len() {
         let length = length(log, at);
         let next = at + HEADER + length;
         let is_in_block = HEADER + length <= BLOCK - at % BLOCK && next <= log.len();
-        if BEGINS.contains(&log[at + 6]) && is_in_block && is_whole(&log[at..next], length) {
+        if FIRST_TYPES.contains(&log[at + 6])
+            && is_in_block
+            && is_valid_record(&log[at..next], length)
+        {
             let write = Write::read(&log[at + HEADER..next]);
             durable = write.and_then(|it| it.durable).max(durable);
             at = next;
@@ -204,7 +206,7 @@ fn durable_behind(log: &[u8], mut at: usize) -> Option<u64> {
     durable
 }
 
-/// What the log has of a write to the database.
+/// The header of a `WriteBatch` in the write-ahead log.
 #[derive(Clone, Copy, Default)]
 struct Write {
     /// The number of its operations.
@@ -241,7 +243,7 @@ impl Write {
     }
 }
 
-/// The point at which a log stops being complete.
+/// Where the valid part of a write-ahead log ends.
 struct Torn {
     /// The end of the last complete write.
     end: usize,
@@ -263,18 +265,18 @@ fn find_torn(log: &[u8]) -> Option<Torn> {
         }
         let length = length(log, at);
         let next = at + (HEADER + length).min(left);
-        if !is_whole(&log[at..next.min(log.len())], length) {
+        if !is_valid_record(&log[at..next.min(log.len())], length) {
             let record = at..next;
             return Some(Torn { end, write, record });
         }
         let kind = log[at + 6];
-        if BEGINS.contains(&kind) {
+        if FIRST_TYPES.contains(&kind) {
             head.clear();
         }
         let missing = WRITE_HEAD_BYTES - head.len();
         head.extend(log[at + HEADER..next].iter().take(missing));
         at = next;
-        if !GOES_ON.contains(&kind) {
+        if !CONTINUED_TYPES.contains(&kind) {
             end = at;
             write = Write::read(&head);
         }
@@ -288,7 +290,7 @@ fn length(log: &[u8], at: usize) -> usize {
 }
 
 /// Whether this is a complete record with `length` bytes after its header and the right checksum.
-fn is_whole(record: &[u8], length: usize) -> bool {
+fn is_valid_record(record: &[u8], length: usize) -> bool {
     let Some((header, rest)) = record.split_first_chunk::<4>() else {
         return false;
     };
@@ -306,7 +308,7 @@ pub(crate) fn checksum(covered: &[u8]) -> u32 {
         .wrapping_add(0xa282_ead8)
 }
 
-fn ends_in_a_loop(path: &Path) -> io::Result<bool> {
+fn has_recycled_record(path: &Path) -> io::Result<bool> {
     let file = File::open(path)?;
     let end = file.metadata()?.len();
     let mut at = 0;
@@ -319,7 +321,7 @@ fn ends_in_a_loop(path: &Path) -> io::Result<bool> {
         let mut header = [0; HEADER];
         file.read_exact_at(&mut header, at)?;
         let kind = header[6];
-        if RECYCLED.contains(&kind) {
+        if RECYCLED_TYPES.contains(&kind) {
             return Ok(true);
         }
         // RocksDB takes the rest for a torn tail or for damage.
@@ -347,7 +349,7 @@ mod tests {
 
     /// The record of a write with one operation of so many bytes.
     fn write(number: u64, durable: Option<u64>, bytes: usize) -> Vec<u8> {
-        let mut covered = vec![BEGINS[0]];
+        let mut covered = vec![FIRST_TYPES[0]];
         covered.extend(number.to_le_bytes());
         covered.extend(1u32.to_le_bytes());
         if let Some(durable) = durable {

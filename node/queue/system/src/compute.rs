@@ -1,7 +1,7 @@
 //! Threads for CPU-bound work whose amount a remote client controls.
 //!
 //! On the threads of the runtime, such work would hold up the mail of all other senders. Each kind of work has a
-//! [`Pool`] of its own, so that one kind cannot keep another out. A pool borrows its few threads from tokio's blocking
+//! [`Pool`] of its own, so that one kind cannot starve another. A pool borrows its few threads from tokio's blocking
 //! pool, which has hundreds.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use std::task::{Context, Poll, Wake, Waker};
 
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
-/// A number of threads, and a bounded queue before them. Jobs get their turns in the order in which they came.
+/// A limited number of threads with a bounded FIFO queue.
 pub struct Pool {
     threads: Semaphore,
     jobs: Semaphore,
@@ -36,10 +36,10 @@ impl Pool {
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Busy> {
         let _job = self.admit()?;
-        self.take_turn(work).await
+        self.run_on_thread(work).await
     }
 
-    /// Runs a job that computes and waits in turn. It has a thread only while it computes.
+    /// Runs a CPU-heavy future. The future occupies a thread only while it is polled.
     pub async fn drive<T: Send + 'static>(
         &'static self,
         job: impl Future<Output = T> + Send + 'static,
@@ -53,7 +53,7 @@ impl Pool {
                 Poll::Ready(done) => Ok(done),
                 Poll::Pending => Err(job),
             };
-            job = match self.take_turn(step).await? {
+            job = match self.run_on_thread(step).await? {
                 Ok(done) => return Ok(done),
                 Err(unfinished) => unfinished,
             };
@@ -65,7 +65,7 @@ impl Pool {
         self.jobs.try_acquire().map_err(|_| Busy)
     }
 
-    async fn take_turn<T: Send + 'static>(
+    async fn run_on_thread<T: Send + 'static>(
         &'static self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, Busy> {

@@ -62,8 +62,7 @@ pub async fn blocking<T: Send + 'static>(
         .map_err(io::Error::other)
 }
 
-/// Runs a part that the process needs. If it panics, `fatal` ends the process. Otherwise the other parts would
-/// continue, and the process would look healthy.
+/// Runs an essential task. If it panics, `fatal` ends the process, which would otherwise still look healthy.
 pub async fn vital(part: impl Future<Output = ()>, fatal: Arc<dyn Fn(String) + Send + Sync>) {
     if AssertUnwindSafe(part).catch_unwind().await.is_err() {
         fatal("a part of it has panicked, and the message above says where".into());

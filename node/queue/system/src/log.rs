@@ -10,7 +10,7 @@ use parking_lot::{Condvar, Mutex};
 
 use crate::pace::Pace;
 
-/// The lines that may wait, octets: those of some thousand messages. The writing thread may have taken as much again.
+/// The limit of the backlog: the lines of some thousand messages. The writing thread can hold as much again.
 const BACKLOG_OCTETS_MAX: usize = 1 << 20;
 
 /// Further room that only errors get, so that the reason for the end of the process is not dropped.
@@ -21,7 +21,7 @@ const FLUSH_TIME_MAX: Duration = Duration::from_secs(2);
 
 static BACKLOG: Backlog = Backlog::new();
 
-/// Starts the thread that writes.
+/// Starts the writer thread.
 pub fn start() -> io::Result<()> {
     let report = |dropped| {
         tracing::error!(

@@ -1,8 +1,8 @@
-//! How many files and connections this process may have open at a time.
+//! Budgets the file descriptors of this process (`RLIMIT_NOFILE`).
 //!
-//! The databases come first, because a database that cannot open a file stops the node, while a refused client
-//! tries again. So the node refuses to start if the configured connections do not fit beside the databases.
-//! Connections without a limit of their own may not use the last descriptors.
+//! The databases come first, because a database that cannot open a file stops the node, while a refused client tries
+//! again. So the node refuses to start if the configured connections do not fit beside the databases. Connections
+//! without a limit of their own must not use the last descriptors.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd};
@@ -18,7 +18,7 @@ const OWN: u64 = 2 * DATABASE_FILES as u64 + 88;
 
 /// The last descriptors before the limit, which no connection gets. They are enough for all files that the
 /// databases open until some connections have ended.
-const LAST: u64 = 128;
+const RESERVED_DESCRIPTORS: u64 = 128;
 
 /// The configured connections do not fit into the limit.
 #[derive(Debug, thiserror::Error)]
@@ -34,8 +34,7 @@ pub struct TooMany {
     limit: u64,
 }
 
-/// Raises the limit of this process as far as it may without privileges. Shells and containers often start with
-/// 1024, for programs that cannot handle more.
+/// Raises the soft limit to the hard limit. Shells and containers often start with a soft limit of 1024.
 ///
 /// # Errors
 /// The system does not allow it, and the old limit stays.
@@ -51,7 +50,7 @@ pub fn raise_limit() -> io::Result<()> {
     Ok(setrlimit(Resource::Nofile, raised)?)
 }
 
-/// Checks whether so many clients may be connected at a time.
+/// Checks that the descriptor limit is enough for this many client connections.
 pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
     let connections = u64::from(connections);
     let limit = limit();
@@ -66,7 +65,7 @@ pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
 /// number, so a high number shows how many are in use.
 pub fn leave_room(connection: &impl AsFd) -> bool {
     let number = connection.as_fd().as_raw_fd();
-    u64::try_from(number).is_ok_and(|number| number < limit().saturating_sub(LAST))
+    u64::try_from(number).is_ok_and(|number| number < limit().saturating_sub(RESERVED_DESCRIPTORS))
 }
 
 fn limit() -> u64 {

@@ -1,5 +1,5 @@
-//! Slows a thread down that others wake very often, so that it does more at each turn. A wake-up costs more than a
-//! line of the log does.
+//! Throttles a thread that is woken very often, so that it batches its work. A *turn* is one iteration of its loop. A
+//! wake-up costs more than writing a log line.
 
 use std::time::{Duration, Instant};
 
@@ -8,7 +8,6 @@ const TURNS_MAX: u32 = 50;
 const SPAN: Duration = Duration::from_secs(1);
 const DELAY: Duration = Duration::from_millis(10);
 
-/// The turns of one thread.
 #[derive(Debug, Default)]
 pub struct Pace {
     since: Option<Instant>,
@@ -18,12 +17,12 @@ pub struct Pace {
 impl Pace {
     /// Call this after each turn. It sleeps for a moment if there were many turns.
     pub fn after_turn(&mut self) {
-        if self.note_and_check_hurry(Instant::now()) {
+        if self.count_and_check_limit(Instant::now()) {
             std::thread::sleep(DELAY);
         }
     }
 
-    fn note_and_check_hurry(&mut self, now: Instant) -> bool {
+    fn count_and_check_limit(&mut self, now: Instant) -> bool {
         if self.since.is_none_or(|since| now >= since + SPAN) {
             self.since = Some(now);
             self.turns = 0;
@@ -41,8 +40,8 @@ mod tests {
     fn only_a_thread_with_many_turns_in_a_second_sleeps() {
         let mut pace = Pace::default();
         let now = Instant::now();
-        assert!((0..TURNS_MAX).all(|_| !pace.note_and_check_hurry(now)));
-        assert!(pace.note_and_check_hurry(now));
-        assert!(!pace.note_and_check_hurry(now + SPAN));
+        assert!((0..TURNS_MAX).all(|_| !pace.count_and_check_limit(now)));
+        assert!(pace.count_and_check_limit(now));
+        assert!(!pace.count_and_check_limit(now + SPAN));
     }
 }

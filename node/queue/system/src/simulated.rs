@@ -21,7 +21,7 @@ pub struct Machine {
     wall: u64,
     /// The error of the machine's wall clock, milliseconds.
     skew: AtomicI64,
-    dice: AtomicU64,
+    rng_state: AtomicU64,
     disk_fails: AtomicBool,
     /// How much longer each flush takes, milliseconds.
     flush_delay: AtomicU64,
@@ -34,7 +34,7 @@ impl Machine {
             started,
             wall,
             skew: AtomicI64::new(0),
-            dice: AtomicU64::new(seed),
+            rng_state: AtomicU64::new(seed),
             disk_fails: AtomicBool::new(false),
             flush_delay: AtomicU64::new(0),
         }
@@ -65,7 +65,7 @@ impl Machine {
     pub fn roll(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         mix(self
-            .dice
+            .rng_state
             .fetch_add(STEP, Ordering::Relaxed)
             .wrapping_add(STEP))
     }

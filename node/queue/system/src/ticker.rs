@@ -1,5 +1,5 @@
-//! Ticker for periodic work. In a sandbox, which is a test cluster, a test can trigger a pass of all tasks and wait for
-//! its end.
+//! Ticker for periodic work. A *pass* is one iteration of a task's loop. In a sandbox, which is a test cluster, a test
+//! can trigger a pass of all tasks and wait for its end.
 //!
 //! A test that wants to show that nothing happens must know that every task has had its chance. So each periodic task
 //! waits through its [`Ticker`]. Outside a sandbox no pass is ever asked for, and the tasks keep their own times.
@@ -14,8 +14,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
-/// How often [`Tasks::run_a_pass`] looks which tasks have finished.
-const LOOK_EVERY: Duration = Duration::from_millis(5);
+/// How often [`Tasks::run_a_pass`] checks which tasks have finished.
+const POLL_EVERY: Duration = Duration::from_millis(5);
 
 static OF_THE_PROCESS: OnceLock<Tasks> = OnceLock::new();
 
@@ -52,7 +52,7 @@ impl Tasks {
             if unfinished.is_empty() || begun.elapsed() >= limit {
                 return unfinished;
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
 

@@ -34,7 +34,7 @@ const LATE_PROPOSAL_MAX: Duration = Duration::from_secs(20);
 /// A power cut loses only the notes that are younger than this. Linux writes a file out within about 35 seconds.
 const LOST_NOTES_SPAN: Duration = Duration::from_secs(60);
 
-/// Whether a sender got the answer.
+/// Whether a sender got the `250`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Heard {
     Yes,
@@ -55,7 +55,7 @@ struct State {
     waiting: BTreeMap<MessageId, Fingerprint>,
     /// The messages whose senders got no answer, until the ledger knows that.
     unanswered: BTreeMap<MessageId, Fingerprint>,
-    /// The notes in the file. They are dropped when `recall` has added the messages from before the start to
+    /// The notes in the file, kept until `recover_unanswered` has added the messages from before the start to
     /// `unanswered`.
     notes: Option<BTreeMap<MessageId, Note>>,
 }
@@ -129,28 +129,28 @@ impl Answers {
 
     /// Tells the ledger of each sender that got no answer, however long there is no quorum.
     pub(super) async fn report(&self, replica: &Replica) {
-        let recall = async {
-            self.recall(replica).await;
+        let recover_unanswered = async {
+            self.recover_unanswered(replica).await;
             // The leader may still wait for the body of a proposal from before the start.
             sleep(LATE_PROPOSAL_MAX).await;
-            self.recall(replica).await;
+            self.recover_unanswered(replica).await;
             self.state.lock().notes = None;
         };
-        futures::join!(recall, self.record_unanswered(replica));
+        futures::join!(recover_unanswered, self.record_unanswered(replica));
     }
 
     async fn record_unanswered(&self, replica: &Replica) {
         loop {
-            let some: Vec<(MessageId, Fingerprint)> = {
+            let batch: Vec<(MessageId, Fingerprint)> = {
                 let state = self.state.lock();
-                let some = state.unanswered.iter().take(RECORDED_AT_ONCE);
-                some.map(|(id, fingerprint)| (*id, *fingerprint)).collect()
+                let batch = state.unanswered.iter().take(RECORDED_AT_ONCE);
+                batch.map(|(id, fingerprint)| (*id, *fingerprint)).collect()
             };
-            if some.is_empty() {
+            if batch.is_empty() {
                 self.sender_left.notified().await;
                 continue;
             }
-            let recording = some.iter().map(|(id, fingerprint)| async move {
+            let recording = batch.iter().map(|(id, fingerprint)| async move {
                 record_answer(replica, *fingerprint, *id, false)
                     .await
                     .then_some(*id)
@@ -162,14 +162,14 @@ impl Answers {
             for id in &recorded {
                 self.state.lock().unanswered.remove(id);
             }
-            if recorded.len() < some.len() {
+            if recorded.len() < batch.len() {
                 sleep(RECORD_DELAY).await;
             }
         }
     }
 
-    /// Finds the senders that got no answer before this node was started.
-    async fn recall(&self, replica: &Replica) {
+    /// Finds the senders that got no answer before this node's restart.
+    async fn recover_unanswered(&self, replica: &Replica) {
         // The last message may be in the log, but not in this node's state yet. So commit an empty command behind it,
         // and wait until that is applied.
         let deadline = || Instant::now() + RECORD_TIME_MAX;
@@ -200,8 +200,8 @@ impl Answers {
     }
 }
 
-/// The messages in `taken` whose senders may have got no answer. A message without any note has lost it in a power cut
-/// if it was one of the last before the node `started`. Otherwise it is older than the file.
+/// The accepted messages (`taken`) whose senders may have got no answer. A message without a note counts only if it is
+/// recent enough for a power cut to have lost the note. The notes of older messages were rotated out.
 fn unanswered(
     mut taken: Vec<(Fingerprint, MessageId)>,
     notes: &BTreeMap<MessageId, Note>,
@@ -216,7 +216,7 @@ fn unanswered(
     taken
 }
 
-/// The answer to a sender that may repeat its message. If it is dropped, the sender did not get it.
+/// The answer to a sender that may repeat its message. Dropping this records the sender as unanswered.
 pub(super) struct PendingAnswer {
     replica: Replica,
     message: MessageId,

@@ -18,8 +18,8 @@ const ACCEPT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How long a message waits while it is unknown whether the sender of an equal message got its answer, and how often
 /// the ledger is asked in this time.
-const DOUBT_TIME_MAX: Duration = Duration::from_secs(5);
-const DOUBT_POLL: Duration = Duration::from_millis(200);
+const REPEAT_CHECK_TIME_MAX: Duration = Duration::from_secs(5);
+const REPEAT_CHECK_POLL: Duration = Duration::from_millis(200);
 
 /// How often the node that accepted the equal message is asked meanwhile.
 const CONFIRMATION_POLL: Duration = Duration::from_millis(25);
@@ -29,7 +29,6 @@ const CANCEL_TIME_MAX: Duration = Duration::from_secs(20);
 
 const REHEARSAL: &str = "this cluster is a rehearsal of a restore, and takes no mail";
 
-/// The proposals of one message.
 struct Proposal<'a> {
     message: &'a Message,
     replica: &'a Replica,
@@ -38,7 +37,7 @@ struct Proposal<'a> {
     open_answer: Option<PendingAnswer>,
     /// The ledger left a proposal undecided, and a delayed copy of it may still enter the log. So a refusal needs a
     /// `Cancel` first.
-    may_come_late: bool,
+    may_commit_late: bool,
 }
 
 impl Message {
@@ -63,7 +62,7 @@ impl Message {
             replica: &self.body.replica,
             deadline: Instant::now() + ACCEPT_TIME_MAX,
             open_answer: None,
-            may_come_late: false,
+            may_commit_late: false,
         };
         let replied = proposal.propose(command).await;
         proposal.conclude(replied).await
@@ -94,7 +93,7 @@ impl Proposal<'_> {
             is_beyond_quota: message.has_reached_a_mailbox && message.level >= level::FATES,
             wants_confirmation: message.level >= level::CONFIRMED_ANSWERS,
         };
-        let mut doubt_end = None;
+        let mut check_deadline = None;
         loop {
             if let Some(open_answer) = self
                 .open_answer
@@ -107,11 +106,12 @@ impl Proposal<'_> {
             let command = Box::new(command.clone());
             let receive = Command::Receive { origin, command };
             let reply = self.replica.propose(receive, self.deadline).await?;
-            let doubt_end = *doubt_end.get_or_insert_with(|| Instant::now() + DOUBT_TIME_MAX);
+            let check_deadline =
+                *check_deadline.get_or_insert_with(|| Instant::now() + REPEAT_CHECK_TIME_MAX);
             match reply {
                 Reply::Unconfirmed { attempt, node } => {
-                    self.may_come_late = true;
-                    self.confirm(origin.fingerprint, attempt, node, doubt_end)
+                    self.may_commit_late = true;
+                    self.confirm(origin.fingerprint, attempt, node, check_deadline)
                         .await?;
                     origin.wants_confirmation = false;
                 }
@@ -119,8 +119,8 @@ impl Proposal<'_> {
                     message,
                     client_may_be_gone: true,
                 } => {
-                    if Instant::now() < doubt_end {
-                        sleep(DOUBT_POLL).await;
+                    if Instant::now() < check_deadline {
+                        sleep(REPEAT_CHECK_POLL).await;
                     } else {
                         origin.besides = Some(message);
                     }
@@ -175,7 +175,7 @@ impl Proposal<'_> {
                 return self.cancel(NotAccepted::Cancelled).await;
             }
         };
-        if self.may_come_late {
+        if self.may_commit_late {
             return self.cancel(why).await;
         }
         // Otherwise each node would keep the body for a day, and a sender that tries again and again would fill the

@@ -1,4 +1,4 @@
-//! The one way in which a message enters the cluster. Port 25, submission, test messages and the simulation use it.
+//! The only entry point for messages into the cluster. Port 25, submission, test messages and the simulation use it.
 //!
 //! 1. [`Acceptor::begin`] makes the id. The content goes to this disk and to the other members while it arrives.
 //! 2. [`Draft::finish`] flushes the body. The [`Message`] may be passed through to its primary now, or be dropped.
@@ -197,7 +197,7 @@ impl Message {
     }
 }
 
-/// Deletes a body when it is dropped, unless a log may need the body.
+/// Deletes a body when it is dropped, unless its message was proposed.
 struct UnproposedBody {
     replica: Replica,
     id: Option<MessageId>,
@@ -234,7 +234,7 @@ pub enum NotAccepted {
     Cancelled,
 }
 
-/// The answer that a message is accepted, on its way to the sender. If it is dropped, the sender did not hear it.
+/// A `250` that is yet to be sent. Dropping it without [`Self::heard`] records the sender as unanswered.
 #[must_use]
 pub struct Receipt {
     message: MessageId,

@@ -1,7 +1,8 @@
 //! Pass-through: messages that go to their primary while the sender waits, and not into the queue.
 //!
-//! The ledger knows nothing of them. So each node remembers those that it is passing, and those whose senders did not
-//! get the primary's `250`. A node asks all members before it passes or queues another message for such a domain.
+//! The ledger knows nothing of them. So each node remembers those that it is passing through, and those whose senders
+//! did not get the primary's `250`. A node asks all members before it passes or queues another message for such a
+//! domain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -74,7 +75,7 @@ impl Message {
         replica.read_barrier().await
             && !self.may_repeat_a_queued_one().await
             && self.rest_can_be_queued(domain)
-            // A sender that has left sends the message again. The ledger remembers that better than this node.
+            // A disconnected sender retries, and the ledger recognises a retry more reliably than this node.
             && !self.client_may_be_gone()
     }
 

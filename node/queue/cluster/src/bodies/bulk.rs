@@ -27,7 +27,7 @@ const STEP_PIECES: usize = 16;
 /// Bodies by id, each with its length and digest if a row or an entry has them.
 pub(super) type Wanted = BTreeMap<MessageId, Option<BodyRef>>;
 
-/// The bodies of one stream, on their way to the disk.
+/// Writes the bodies of one stream to the disk.
 struct Intake {
     receiver: Receiver,
     wanted: Arc<Wanted>,

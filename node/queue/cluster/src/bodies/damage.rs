@@ -17,7 +17,7 @@ use holdfast_system::blocking;
 use openraft::EntryPayload;
 use tokio::time::{Instant, sleep};
 
-use super::inventory::{Depth, Lack};
+use super::inventory::{Depth, MissingBody};
 use super::{Bodies, unreadable_state};
 use crate::Replica;
 use crate::raft::log_storage::entries_from;
@@ -28,18 +28,18 @@ use crate::raft::types::Proposal;
 /// sender. So an entry that is not committed gets no decision before this time, unless all members have answered.
 const SENDER_WAITS_MAX: Duration = Duration::from_secs(120);
 
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const CHECK_EVERY: Duration = Duration::from_millis(20);
 
 const REPAIRED_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A body that a quorum lacks.
 pub(super) struct Unreadable {
-    pub(super) lack: Lack,
-    pub(super) is_denied_by_all: bool,
+    pub(super) lack: MissingBody,
+    pub(super) is_missing_on_all: bool,
 }
 
-/// Logs the messages and marks them as damaged, if this node is the leader. A follower may be behind, and lack the
-/// bodies of messages that have ended.
+/// Logs an error for the messages and marks them as damaged, if this node is the leader. A follower may be behind, and
+/// lack the bodies of messages that have ended.
 pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Result<()> {
     if bodies.is_empty() || !replica.is_leader() {
         return Ok(());
@@ -47,7 +47,7 @@ pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Re
     let view = replica.view();
     let mut ids = Vec::new();
     for body in bodies {
-        let Lack { id, in_log } = body.lack;
+        let MissingBody { id, in_log } = body.lack;
         if replica.bodies().0.inventory.note_unreadable(id) {
             tracing::error!(
                 msg = %id,
@@ -57,12 +57,12 @@ pub(super) async fn decide(replica: &Replica, bodies: Vec<Unreadable>) -> io::Re
         let is_accepted = query::envelope(&view, id)
             .map_err(unreadable_state)?
             .is_some();
-        let is_unattended = body.is_denied_by_all
+        let has_no_waiting_sender = body.is_missing_on_all
             || in_log.is_some_and(|it| it.since.elapsed() >= SENDER_WAITS_MAX)
             || mutant("damage-is-decided-at-once");
         let is_decided = replica.bodies().0.decided.lock().contains(&id)
             || query::is_damaged(&view, id).map_err(unreadable_state)?;
-        ids.extend((!is_decided && (is_accepted || is_unattended)).then_some(id));
+        ids.extend((!is_decided && (is_accepted || has_no_waiting_sender)).then_some(id));
     }
     if replica.level() < level::DAMAGE || mutant("damage-is-never-decided") {
         return Ok(());
@@ -91,7 +91,7 @@ async fn record(replica: &Replica, ids: Vec<MessageId>) -> io::Result<()> {
         if written.is_finished() {
             return Ok(());
         }
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
     }
     replica.0.store.flush().await?;
     let bodies = replica.bodies().clone();

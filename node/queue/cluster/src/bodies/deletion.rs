@@ -93,8 +93,9 @@ impl Bodies {
                 let is_old = is_all_applied
                     && now.since(id.at()) >= ORPHAN_AGE
                     && !self.0.store.has_arrived_within(id, IN_THE_GATE_MAX);
-                let over = query::marked_at(&view, id).map_err(unreadable_state)?;
-                let is_missed = over.is_some_and(|at| at <= begun) && !released.contains(&id);
+                let tombstone_at = query::marked_at(&view, id).map_err(unreadable_state)?;
+                let is_missed =
+                    tombstone_at.is_some_and(|at| at <= begun) && !released.contains(&id);
                 if !is_old && !is_missed {
                     continue;
                 }
@@ -122,8 +123,9 @@ impl Bodies {
             let now = query::now(&view).map_err(unreadable_state)?;
             for id in ids {
                 let marked = query::marked_at(&view, id).map_err(unreadable_state)?;
-                let is_over = marked.is_some() || id.at().plus(TOMBSTONE_KEPT) < now;
-                if is_over && (query::envelope(&view, id).map_err(unreadable_state)?).is_none() {
+                let is_completed = marked.is_some() || id.at().plus(TOMBSTONE_KEPT) < now;
+                if is_completed && (query::envelope(&view, id).map_err(unreadable_state)?).is_none()
+                {
                     found.push(id);
                 }
             }
@@ -131,8 +133,8 @@ impl Bodies {
         }
     }
 
-    /// Reads all bodies on this disk, and deletes the damaged copies: RocksDB stops if it fails to move one, and moves
-    /// none while a row names a lost file. The bodies that a message needs are fetched again.
+    /// Reads all bodies on this disk, and deletes the damaged copies: blob garbage collection fails at such a copy, and
+    /// is off while a row names a lost file. The bodies that a message needs are fetched again.
     pub(crate) async fn drop_bad_copies(&self) -> io::Result<()> {
         let mut before = None;
         while let Some(last) = self.blocking(move |it| it.drop_bad_in_page(before)).await? {
@@ -151,7 +153,7 @@ impl Bodies {
             };
             if error.kind() == io::ErrorKind::InvalidData {
                 self.replace_copy(id, &error)?;
-            } else if error.kind() == io::ErrorKind::NotFound && self.is_in_doubt(id)? {
+            } else if error.kind() == io::ErrorKind::NotFound && self.may_lack_chunks(id)? {
                 tracing::warn!(body = %id, "a body without a message is dropped: {error}");
                 store.delete(&[id])?;
             } else {

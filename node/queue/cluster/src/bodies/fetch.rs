@@ -1,9 +1,8 @@
 //! Fetches bodies from other members.
 //!
 //! A fetch does not belong to one request. A request for a body ends after some seconds and is repeated, but a large
-//! body needs minutes on a slow link. If a fetch ended with its request, it would start again for ever. So each fetch
-//! is a task of its own, and all requests for the same body share it. After a lost connection it continues where it
-//! was.
+//! body needs minutes on a slow link. If a fetch ended with its request, it would restart for ever. So each fetch is a
+//! task of its own, and all requests for the same body share it. After a lost connection it continues where it was.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -67,20 +66,20 @@ impl Default for Fetches {
 
 /// A running fetch. When it ends for any reason, this informs the waiting requests, and the next fetch of the body
 /// can start.
-struct UnderWay {
+struct RunningFetch {
     bodies: Bodies,
     id: MessageId,
     fetched: Fetched,
     _slot: OwnedSemaphorePermit,
 }
 
-impl UnderWay {
-    fn came_to(&mut self, fetched: Fetched) {
+impl RunningFetch {
+    fn set_result(&mut self, fetched: Fetched) {
         self.fetched = fetched;
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for RunningFetch {
     fn drop(&mut self) {
         let waiting = self.bodies.0.fetches.waiting.lock().remove(&self.id);
         for waiter in waiting.unwrap_or_default() {
@@ -119,7 +118,7 @@ impl Bodies {
     }
 
     fn start(&self, body: &BodyRef, sources: &[u64], index: u64, slot: OwnedSemaphorePermit) {
-        let mut under_way = UnderWay {
+        let mut under_way = RunningFetch {
             bodies: self.clone(),
             id: body.id,
             fetched: Fetched::Nowhere,
@@ -129,7 +128,7 @@ impl Bodies {
         let sources = sources.to_vec();
         tokio::spawn(async move {
             let fetched = under_way.bodies.fetch(&body, &sources, index).await;
-            under_way.came_to(fetched);
+            under_way.set_result(fetched);
         });
     }
 
@@ -178,7 +177,7 @@ impl Bodies {
         waiters.any(|waiter| !waiter.is_closed())
     }
 
-    /// Whether any member knows that the entry at `index` may pass without the body. This fetches nothing.
+    /// Whether any member knows that the entry at `index` can pass the gate without the body. Fetches nothing.
     pub(super) async fn need_elsewhere(&self, id: MessageId, sources: &[u64], index: u64) -> Need {
         for source in self.peers_to_ask(sources) {
             match self.need_at(source, id, index).await {

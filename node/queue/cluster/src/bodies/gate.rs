@@ -1,4 +1,4 @@
-//! The gate in front of the log. An entry may enter the log only if the bodies that it needs are durable on this
+//! The gate in front of the Raft log. An entry enters the log only if the bodies that it needs are durable on this
 //! node, or if their message is known to be completed or is marked as damaged (`damage.rs`).
 //!
 //! The gate is in front of openraft, not inside its storage. If the storage held back a flush callback, saving a
@@ -42,11 +42,11 @@ pub(super) fn needed_by(entry: &Entry) -> impl Iterator<Item = (BodyRef, u64)> {
 /// Bodies fetched at a time for one request.
 const FETCHES_MAX: usize = 16;
 
-/// How many messages a peer is asked about at a time, to learn whether they are completed. A question needs little
-/// memory, and takes a round trip.
-const QUESTIONS_MAX: usize = 256;
+/// How many messages a peer is asked about at a time, to learn whether they are completed. A query needs little memory,
+/// and takes a round trip.
+const QUERIES_MAX: usize = 256;
 
-/// Why an entry does not pass. The sending node tries again.
+/// Why an entry does not pass the gate. The sending node tries again.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Closed {
     #[error("the body of {0} has not arrived; the entry waits, nothing is lost")]
@@ -74,7 +74,7 @@ pub(crate) async fn before_append(
 ) -> Result<(), Closed> {
     let missing = lacking(bodies, entries.iter().flat_map(needed_by))?;
     let deadline = Instant::now() + WAIT_MAX;
-    gather(bodies, missing, sender, || deadline).await
+    wait_for_bodies(bodies, missing, sender, || deadline).await
 }
 
 /// Does what [`before_append`] does, for some of the bodies that a snapshot needs, and that are not on this disk.
@@ -86,7 +86,7 @@ pub(crate) async fn before_snapshot(
     sender: u64,
 ) -> Result<(), Closed> {
     let missing = missing.into_iter().map(|body| (body, index)).collect();
-    gather(bodies, missing, sender, || {
+    wait_for_bodies(bodies, missing, sender, || {
         Instant::now() + SNAPSHOT_WAIT_MAX
     })
     .await
@@ -98,7 +98,7 @@ pub(crate) async fn before_proposal(
     proposal: &Proposal,
     sender: u64,
 ) -> Result<(), Closed> {
-    // A leader without disk space hands leadership on. Until then it refuses the batch at once, because the bodies
+    // A leader without disk space transfers leadership. Until then it refuses the batch at once, because the bodies
     // cannot arrive.
     if bodies.is_disk_full() {
         let lacks = |body: &&BodyRef| !bodies.present(body.id).unwrap_or(false);
@@ -106,10 +106,10 @@ pub(crate) async fn before_proposal(
             return Err(Closed::DiskFull);
         }
     }
-    // No node has applied an index beyond every log. So only a tombstone shows that the message is completed.
+    // A proposal has no index yet. With `u64::MAX`, only a tombstone shows that the message is completed.
     let missing = lacking(bodies, needed(proposal).map(|body| (*body, u64::MAX)))?;
     let deadline = Instant::now() + WAIT_MAX;
-    gather(bodies, missing, sender, || deadline).await
+    wait_for_bodies(bodies, missing, sender, || deadline).await
 }
 
 fn lacking(
@@ -127,7 +127,7 @@ fn lacking(
 
 /// Waits until each body is here, or its entry may pass without it. `deadline` gives the limit for a step that begins
 /// now.
-async fn gather(
+async fn wait_for_bodies(
     bodies: &Bodies,
     mut missing: Vec<(BodyRef, u64)>,
     sender: u64,
@@ -141,7 +141,7 @@ async fn gather(
         missing = lacking(bodies, missing)?;
     }
     if missing.len() > FETCHES_MAX && sender != bodies.0.me {
-        in_bulk(bodies, &missing, sender, &deadline).await;
+        fetch_in_bulk(bodies, &missing, sender, &deadline).await;
         missing = still_needed(bodies, lacking(bodies, missing)?, sender).await;
     }
     // A node that was away needs many bodies, so they are fetched in parallel.
@@ -157,7 +157,7 @@ async fn gather(
 
 /// Fetches the small bodies that will not arrive by themselves. A large one has a fetch of its own, which outlasts a
 /// request.
-async fn in_bulk(
+async fn fetch_in_bulk(
     bodies: &Bodies,
     missing: &[(BodyRef, u64)],
     sender: u64,
@@ -193,9 +193,9 @@ async fn still_needed(
         let bodies = bodies.clone();
         async move {
             let need = bodies.need_at(sender, body.id, index).await;
-            (!bodies.may_pass(body.id, index, need)).then_some((body, index))
+            (!bodies.may_pass_gate(body.id, index, need)).then_some((body, index))
         }
     });
-    let answers = futures::stream::iter(questions).buffer_unordered(QUESTIONS_MAX);
+    let answers = futures::stream::iter(questions).buffer_unordered(QUERIES_MAX);
     answers.filter_map(std::future::ready).collect().await
 }

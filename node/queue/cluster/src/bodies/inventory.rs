@@ -43,14 +43,12 @@ pub(super) struct InLog {
     pub(super) since: Instant,
 }
 
-/// A body that this node lacks.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Lack {
+pub(super) struct MissingBody {
     pub(super) id: MessageId,
     pub(super) in_log: Option<InLog>,
 }
 
-/// What a node knows about its bodies.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BodyReport {
     /// The check after the start has ended. Before that, any body may be missing.
@@ -137,7 +135,7 @@ impl Inventory {
     }
 
     /// The next bodies that this node lacks, the oldest first.
-    pub(super) fn page(&self, after: Option<MessageId>, limit: usize) -> Vec<Lack> {
+    pub(super) fn page(&self, after: Option<MessageId>, limit: usize) -> Vec<MissingBody> {
         let notes = self.notes.lock();
         let range = (
             after.map_or(Bound::Unbounded, Bound::Excluded),
@@ -145,7 +143,7 @@ impl Inventory {
         );
         let both = [&notes.missing, &notes.damaged].into_iter();
         let ids: BTreeSet<_> = both.flat_map(|ids| ids.range(range).take(limit)).collect();
-        let lack = |id: &MessageId| Lack {
+        let lack = |id: &MessageId| MissingBody {
             id: *id,
             in_log: notes.in_log.get(id).copied(),
         };
@@ -206,8 +204,8 @@ impl Bodies {
         Ok(())
     }
 
-    /// Notes an unreadable copy as missing, so that it is fetched. A corrupt copy is deleted, because RocksDB would
-    /// fail when it next moves it. After any other error the copy stays: the disk may read it later, and it may be the
+    /// Notes an unreadable copy as missing, so that it is fetched. A corrupt copy is deleted, because blob garbage
+    /// collection would fail at it. After any other error the copy stays: the disk may read it later, and it may be the
     /// last one.
     pub(super) fn replace_copy(&self, id: MessageId, error: &io::Error) -> io::Result<()> {
         let inventory = &self.0.inventory;

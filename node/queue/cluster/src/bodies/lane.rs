@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::bulk::id_to_wire;
 use super::writer::PIECE_BYTES;
 
-/// The pieces that may wait: about what a gigabit link with a round trip of 100 ms has in transit.
+/// The limit of the queue: about what a gigabit link with a round trip of 100 ms has in transit.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// The memory that a piece needs beside its data.
@@ -39,13 +39,13 @@ struct State {
     queued_bytes: usize,
     transfers: BTreeMap<MessageId, Transfer>,
     /// When the stream last took a piece of a large body.
-    moved: Option<Instant>,
+    last_progress: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct StreamId(u64);
 
-/// A large body on its way.
+/// The progress of sending one large body.
 #[derive(Default)]
 struct Transfer {
     /// The bytes on the disk, and those of them that this stream has taken.
@@ -83,7 +83,7 @@ impl Lane {
         })
     }
 
-    /// The stream has broken. The next one sends the large bodies again that their writers wait for.
+    /// The stream has broken. The next stream resends each large body whose writer still waits.
     pub(super) fn close(&self) {
         self.change(|state| {
             state.stream = None;
@@ -136,7 +136,7 @@ impl Lane {
     /// When the body last made progress: its end was sent, or the stream took a piece of any large body.
     pub(super) fn progress(&self, id: MessageId) -> Option<Instant> {
         let state = self.state.lock();
-        state.transfers.get(&id)?.ended.or(state.moved)
+        state.transfers.get(&id)?.ended.or(state.last_progress)
     }
 
     /// Waits for the next piece. `None`: this stream is over.
@@ -182,7 +182,7 @@ impl State {
         if is_last && transfer.is_late {
             self.transfers.remove(&id);
         }
-        self.moved = Some(now);
+        self.last_progress = Some(now);
         Some(next)
     }
 }

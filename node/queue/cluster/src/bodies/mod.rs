@@ -2,7 +2,7 @@
 //! the body to every other member in pieces of 256 KiB, while the client is still sending. A member that misses a
 //! body fetches it.
 //!
-//! A body is never in the log. The [gate](gate) lets an entry into a log only where the entry's bodies are
+//! A body is never in the Raft log. The [gate](gate) lets an entry into a log only where the entry's bodies are
 //! durable.
 //!
 //! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower delays
@@ -22,7 +22,7 @@
 //! | `bulk.rs`, `serve.rs` | many bodies at once; the answers to peers that fetch |
 //! | `inventory.rs`, `scrub.rs`, `repair.rs` | which bodies this node lacks, how it finds that out, and how it gets them |
 //! | `damage.rs` | a body that no node can read |
-//! | `reader.rs`, `deletion.rs` | the content for a delivery, and the end |
+//! | `reader.rs`, `deletion.rs` | reading a body for a delivery, and deleting it |
 
 mod bulk;
 mod damage;
@@ -111,7 +111,7 @@ enum Need {
     Needed,
     /// Its message is completed or cancelled.
     Over,
-    /// Its message is marked as damaged. The entry may pass without the body, which is then missing.
+    /// Its message is marked as damaged. The entry can pass the gate without the body, which is then missing.
     Damaged,
 }
 
@@ -175,7 +175,7 @@ impl Bodies {
             Err(error) if error.kind() == io::ErrorKind::InvalidData => {
                 self.replace_copy(id, &error).map(|()| false)
             }
-            Ok(true) if self.is_in_doubt(id)? => match self.read_through(id) {
+            Ok(true) if self.may_lack_chunks(id)? => match self.read_through(id) {
                 Ok(()) => Ok(true),
                 Err(error) => self.replace_copy(id, &error).map(|()| false),
             },
@@ -185,7 +185,7 @@ impl Bodies {
 
     /// Whether the body's chunks may be lost unnoticed. After a loss of data, the check at the start reads only the
     /// bodies that the state names. The entry of any other body may still arrive.
-    fn is_in_doubt(&self, id: MessageId) -> io::Result<bool> {
+    fn may_lack_chunks(&self, id: MessageId) -> io::Result<bool> {
         let store = &self.0.store;
         if !store.has_lost_data()
             || store.has_arrived_within(id, Duration::MAX)

@@ -63,7 +63,6 @@ pub struct BodyReader {
 }
 
 impl BodyReader {
-    /// The next chunk; `None` after the last.
     pub async fn next(&mut self) -> Result<Option<Bytes>, BodyError> {
         self.inner.next().or_else(|error| {
             self.bodies.replace_copy(self.body.id, &error)?;

@@ -29,7 +29,6 @@ const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
 /// Complete bodies of one stream that may wait for their flush. Then the stream waits.
 const UNFLUSHED_MAX: usize = 1024;
 
-/// Receives one stream of bodies.
 pub(super) struct Receiver {
     bodies: Bodies,
     token: u64,
@@ -45,7 +44,7 @@ struct Open {
 
 pub(super) type Stored = oneshot::Receiver<io::Result<()>>;
 
-fn stored_already() -> Stored {
+fn already_stored() -> Stored {
     let (done, stored) = oneshot::channel();
     let _open = done.send(Ok(()));
     stored
@@ -58,7 +57,7 @@ impl Bodies {
         pieces: S,
     ) -> impl Stream<Item = wire::BodyStored> + use<S> {
         let mut receiver = Receiver::new(self.clone());
-        // The first piece of a stream only opens it.
+        // The first piece of a stream has no body: it only identifies the peer.
         let pieces = pieces.filter(|piece| ready(!piece.body.is_empty()));
         let answers = pieces.filter_map(move |piece| {
             let body = Bytes::copy_from_slice(&piece.body);
@@ -100,14 +99,14 @@ impl Receiver {
         if piece.first && self.bodies.0.disk_space.is_low() {
             return Ok(None);
         }
-        // A large body comes again if its answer was lost with the last stream.
+        // A large body comes again if its acknowledgement was lost with the last stream.
         if let Some(id) = MessageId::from_bytes(&piece.body)
             && piece.end.is_some()
             && !piece.first
             && !self.open.contains_key(&id)
             && self.bodies.present(id).map_err(storage)?
         {
-            return Ok(Some(stored_already()));
+            return Ok(Some(already_stored()));
         }
         self.take(piece)
     }
@@ -130,7 +129,7 @@ impl Receiver {
             if self.bodies.present(id).map_err(storage)? {
                 // The body was sent again. The copy on this disk is complete, so it stays.
                 self.drop_body(id);
-                return Ok(piece.end.map(|_| stored_already()));
+                return Ok(piece.end.map(|_| already_stored()));
             }
             let mut arrivals = inner.arrivals.lock();
             let busy = arrivals.get(&id).is_some_and(|other| {

@@ -13,21 +13,21 @@ use tokio::time::{Instant, sleep};
 
 use super::bulk::{BULK_BODIES, Wanted};
 use super::damage::{self, Unreadable};
-use super::inventory::{Depth, Lack};
+use super::inventory::{Depth, MissingBody};
 use super::{Bodies, Need, unreadable_state};
 use crate::Replica;
 use crate::stores::remove_damaged_bodies;
 
-/// The delay between two passes is this many times the duration of a pass, within these limits.
-const REST_FACTOR: u32 = 4;
-const REST_MIN: Duration = Duration::from_secs(1);
-const REST_MAX: Duration = Duration::from_secs(10);
+/// The pause after [`fetch_missing`] is this many times its duration, within these limits.
+const PAUSE_FACTOR: u32 = 4;
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+const PAUSE_MAX: Duration = Duration::from_secs(10);
 
 pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
     let mut data_dir = Some(data_dir);
     loop {
         let began = Instant::now();
-        if let Err(error) = pass(&replica).await {
+        if let Err(error) = fetch_missing(&replica).await {
             tracing::error!("cannot fetch the missing bodies; trying again: {error}");
         }
         if let Err(error) = damage::mark_repaired(&replica).await {
@@ -36,12 +36,12 @@ pub(crate) async fn run(replica: Replica, data_dir: PathBuf) {
         if let Some(dir) = data_dir.take_if(|_| replica.bodies().0.inventory.is_complete()) {
             let _logged = blocking(move || remove_damaged_bodies(&dir)).await;
         }
-        sleep((began.elapsed() * REST_FACTOR).clamp(REST_MIN, REST_MAX)).await;
+        sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
 /// Asks the peers once for each missing body.
-async fn pass(replica: &Replica) -> io::Result<()> {
+async fn fetch_missing(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies();
     // The leader is asked last, because it has the most to do.
     let leader = replica.leader().map(|leader| leader.0);
@@ -61,19 +61,19 @@ async fn pass(replica: &Replica) -> io::Result<()> {
         let lacks = page.clone();
         let wanted = bodies.blocking(move |it| it.still_wanted(&lacks, applied));
         let wanted = wanted.await?;
-        // The last bytes of the disk are for the log.
+        // The last bytes of the disk are for the Raft log.
         if bodies.is_disk_full() {
             continue;
         }
         let asked = wanted.len();
-        let denied = ask(bodies, &mut peers, wanted).await;
-        fetched += asked - denied.len();
+        let missing_on = fetch_from_peers(bodies, &mut peers, wanted).await;
+        fetched += asked - missing_on.len();
         let nowhere = page.into_iter().filter_map(|lack| {
-            let by = denied.get(&lack.id).filter(|by| bodies.is_quorum(by))?;
-            let is_denied_by_all = by.len() >= members;
+            let by = missing_on.get(&lack.id).filter(|by| bodies.is_quorum(by))?;
+            let is_missing_on_all = by.len() >= members;
             Some(Unreadable {
                 lack,
-                is_denied_by_all,
+                is_missing_on_all,
             })
         });
         damage::decide(replica, nowhere.collect()).await?;
@@ -85,14 +85,14 @@ async fn pass(replica: &Replica) -> io::Result<()> {
 }
 
 /// Fetches from one peer after the other. Returns the bodies that are still missing, each with the nodes that have said
-/// that they lack it. A peer that fails is not asked again in this pass.
-async fn ask(
+/// that they lack it. A peer that fails is not asked again in this round of repairs.
+async fn fetch_from_peers(
     bodies: &Bodies,
     peers: &mut Vec<u64>,
     mut wanted: Wanted,
 ) -> BTreeMap<MessageId, BTreeSet<u64>> {
     let me = BTreeSet::from([bodies.0.me]);
-    let mut denied: BTreeMap<_, _> = wanted.keys().map(|id| (*id, me.clone())).collect();
+    let mut missing_on: BTreeMap<_, _> = wanted.keys().map(|id| (*id, me.clone())).collect();
     for peer in peers.clone() {
         if wanted.is_empty() {
             break;
@@ -100,7 +100,7 @@ async fn ask(
         match bodies.fetch_many(peer, &wanted).await {
             Ok(lacks) => {
                 // A body that the peer has sent is not lost, even if another stream is still writing it here.
-                denied.retain(|id, by| {
+                missing_on.retain(|id, by| {
                     by.insert(peer);
                     lacks.contains(id)
                 });
@@ -110,17 +110,17 @@ async fn ask(
                 peers.retain(|other| *other != peer);
             }
         }
-        denied.retain(|id, _| bodies.0.inventory.lacks(*id));
-        wanted.retain(|id, _| denied.contains_key(id));
+        missing_on.retain(|id, _| bodies.0.inventory.lacks(*id));
+        wanted.retain(|id, _| missing_on.contains_key(id));
     }
-    denied
+    missing_on
 }
 
 impl Bodies {
     /// Forgets the bodies that are no longer needed, or that can be read here after all. Returns the others.
-    fn still_wanted(&self, lacks: &[Lack], applied: Option<u64>) -> io::Result<Wanted> {
+    fn still_wanted(&self, lacks: &[MissingBody], applied: Option<u64>) -> io::Result<Wanted> {
         let mut wanted = Wanted::new();
-        for Lack { id, in_log } in lacks {
+        for MissingBody { id, in_log } in lacks {
             let need = self.need(*id, in_log.map_or(0, |it| it.index), applied);
             let need = need.map_err(|error| io::Error::other(error.0))?;
             let envelope = query::envelope(&self.0.state.view(), *id).map_err(unreadable_state)?;

@@ -23,9 +23,9 @@ const BYTES_PER_SECOND: u64 = 4 << 20;
 const BODIES_PER_SECOND: u64 = 200;
 
 /// The scrub pauses for this many times the duration of a pass, within these limits.
-const REST_FACTOR: u32 = 10;
-const REST_MIN: Duration = Duration::from_secs(10 * 60);
-const REST_MAX: Duration = Duration::from_secs(24 * 3600);
+const PAUSE_FACTOR: u32 = 10;
+const PAUSE_MIN: Duration = Duration::from_secs(10 * 60);
+const PAUSE_MAX: Duration = Duration::from_secs(24 * 3600);
 
 /// Bodies in one step of the check, and of the scrub.
 const CHECK_PAGE: usize = 1024;
@@ -34,9 +34,9 @@ const SCRUB_PAGE: usize = 64;
 /// The delay after the state could not be read.
 const DELAY: Duration = Duration::from_secs(5);
 
-/// How often the node asks whether RocksDB has met a damaged body, and the shortest rest after a search for it.
+/// How often the node asks whether RocksDB has met a damaged body, and the shortest pause after a search for it.
 const DAMAGE_POLL: Duration = Duration::from_secs(2);
-const DAMAGE_REST_MIN: Duration = Duration::from_secs(30);
+const DAMAGE_PAUSE_MIN: Duration = Duration::from_secs(30);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pace {
@@ -44,7 +44,7 @@ enum Pace {
     Slowly,
 }
 
-/// The result of reading all bodies of a node.
+/// The result of [`Replica::check_bodies`].
 #[derive(Clone, Debug)]
 pub struct BodyCheck {
     /// The last entry in the rows that name the bodies.
@@ -120,7 +120,7 @@ async fn watch_garbage_collection(replica: &Replica) {
                 tracing::error!("cannot delete the damaged copies; trying again: {error}")
             }
         }
-        sleep((began.elapsed() * REST_FACTOR).clamp(DAMAGE_REST_MIN, REST_MAX)).await;
+        sleep((began.elapsed() * PAUSE_FACTOR).clamp(DAMAGE_PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
@@ -138,7 +138,7 @@ async fn drop_damaged_blobs(replica: &Replica) -> io::Result<()> {
 
 async fn scrub(replica: &Replica) {
     let bodies = replica.bodies();
-    while let Err(error) = check_all(replica).await {
+    while let Err(error) = check_after_start(replica).await {
         tracing::error!("cannot check which bodies this node has; trying again: {error}");
         sleep(DELAY).await;
     }
@@ -156,17 +156,17 @@ async fn scrub(replica: &Replica) {
     loop {
         let began = Instant::now();
         bodies.store().empty_cache();
-        match pass(bodies, Depth::Content, Pace::Slowly).await {
+        match check_stored_bodies(bodies, Depth::Content, Pace::Slowly).await {
             Ok(()) => bodies.0.inventory.set_scrubbed(crate::now()),
             Err(error) => tracing::error!("the scrub of the bodies has stopped for now: {error}"),
         }
-        sleep((began.elapsed() * REST_FACTOR).clamp(REST_MIN, REST_MAX)).await;
+        sleep((began.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
     }
 }
 
 /// Checks the bodies that the log needs, and then those that the state needs. An entry that is applied meanwhile has
 /// its row when the rows are read.
-async fn check_all(replica: &Replica) -> io::Result<()> {
+async fn check_after_start(replica: &Replica) -> io::Result<()> {
     let bodies = replica.bodies().clone();
     let first = replica.0.applied.borrow().map_or(0, |id| id.index + 1);
     let check_log = move || {
@@ -185,12 +185,12 @@ async fn check_all(replica: &Replica) -> io::Result<()> {
     } else {
         Depth::End
     };
-    pass(replica.bodies(), depth, Pace::AtOnce).await
+    check_stored_bodies(replica.bodies(), depth, Pace::AtOnce).await
 }
 
 /// Checks the bodies of all messages, the oldest first. The scrub leaves mail that is much newer than its beginning to
 /// the next pass, because mail may come faster than it reads.
-async fn pass(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
+async fn check_stored_bodies(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
     let mut after = None;
     let began = crate::now();
     loop {
@@ -203,7 +203,7 @@ async fn pass(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
         after = Some(last.id);
         if pace == Pace::Slowly {
             sleep(time_for(&checked)).await;
-            if last.id.at() > began.plus(REST_MIN) {
+            if last.id.at() > began.plus(PAUSE_MIN) {
                 return Ok(());
             }
         }

@@ -81,15 +81,15 @@ impl Bodies {
         let bodies = self.clone();
         let end = reader.end();
         let mut read = 0;
-        let mut is_over = false;
+        let mut has_ended = false;
         Ok(std::iter::from_fn(move || {
-            while !is_over {
+            while !has_ended {
                 // Chunks before `offset` are read too: the store returns the last one only if the digest of all
                 // matches.
                 let mut data = match reader.next() {
                     Ok(chunk) => chunk.unwrap_or_default(),
                     Err(error) => {
-                        is_over = true;
+                        has_ended = true;
                         let replaced = bodies.replace_copy(id, &error).map_err(storage);
                         return Some(replaced.and(Err(Status::data_loss(error.to_string()))));
                     }
@@ -98,13 +98,13 @@ impl Bodies {
                 let known = offset.saturating_sub(read).min(data.len() as u64);
                 read += data.len() as u64;
                 data.advance(usize::try_from(known).unwrap_or(data.len()));
-                is_over = read == end.len;
-                if is_over || !data.is_empty() {
+                has_ended = read == end.len;
+                if has_ended || !data.is_empty() {
                     return Some(Ok(wire::BodyPiece {
                         body: id_to_wire(&id),
                         data,
                         first,
-                        end: is_over.then(|| wire::BodyEnd {
+                        end: has_ended.then(|| wire::BodyEnd {
                             len: end.len,
                             digest: Bytes::copy_from_slice(&end.digest),
                         }),

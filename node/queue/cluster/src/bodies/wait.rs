@@ -21,11 +21,10 @@ const ARRIVAL_START: Duration = Duration::from_millis(50);
 /// How often a node without space for a body asks whether the body is still needed.
 const FULL_DELAY: Duration = Duration::from_secs(2);
 
-/// A caller that waits for a body.
-struct Waits<'a>(&'a Bodies, MessageId);
+struct WaiterGuard<'a>(&'a Bodies, MessageId);
 
-impl Drop for Waits<'_> {
-    /// Remove closed waiters, or the map grows for ever: most ids are waited for only once.
+impl Drop for WaiterGuard<'_> {
+    /// Removes closed waiters, or the map grows for ever: most ids are waited for only once.
     fn drop(&mut self) {
         let Self(bodies, id) = self;
         if let Entry::Occupied(mut list) = bodies.0.waiting.lock().entry(*id) {
@@ -49,12 +48,12 @@ impl Bodies {
     ) -> Result<(), Closed> {
         let id = body.id;
         let mut wait_max = Instant::now() + self.wait_max(id);
-        let _waits = Waits(self, id);
+        let _waits = WaiterGuard(self, id);
         loop {
             let arrived = self.wait_for(id);
             // This node needs to ask no other node about entries that it has applied itself.
             if self.present(id).map_err(Closed::store)?
-                || self.may_pass(id, index, self.need(id, index, None)?)
+                || self.may_pass_gate(id, index, self.need(id, index, None)?)
             {
                 return Ok(());
             }
@@ -72,7 +71,7 @@ impl Bodies {
             if self.0.disk_space.is_full() {
                 // The last bytes of the disk are for the log, because log entries complete the messages that take
                 // the space.
-                if self.may_pass(id, index, self.need_elsewhere(id, sources, index).await) {
+                if self.may_pass_gate(id, index, self.need_elsewhere(id, sources, index).await) {
                     return Ok(());
                 }
                 let look_again = deadline.min(Instant::now() + FULL_DELAY);
@@ -89,7 +88,7 @@ impl Bodies {
             match fetched {
                 Fetched::Here => {}
                 Fetched::Completed(up_to) if index <= up_to => return Ok(()),
-                Fetched::Damaged if self.may_pass(id, index, Need::Damaged) => return Ok(()),
+                Fetched::Damaged if self.may_pass_gate(id, index, Need::Damaged) => return Ok(()),
                 Fetched::Completed(_) | Fetched::Damaged | Fetched::Nowhere => {
                     tokio::time::sleep(Duration::from_millis(200)).await;
                 }
@@ -99,7 +98,7 @@ impl Bodies {
 
     /// Waits for a body that a stream may bring, and fetches nothing. Returns whether it is durable now.
     pub(super) async fn arrives(&self, id: MessageId) -> Result<bool, Closed> {
-        let _waits = Waits(self, id);
+        let _waits = WaiterGuard(self, id);
         let arrived = self.wait_for(id);
         let is_here = self.present(id).map_err(Closed::store)?;
         Ok(is_here
@@ -108,9 +107,9 @@ impl Bodies {
                 .is_ok())
     }
 
-    /// How long a body may take to come by itself. The stream usually brings it within a round trip of its entry. If no
-    /// body is arriving, or only newer ones, the entry is old. A node that catches up must not wait for each of those
-    /// bodies.
+    /// How long to wait for a pushed body before fetching it. The stream usually brings it within a round trip of its
+    /// entry. If no body is arriving, or only newer ones, the entry is old. A node that catches up must not wait for
+    /// each of those bodies.
     fn wait_max(&self, id: MessageId) -> Duration {
         let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
         let is_moving = |arrival: &Arrival| arrival.touched.elapsed() < ARRIVAL_STALL;
@@ -123,7 +122,7 @@ impl Bodies {
     }
 
     /// Whether the entry at `index` may pass without the body. Notes the body of a damaged message as missing.
-    pub(super) fn may_pass(&self, id: MessageId, index: u64, need: Need) -> bool {
+    pub(super) fn may_pass_gate(&self, id: MessageId, index: u64, need: Need) -> bool {
         if need == Need::Damaged {
             // `u64::MAX` stands for a proposal or a reader, which have no log entry.
             let index = Some(index).filter(|index| *index < u64::MAX);

@@ -79,7 +79,7 @@ impl Bodies {
         }
     }
 
-    fn on_quorum(&self, id: MessageId) -> bool {
+    fn is_durable_on_quorum(&self, id: MessageId) -> bool {
         let acks = self.0.acks.lock();
         acks.get(&id).is_some_and(|nodes| self.is_quorum(nodes))
     }
@@ -170,12 +170,12 @@ impl BodyWriter {
         let began = Instant::now();
         loop {
             let acked = self.bodies.0.acked.notified();
-            if self.bodies.on_quorum(self.id) {
+            if self.bodies.is_durable_on_quorum(self.id) {
                 return Ok(());
             }
             let progress = (self.targets.iter()).filter_map(|it| it.large.progress(self.id));
-            let moved = progress.fold(began, Instant::max);
-            let deadline = (moved + QUORUM_SILENCE_MAX).min(began + QUORUM_TIME_MAX);
+            let last_progress = progress.fold(began, Instant::max);
+            let deadline = (last_progress + QUORUM_SILENCE_MAX).min(began + QUORUM_TIME_MAX);
             if deadline <= Instant::now() {
                 return Err(io::Error::new(
                     io::ErrorKind::TimedOut,

@@ -12,7 +12,8 @@ use crate::rpc::peers::Purpose;
 
 /// The connections whose probes fill a whole packet. The connection for heartbeats must work even if such packets are
 /// lost.
-pub(super) const LARGE: [Purpose; 4] = [Purpose::Log, Purpose::Mail, Purpose::Bulk, Purpose::Probe];
+pub(super) const PADDED: [Purpose; 4] =
+    [Purpose::Log, Purpose::Mail, Purpose::Bulk, Purpose::Probe];
 
 /// An answer is late after this time. TCP has sent a lost packet several times by then.
 const LATE: Duration = Duration::from_secs(5);
@@ -31,7 +32,7 @@ struct Unanswered {
 }
 
 impl Link {
-    /// The caller counts only time in which it has run. A node that was paused must not blame its links.
+    /// Adds to a probe's wait. Only time in which this process ran counts. A paused node must not blame its links.
     pub(super) fn waited(&mut self, purpose: Purpose, time: Duration) {
         self.0.entry(purpose).or_default().waited += time;
     }
@@ -54,7 +55,7 @@ impl Link {
 
     /// `is_stalled`: entries do not commit. Only then is it a fault that entries or small bodies wait on a busy link.
     pub(super) fn lack(&self, is_stalled: bool) -> Option<Lack> {
-        let loses_large = LARGE.iter().all(|purpose| self.is_late(*purpose));
+        let loses_large = PADDED.iter().all(|purpose| self.is_late(*purpose));
         let keeps_failing = |it: &Unanswered| it.waited >= LATE && it.failures > FAILURES_MAX;
         if !loses_large && !self.0.values().any(keeps_failing) {
             let is_slow = self.is_late(Purpose::Log) || self.is_late(Purpose::Mail);
@@ -79,7 +80,7 @@ mod tests {
         let mut link = Link::default();
         for (purpose, word) in [Purpose::Pulse]
             .into_iter()
-            .chain(LARGE)
+            .chain(PADDED)
             .zip(words.split(' '))
         {
             let (waited, failures) = match word {

@@ -1,12 +1,12 @@
-//! The links between the nodes. A heartbeat proves little about a link: it is small, goes one way, and has its own
+//! Monitors the links between nodes. A heartbeat proves little about a link: it is small, goes one way, and has its own
 //! connection.
 //!
 //! | file | |
 //! |---|---|
-//! | `probe.rs` | tries each connection to each other member |
-//! | `link.rs` | what a link lacks, by the answers |
+//! | `probe.rs` | probes each connection to each other member |
+//! | `link.rs` | diagnoses one link from its unanswered probes |
 //! | `rows.rs` | each node's results are its *row*; the probes carry the rows to all nodes |
-//! | `table.rs` | all rows together: which nodes talk with each other |
+//! | `table.rs` | all rows together: which nodes *talk*, that is, reach each other in both directions |
 
 mod link;
 pub(crate) mod probe;

@@ -15,14 +15,14 @@ use holdfast_system::vital;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::link::{LARGE, Link};
+use super::link::{Link, PADDED};
 use super::table::words;
 use crate::Replica;
 use crate::membership::name_of;
 use crate::rpc::peers::Purpose;
 
 /// The time between small probes, and between probes that fail.
-const EVERY: Duration = Duration::from_secs(1);
+const SMALL_EVERY: Duration = Duration::from_secs(1);
 
 /// The time between large probes. It is longer, because traffic between regions costs money.
 const LARGE_EVERY: Duration = Duration::from_secs(4);
@@ -47,7 +47,7 @@ pub(crate) async fn run(replica: Replica) {
         tasks.retain(|node, _| others.contains(node));
         for node in others {
             tasks.entry(node).or_insert_with(|| {
-                let task = vital(try_link(replica.clone(), node), replica.0.fatal.clone());
+                let task = vital(probe_link(replica.clone(), node), replica.0.fatal.clone());
                 AbortOnDropHandle::new(tokio::spawn(task))
             });
         }
@@ -57,13 +57,13 @@ pub(crate) async fn run(replica: Replica) {
     }
 }
 
-async fn try_link(replica: Replica, node: u64) {
-    let purposes = [Purpose::Pulse].into_iter().chain(LARGE);
-    let connections = purposes.map(|purpose| try_connection(&replica, node, purpose));
+async fn probe_link(replica: Replica, node: u64) {
+    let purposes = [Purpose::Pulse].into_iter().chain(PADDED);
+    let connections = purposes.map(|purpose| probe_connection(&replica, node, purpose));
     futures::join!(join_all(connections), log_changes(&replica, node));
 }
 
-async fn try_connection(replica: &Replica, node: u64, purpose: Purpose) {
+async fn probe_connection(replica: &Replica, node: u64, purpose: Purpose) {
     let links = &replica.0.links;
     let is_small = purpose == Purpose::Pulse;
     loop {
@@ -78,13 +78,13 @@ async fn try_connection(replica: &Replica, node: u64, purpose: Purpose) {
         }
         if let Err(why) = answer {
             tracing::debug!(node, ?purpose, "a probe has failed: {why}");
-            let pause = EVERY.saturating_sub(begun.elapsed());
+            let pause = SMALL_EVERY.saturating_sub(begun.elapsed());
             links.with_link(node, |link| link.failed(purpose));
             sleep(pause).await;
             links.with_link(node, |link| link.waited(purpose, pause));
         } else {
             links.with_link(node, |link| link.answered(purpose));
-            sleep_until(begun + if is_small { EVERY } else { LARGE_EVERY }).await;
+            sleep_until(begun + if is_small { SMALL_EVERY } else { LARGE_EVERY }).await;
         }
     }
 }
@@ -137,7 +137,7 @@ pub(crate) async fn send(
     Ok(answer.process)
 }
 
-/// The answer is small, so a probe tries only one direction with a large packet.
+/// The answer is small, so a probe tests only one direction with a large packet.
 pub(crate) fn answer(replica: &Replica, sender: u64, probe: wire::Probe) -> wire::MemberStatus {
     let mut answer = wire::MemberStatus {
         process: replica.0.peers.process,
@@ -159,7 +159,7 @@ fn all_rows(replica: &Replica) -> Vec<wire::LinkRow> {
 async fn log_changes(replica: &Replica, node: u64) {
     let mut logged = None;
     loop {
-        sleep(EVERY).await;
+        sleep(SMALL_EVERY).await;
         let lack = replica.link_table().lack(replica.me().id.0, node);
         if std::mem::replace(&mut logged, lack) == lack {
             continue;

@@ -1,6 +1,6 @@
 //! This node's links, and the rows of the other nodes. A *row* is one node's list of its broken outgoing links.
 //!
-//! Nodes pass on each other's rows. So a node learns of one that it cannot reach, and can tell a bad link from a dead
+//! Nodes gossip each other's rows. So a node learns of one that it cannot reach, and can tell a bad link from a dead
 //! node: a row is forgotten when no newer one follows.
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use super::link::Link;
 use crate::rpc::peers::Purpose;
 
 /// The row of a dead node must be gone before the links to it count as broken.
-const ROW_LASTS: Duration = Duration::from_millis(3500);
+const ROW_TTL: Duration = Duration::from_millis(3500);
 
 #[derive(Default)]
 pub(crate) struct Rows {
@@ -33,7 +33,7 @@ struct Peer {
 impl Peer {
     fn fresh_row(&self) -> Option<&wire::LinkRow> {
         let (row, came) = self.row.as_ref()?;
-        (came.elapsed() < ROW_LASTS).then_some(row)
+        (came.elapsed() < ROW_TTL).then_some(row)
     }
 
     /// `is_first_hand`: the node has sent its row itself. A third node may still pass on a row from before that node's
@@ -54,7 +54,6 @@ impl Peer {
 }
 
 impl Rows {
-    /// Tracks exactly these nodes.
     pub(super) fn set_peers(&self, nodes: &[u64]) {
         let mut peers = self.peers.lock();
         peers.retain(|node, _| nodes.contains(node));
@@ -111,7 +110,7 @@ impl Rows {
 mod tests {
     use tokio::time::sleep;
 
-    use super::super::link::LARGE;
+    use super::super::link::PADDED;
     use super::*;
 
     fn of_n2(process: u32, serial: u64) -> Vec<wire::LinkRow> {
@@ -128,7 +127,7 @@ mod tests {
         let rows = Rows::default();
         rows.set_peers(&[2, 3]);
         rows.hear(2, of_n2(7, 40));
-        sleep(ROW_LASTS).await;
+        sleep(ROW_TTL).await;
         rows.hear(3, of_n2(7, 40));
         assert_eq!(rows.heard(), []);
         rows.hear(3, of_n2(7, 41));
@@ -140,7 +139,7 @@ mod tests {
         let rows = Rows::default();
         rows.set_peers(&[2, 3]);
         rows.hear(2, of_n2(7, 40));
-        for purpose in LARGE {
+        for purpose in PADDED {
             rows.with_link(2, |link| link.waited(purpose, Duration::from_secs(60)));
         }
         rows.hear(2, of_n2(7, 41));

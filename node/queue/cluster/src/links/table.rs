@@ -1,4 +1,4 @@
-//! Which nodes talk with each other.
+//! The connectivity matrix of the cluster: which nodes reach each other, and so which can lead.
 //!
 //! A link leads from the node that calls to the one that answers. Two nodes *talk* if both links work: entries go one
 //! way, proposals the other, and bodies both. A node up to feature level 7 reports no row of broken links, and the
@@ -74,30 +74,30 @@ impl Table {
     }
 
     /// Whether the node cannot lead, and others are known to be a quorum that can elect a leader without it.
-    pub(crate) fn must_leave_the_lead(&self, node: u64, voters: &VoterSets) -> bool {
+    pub(crate) fn must_step_down(&self, node: u64, voters: &VoterSets) -> bool {
         !self.can_lead(node, voters) && {
             let group = self.best_group(self.running(voters), &BTreeSet::len);
             is_quorum(voters, |other| group.contains(&other))
         }
     }
 
-    /// The subset of `nodes` with the highest `worth` in which all nodes talk with each other. Among equal groups the
+    /// The subset of `nodes` with the highest `score` in which all nodes talk with each other. Among equal groups the
     /// one with the lower ids is chosen, so that all nodes choose the same.
     pub(crate) fn best_group<W: Ord>(
         &self,
         nodes: BTreeSet<u64>,
-        worth: &impl Fn(&BTreeSet<u64>) -> W,
+        score: &impl Fn(&BTreeSet<u64>) -> W,
     ) -> BTreeSet<u64> {
         let lacks_one = |node: &u64| nodes.iter().any(|other| !self.talk(*node, *other));
         let Some(node) = nodes.iter().copied().find(lacks_one) else {
             return nodes;
         };
         let best_of = |stays: &dyn Fn(&u64) -> bool| {
-            self.best_group(nodes.iter().copied().filter(stays).collect(), worth)
+            self.best_group(nodes.iter().copied().filter(stays).collect(), score)
         };
         let with = best_of(&|other| self.talk(node, *other));
         let without = best_of(&|other| *other != node);
-        if worth(&with) >= worth(&without) {
+        if score(&with) >= score(&without) {
             with
         } else {
             without

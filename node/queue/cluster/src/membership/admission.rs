@@ -28,7 +28,7 @@ const TEXT_OCTETS_MAX: usize = 255 + 6;
 
 /// How long to wait for an invitation that another node made a moment ago.
 const INVITATION_WAIT: Duration = Duration::from_secs(3);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const CHECK_EVERY: Duration = Duration::from_millis(50);
 
 /// How many requests may wait for an unknown invitation at a time. There is a limit, because any client can invent a
 /// token. A request with a known invitation does not count.
@@ -39,7 +39,7 @@ const REACH_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How long a node that was admitted may wait until this node has applied the admission. This is nearly always done
 /// already.
-const SEEN_TIME_MAX: Duration = Duration::from_secs(15);
+const APPLY_WAIT_MAX: Duration = Duration::from_secs(15);
 
 /// Answers a join request: checks and consumes the token, allocates an id, and signs the certificate. Any member
 /// can do this.
@@ -115,12 +115,12 @@ pub(crate) async fn admit(
         Err(ProposeError::NotProposed(why)) => return Err(Status::unavailable(why)),
         Err(ProposeError::Unknown(why)) => {
             return Err(Status::deadline_exceeded(
-                in_doubt(&member.name, &why).text(),
+                unknown_outcome(&member.name, &why).text(),
             ));
         }
     };
     // The authority that was read before may have been retired since.
-    let known = known_since(replica, node).await?;
+    let known = cluster_since(replica, node).await?;
     let certificate = authority::sign(
         &known.ca_certificate,
         &known.ca_key,
@@ -143,17 +143,17 @@ pub(crate) async fn admit(
 /// Removes the member that an earlier request of the same node has left, if the node did not get the answer. That
 /// member never started, and its name would be taken.
 async fn remove_unfinished(replica: &Replica, member: &Member, deadline: Instant) {
-    let takes_part =
+    let is_in_raft =
         |id: u64| voters(replica).contains(&id) || replica.0.raft.learner_ids().any(|it| it == id);
     let unfinished = replica.members().into_iter().find(|other| {
         other.name == member.name
             && other.cluster_address == member.cluster_address
-            && !takes_part(other.id.0)
+            && !is_in_raft(other.id.0)
     });
     let Some(unfinished) = unfinished else { return };
     let node = unfinished.id;
-    // A removal is permanent. A node that is behind the leader may not know yet that the member takes part.
-    if !replica.read_barrier().await || takes_part(node.0) {
+    // A removal is permanent. A node that is behind the leader may not know yet that the member is in Raft.
+    if !replica.read_barrier().await || is_in_raft(node.0) {
         return;
     }
     // If this fails, the ledger refuses the name, and the node asks again.
@@ -269,7 +269,7 @@ fn refusal(why: Advised) -> Status {
     Status::failed_precondition(why.text())
 }
 
-fn in_doubt(name: &str, why: &str) -> Advised {
+fn unknown_outcome(name: &str, why: &str) -> Advised {
     Advised::new(
         format!("{why}; the cluster may have let {name} in, and the invitation may be used up"),
         format!(
@@ -286,10 +286,10 @@ fn known(replica: &Replica) -> Result<query::ClusterRecord, Status> {
 
 /// The cluster's state at the admission of the node or later. The node's id is the index of the entry that admitted
 /// it. From that entry on, no authority is retired before the node has a certificate of the next one.
-async fn known_since(replica: &Replica, node: NodeId) -> Result<query::ClusterRecord, Status> {
+async fn cluster_since(replica: &Replica, node: NodeId) -> Result<query::ClusterRecord, Status> {
     let mut applied = replica.0.applied.clone();
     let seen = applied.wait_for(|id| id.is_some_and(|id| id.index >= node.0));
-    let is_seen = timeout(SEEN_TIME_MAX, seen)
+    let is_seen = timeout(APPLY_WAIT_MAX, seen)
         .await
         .is_ok_and(|seen| seen.is_ok());
     if is_seen {
@@ -325,7 +325,7 @@ async fn is_invited(
     };
     let until = Instant::now() + INVITATION_WAIT;
     while Instant::now() < until {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         if let Some(invited) = invited(replica, token_id, secret_hash)? {
             return Ok(invited);
         }

@@ -1,10 +1,9 @@
 //! Tells the cluster that this node's names or addresses have changed in its configuration.
 //!
-//! The other nodes still use this node's old address, and customers still see its old name. So the node first
-//! announces its new names and addresses to each member, which keeps them in memory. A member passes a new address
-//! on, because the node may not find another one that has moved too. Then the node changes the ledger
-//! (`ChangeMember`), and the leader changes the address in the Raft membership. The node repeats this until both are
-//! done.
+//! The other nodes still use this node's old address, and customers still see its old name. So the node first announces
+//! its new names and addresses to each member, which keeps them in memory. A member passes a new address on, because
+//! the node might not find another one that has moved too. Then the node changes the ledger (`ChangeMember`), and the
+//! leader changes the address in the Raft membership. The node repeats this until both are done.
 //!
 //! Below feature level 5 the ledger has no such command. Then the node repeats the announcement for as long as it
 //! runs, and its log says what to do.
@@ -26,14 +25,14 @@ use crate::raft::types::RaftNode;
 use crate::rpc::peers::Purpose;
 use crate::status::reports::ANSWER_TIME_MAX;
 
-/// How often the node tries. After the next try, a moved node takes part again.
-const EVERY: Duration = Duration::from_secs(3);
+/// How often the announcement is repeated. A moved node is reachable again once one arrives.
+const RETRY_EVERY: Duration = Duration::from_secs(3);
 
 /// How often a node looks for a quorum. The operator may move the next node as soon as this one takes part.
 const QUORUM_POLL: Duration = Duration::from_millis(50);
 
 /// How long a node that has just started waits for a quorum before it reports that there is none.
-const MEETING_TIME_MAX: Duration = Duration::from_secs(30);
+const QUORUM_WAIT_MAX: Duration = Duration::from_secs(30);
 
 /// Runs until the ledger and the Raft membership match this node's configuration.
 pub(crate) async fn run(replica: Replica) {
@@ -50,7 +49,7 @@ pub(crate) async fn run(replica: Replica) {
     loop {
         // Announce even without a change, because an earlier run may have announced something else.
         announce(&replica, me).await;
-        let next = Instant::now() + EVERY;
+        let next = Instant::now() + RETRY_EVERY;
         while !replica.has_quorum() && Instant::now() < next {
             sleep(QUORUM_POLL).await;
         }
@@ -63,7 +62,7 @@ pub(crate) async fn run(replica: Replica) {
             None => {}
             Some(changes) if changes.is_empty() && is_current_in_raft(&replica, me) => return,
             Some(changes) if changes.is_empty() => {}
-            Some(_) if !replica.has_quorum() && begun.elapsed() < MEETING_TIME_MAX => {}
+            Some(_) if !replica.has_quorum() && begun.elapsed() < QUORUM_WAIT_MAX => {}
             Some(changes) => match change_ledger(&replica, me).await.map_err(|why| why.text()) {
                 Ok(()) => tracing::info!("the cluster has this node's new {}", changes.join(", ")),
                 Err(why) if last_warning == why => {}
@@ -98,13 +97,13 @@ fn learn_addresses(replica: &Replica) {
 }
 
 /// Adopts a member's announced names and addresses, unless another process still answers at its known address.
-/// `by_itself` is the member's process number, or `None` if another node has passed the announcement on.
-pub(crate) fn receive(replica: &Replica, now: Member, by_itself: Option<u32>) {
-    let take = move |replica: &Replica, now: Member| match by_itself {
+/// `own_process` is the member's process number, or `None` if another node has passed the announcement on.
+pub(crate) fn receive(replica: &Replica, now: Member, own_process: Option<u32>) {
+    let take = move |replica: &Replica, now: Member| match own_process {
         Some(_) => record(replica, now),
         None => replica.learn_address(now.id.0, &now.cluster_address),
     };
-    let is_renamed = by_itself.is_some() && !replica.members().contains(&now);
+    let is_renamed = own_process.is_some() && !replica.members().contains(&now);
     let known = replica.0.peers.addresses.of(now.id.0);
     if known.is_none_or(|address| address == now.cluster_address && !is_renamed) {
         return take(replica, now);
@@ -112,7 +111,7 @@ pub(crate) fn receive(replica: &Replica, now: Member, by_itself: Option<u32>) {
     let replica = replica.clone();
     tokio::spawn(async move {
         match probe::send(&replica, now.id.0, Purpose::Pulse, ANSWER_TIME_MAX).await {
-            Ok(process) if Some(process) != by_itself => {
+            Ok(process) if Some(process) != own_process => {
                 tracing::debug!(node = %now.id, "an announcement is ignored: the node answers at its address");
             }
             _ => take(&replica, now),
@@ -124,13 +123,13 @@ pub(crate) fn receive(replica: &Replica, now: Member, by_itself: Option<u32>) {
 fn record(replica: &Replica, now: Member) {
     let addresses = &replica.0.peers.addresses;
     // A node that moves back has the ledger's address again.
-    let is_news = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);
+    let is_new_address = (addresses.of(now.id.0)).is_some_and(|known| known != now.cluster_address);
     addresses.learn(now.id.0, &now.cluster_address);
     let mut recorded = replica.recorded_members().into_iter();
     let Some(before) = recorded.find(|it| it.id == now.id) else {
         return;
     };
-    let has_moved = is_news || before.cluster_address != now.cluster_address;
+    let has_moved = is_new_address || before.cluster_address != now.cluster_address;
     replica.0.announced.record(before, now.clone());
     if has_moved {
         let replica = replica.clone();
@@ -138,7 +137,6 @@ fn record(replica: &Replica, now: Member) {
     }
 }
 
-/// Whether Raft has the member's current address.
 fn is_current_in_raft(replica: &Replica, member: &Member) -> bool {
     let raft_nodes = replica.0.members.borrow();
     let raft_node = raft_nodes.get(&member.id.0);
@@ -211,7 +209,10 @@ async fn change_ledger(replica: &Replica, me: &Member) -> Result<(), Advised> {
         ));
     }
     let member = me.clone();
-    let changed = replica.propose(Command::ChangeMember { member }, Instant::now() + EVERY);
+    let changed = replica.propose(
+        Command::ChangeMember { member },
+        Instant::now() + RETRY_EVERY,
+    );
     match changed.await {
         Ok(Reply::Refused(refusal)) => Err(refusal.to_string().into()),
         Ok(_) => Ok(()),

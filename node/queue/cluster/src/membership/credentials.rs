@@ -50,12 +50,12 @@ impl NodeCredentials {
         life.is_ok_and(|(begins, ends)| ends - now < (ends - begins) / 6)
     }
 
-    /// The listener for other nodes.
+    /// The TLS settings of the listener for other nodes.
     pub(crate) fn nodes(&self) -> ClusterServer {
         self.nodes.clone()
     }
 
-    /// The listener for remote operators.
+    /// The TLS settings of the listener for remote operators.
     pub(crate) fn people(&self) -> ClusterServer {
         self.people.clone()
     }

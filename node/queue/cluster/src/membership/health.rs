@@ -56,14 +56,13 @@ impl Unfit {
 /// What a node can be counted on for.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fitness {
-    /// The list has a cause before its consequences.
+    /// Why the node is not a spare. A cause comes before its consequences.
     faults: Vec<Unfit>,
     /// The node's link with the leader is bad. With another leader the node may be a spare.
     is_cut_off: bool,
 }
 
 impl Fitness {
-    /// Judges every member by its report.
     pub fn of_all(reports: &[NodeReport]) -> impl Iterator<Item = (&NodeReport, Self)> {
         Self::among(reports, |member| member.voter)
     }
@@ -84,31 +83,31 @@ impl Fitness {
     ) -> std::vec::IntoIter<(&NodeReport, Self)> {
         let newest = newest(reports);
         let mut all = Vec::from_iter(reports.iter().map(|it| (it, Self::of(&it.status, newest))));
-        let those = |is: &dyn Fn(&NodeReport, &Self) -> bool| -> BTreeSet<u64> {
+        let voters_where = |is: &dyn Fn(&NodeReport, &Self) -> bool| -> BTreeSet<u64> {
             let found = all
                 .iter()
                 .filter(|(report, it)| votes(&report.member) && is(report, it));
             found.map(|(report, _)| report.member.id.0).collect()
         };
-        let answering = those(&|_, it| it.answers());
+        let answering = voters_where(&|_, it| it.answers());
         let wanted = [
-            those(&|_, it| it.is_spare()),
-            those(&|report, _| report.status.as_ref().is_ok_and(|it| !it.drained)),
-            those(&|_, it| it.is_current()),
+            voters_where(&|_, it| it.is_spare()),
+            voters_where(&|report, _| report.status.as_ref().is_ok_and(|it| !it.drained)),
+            voters_where(&|_, it| it.is_current()),
         ];
-        let worth = |group: &BTreeSet<u64>| {
+        let score = |group: &BTreeSet<u64>| {
             (
                 wanted.each_ref().map(|it| it.intersection(group).count()),
                 group.len(),
             )
         };
-        let group = Table::of(reports).best_group(answering.clone(), &worth);
+        let group = Table::of(reports).best_group(answering.clone(), &score);
         let links = broken_links(reports);
         for (report, fitness) in &mut all {
             let node = report.member.id;
-            let parts =
+            let cuts_off =
                 |link: &&BrokenLink| link.other_end(node).is_some_and(|it| group.contains(&it.0));
-            if let Some(link) = links.iter().find(parts)
+            if let Some(link) = links.iter().find(cuts_off)
                 && answering.contains(&node.0)
                 && !mutant("spares-need-no-links")
             {
@@ -156,12 +155,12 @@ impl Fitness {
     /// Whether the node applies what is committed, and so may deliver.
     #[must_use]
     pub fn is_current(&self) -> bool {
-        !self.may_be(&Unfit::Behind) && !self.is_cut_off
+        !self.may_have_fault(&Unfit::Behind) && !self.is_cut_off
     }
 
     #[must_use]
     pub fn has_room(&self) -> bool {
-        !self.may_be(&Unfit::Full)
+        !self.may_have_fault(&Unfit::Full)
     }
 
     #[must_use]
@@ -180,13 +179,13 @@ impl Fitness {
     #[must_use]
     pub fn fault_in_place_of(&self, gone: &Self) -> Option<&Unfit> {
         let is_loss = |fault: &&Unfit| {
-            matches!(fault, Unfit::Silent(_) | Unfit::BadLink(_)) || !gone.may_be(fault)
+            matches!(fault, Unfit::Silent(_) | Unfit::BadLink(_)) || !gone.may_have_fault(fault)
         };
         self.faults.iter().find(is_loss)
     }
 
     /// A node that does not answer may have any fault.
-    fn may_be(&self, fault: &Unfit) -> bool {
+    fn may_have_fault(&self, fault: &Unfit) -> bool {
         let is_it = |it: &Unfit| discriminant(it) == discriminant(fault);
         !self.answers() || self.faults.iter().any(is_it)
     }
@@ -203,8 +202,8 @@ impl Replica {
         Fitness::answering(self.disk_low(), !self.is_current(), self.is_retiring())
     }
 
-    /// Whether this node may sign people in and show them its state. Without a quorum it may, because no node has newer
-    /// state.
+    /// Checks that this node's state is recent enough for logins and pages. Without a quorum the check succeeds,
+    /// because no node has newer state.
     ///
     /// # Errors
     /// This node is behind, so it may not know that an account was removed or mail was deleted. Another node can
@@ -232,13 +231,16 @@ pub(super) fn newest(reports: &[NodeReport]) -> u64 {
 
 /// Whether the entries that a log lacks up to `newest` will be there in a moment. Without disk space they may never
 /// come, and the node needs seconds to notice that.
-pub(super) fn has_the_log(status: &wire::MemberStatus, newest: u64) -> bool {
+pub(super) fn has_nearly_all_entries(status: &wire::MemberStatus, newest: u64) -> bool {
     let lacks = newest.saturating_sub(last_index(status));
     lacks == 0 || lacks <= ENTRIES_IN_TRANSIT_MAX && !status.disk_low
 }
 
 /// Why a node cannot take on a new role at once: that of the leader, or of a voter. Disk space is not needed for that.
-pub(super) fn weakness(status: &Result<wire::MemberStatus, String>, newest: u64) -> Option<String> {
+pub(super) fn why_not_ready(
+    status: &Result<wire::MemberStatus, String>,
+    newest: u64,
+) -> Option<String> {
     let faults = Fitness::of(status, newest).faults;
     if let Some(fault) = faults.iter().find(|fault| **fault != Unfit::Full) {
         return Some(fault.to_string());
@@ -376,10 +378,13 @@ pub(crate) mod tests {
             ("leaving", Some("is leaving")),
             ("silent", Some("does not answer (no answer)")),
         ] {
-            assert_eq!(weakness(&reports(word)[0].status, NEWEST).as_deref(), why);
+            assert_eq!(
+                why_not_ready(&reports(word)[0].status, NEWEST).as_deref(),
+                why
+            );
         }
         // Mail arrives in the meantime.
         let newest = NEWEST + ENTRIES_IN_TRANSIT_MAX;
-        assert_eq!(weakness(&reports("well")[0].status, newest), None);
+        assert_eq!(why_not_ready(&reports("well")[0].status, newest), None);
     }
 }

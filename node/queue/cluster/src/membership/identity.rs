@@ -5,8 +5,8 @@
 //! again with its old id.
 //!
 //! A new identity is written in two steps: [`Identity::begin`], then the database, then [`Identity::complete`]. A node
-//! that ends in between has never voted, and goes on at its next start. The founder of a cluster also keeps the key of
-//! the certificate authority here until the first entry of the log has it.
+//! that crashes in between has never voted, and goes on at its next start. The founder of a cluster also keeps the key
+//! of the certificate authority here until the first entry of the log has it.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -76,12 +76,11 @@ impl Identity {
         seal
     }
 
-    /// Reads the identity in `data_dir`. `None` if there is none yet.
     pub fn read(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         Self::read_with(data_dir, SEAL)
     }
 
-    /// Reads an identity that is not complete, because the node ended too early.
+    /// Reads an identity that is not complete, because the node stopped before [`Self::complete`].
     pub(crate) fn begun(data_dir: &Path) -> Result<Option<Self>, IdentityError> {
         let seal = fs::metadata(data_dir.join("identity").join(NEW_SEAL));
         // The seal is written last. If it is torn, the database does not exist yet.
@@ -153,7 +152,6 @@ impl Identity {
         File::open(data_dir)?.sync_all()
     }
 
-    /// Completes the identity that was begun in `data_dir`.
     pub(crate) fn complete(data_dir: &Path) -> io::Result<()> {
         let dir = data_dir.join("identity");
         fs::rename(dir.join(NEW_SEAL), dir.join(SEAL))?;

@@ -23,11 +23,11 @@ use crate::handle::Replica;
 pub(super) const TOKEN_PREFIX: &str = "holdfast1.";
 
 /// How long a node repeats its request to join while too many others ask.
-const TURNED_AWAY_TIME_MAX: Duration = Duration::from_secs(60);
-const TURNED_AWAY_DELAY: Duration = Duration::from_secs(1);
+const BUSY_RETRY_TIME_MAX: Duration = Duration::from_secs(60);
+const BUSY_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 impl Replica {
-    /// The logged time, which is the base for the expiry of any token or link that the ledger checks. This logs an
+    /// The logged time, which is the base for the expiry of any token or link that the ledger checks. This commits an
     /// entry, because [`Self::time`] can be hours off in a quiet cluster, after a start or after the clocks were set
     /// back.
     pub async fn time_for_tokens(&self) -> Result<Timestamp, MembershipError> {
@@ -123,8 +123,8 @@ pub async fn redeem(
     let mut why = String::from("the token names no address");
     let advice = |status: &tonic::Status| released::advised(status.message());
     let mut in_doubt = false;
-    let mut turned_away = None;
-    let ask_again_until = Instant::now() + TURNED_AWAY_TIME_MAX;
+    let mut busy_reason = None;
+    let ask_again_until = Instant::now() + BUSY_RETRY_TIME_MAX;
     let mut addresses: VecDeque<&String> = token.addresses.iter().collect();
     while let Some(address) = addresses.pop_front() {
         let channel = grpc::channel(address, "join.holdfast.internal", &client, finder);
@@ -160,10 +160,10 @@ pub async fn redeem(
             Ok(Err(status)) => match status.code() {
                 tonic::Code::Unavailable => why = status.message().into(),
                 tonic::Code::ResourceExhausted => {
-                    turned_away = Some(status.message().to_owned());
+                    busy_reason = Some(status.message().to_owned());
                     if Instant::now() < ask_again_until {
                         addresses.push_back(address);
-                        tokio::time::sleep(TURNED_AWAY_DELAY).await;
+                        tokio::time::sleep(BUSY_RETRY_DELAY).await;
                     }
                 }
                 // The earlier request without an answer has probably used the token.
@@ -195,7 +195,7 @@ pub async fn redeem(
             ),
         )));
     }
-    if let Some(why) = turned_away {
+    if let Some(why) = busy_reason {
         return Err(MembershipError::refused(why));
     }
     Err(MembershipError::Unreachable {
@@ -204,7 +204,7 @@ pub async fn redeem(
     })
 }
 
-/// The token in a text. E-mail breaks long lines, quotes them, and puts them into brackets.
+/// Extracts the token from pasted text. E-mail breaks long lines, quotes them, and puts them into brackets.
 fn read_token(text: &str) -> Result<wire::Token, MembershipError> {
     let is_of_a_token = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
     let text: String = text.chars().filter(is_of_a_token).collect();

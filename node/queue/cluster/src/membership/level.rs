@@ -22,7 +22,6 @@ pub(crate) fn known() -> u32 {
     }
 }
 
-/// Whether this process supports all commands of a batch.
 pub(crate) fn understands(batch: &Batch) -> bool {
     let known = known();
     known == level::NEWEST

@@ -1,4 +1,4 @@
-//! Drained nodes, and nodes whose disk is nearly full.
+//! Keeps work away from drained nodes, and leadership from nodes whose disk is nearly full.
 //!
 //! A drained node still replicates, votes and counts in the quorum. Nothing else depends on it: it gets no leases,
 //! sends no bounces, is left out when nodes are ranked, and transfers leadership if it is elected. The flag is in the
@@ -22,16 +22,16 @@ use crate::handle::Replica;
 use crate::lifecycle::publish;
 
 /// How often the flag is read again. This is the longest delay after a lost effect.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
+const CHECK_EVERY: Duration = Duration::from_millis(500);
 
 /// How long one attempt to transfer leadership may take. The next attempt may choose another node.
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// A drained node stands for election only after this many times the longest election time-out without a leader. By
 /// then the others have tried, and perhaps only this node has the newest entries.
-const SILENCES: u32 = 4;
+const ELECTION_TIMEOUTS: u32 = 4;
 
-/// A client or customer that this node serves over a connection. Dropping it ends the count.
+/// Counts one open client session until it is dropped.
 pub struct Served(Arc<AtomicU64>);
 
 impl Drop for Served {
@@ -71,7 +71,6 @@ impl Replica {
         self.read_or_stop("the members", |view| query::on_duty(view))
     }
 
-    /// When a node was drained. `None` if it is not drained.
     #[must_use]
     pub fn drained_since(&self, node: NodeId) -> Option<Timestamp> {
         self.read_or_stop("who is drained", |view| query::drained(view, node))
@@ -90,7 +89,7 @@ impl Replica {
         let status = if node == self.me().id {
             Ok(self.status_for(&asked))
         } else {
-            self.request_status_by_any_way(node.0, asked).await
+            self.request_status_by_any_route(node.0, asked).await
         };
         let view = self.view();
         let now = crate::raft::clock::now();
@@ -117,8 +116,8 @@ impl Duties {
 /// Follows this node's drain flag, and transfers leadership away while the node is drained or nearly full.
 pub(crate) async fn follow(replica: Replica) {
     let mut effects = replica.effects();
-    let mut looks = interval(LOOK_EVERY);
-    looks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = interval(CHECK_EVERY);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leaderless: Option<Instant> = None;
     loop {
         tokio::select! {
@@ -127,7 +126,7 @@ pub(crate) async fn follow(replica: Replica) {
                 Ok(_) => continue,
                 Err(RecvError::Closed) => return,
             },
-            _ = looks.tick() => {}
+            _ = ticks.tick() => {}
         }
         let level = replica.level();
         if level > level::known() {
@@ -142,22 +141,22 @@ pub(crate) async fn follow(replica: Replica) {
         } else {
             leaderless.get_or_insert_with(Instant::now).elapsed()
         };
-        let others_failed = silence >= replica.0.profile.leader_silence_max() * SILENCES;
+        let others_failed = silence >= replica.0.profile.leader_silence_max() * ELECTION_TIMEOUTS;
         let has_bad_links = replica
             .link_table()
-            .must_leave_the_lead(replica.me().id.0, &voter_sets(&replica));
+            .must_step_down(replica.me().id.0, &voter_sets(&replica));
         let may_be_elected = (!drained || others_failed) && !has_bad_links;
         replica.0.raft.runtime_config().elect(may_be_elected);
-        let heir = if drained {
+        let successor = if drained {
             Some(None)
         } else {
-            relief(&replica).map(Some)
+            successor_with_space(&replica).map(Some)
         };
-        if let Some(heir) = heir
+        if let Some(successor) = successor
             && replica.is_leader()
         {
             let why = if drained { "drained" } else { "nearly full" };
-            match transfer(&replica, heir, HAND_OVER_TIME_MAX).await {
+            match transfer(&replica, successor, HAND_OVER_TIME_MAX).await {
                 Ok(to) => tracing::info!(%to, "{why}: leadership transferred"),
                 Err(error @ MembershipError::InDoubt(_)) => tracing::warn!("{why}: {error}"),
                 Err(error) => tracing::info!("{why}, but still the leader: {error}"),
@@ -168,7 +167,7 @@ pub(crate) async fn follow(replica: Replica) {
 
 /// The node that should lead while this node's disk is nearly full. A leader needs every body before the others, so
 /// a full leader would stop mail that the others have space for.
-fn relief(replica: &Replica) -> Option<NodeId> {
+fn successor_with_space(replica: &Replica) -> Option<NodeId> {
     if !replica.0.disk_space.is_low() {
         return None;
     }

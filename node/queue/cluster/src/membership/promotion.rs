@@ -9,7 +9,7 @@ use holdfast_mail::{Advised, NodeId};
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
-use super::health::{applied_index, weakness};
+use super::health::{applied_index, why_not_ready};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{CATCH_UP_TIME_MAX, MembershipError, announce, replace, voters};
 use crate::handle::Replica;
@@ -135,7 +135,7 @@ async fn has_caught_up(replica: &Replica, node: NodeId) -> Result<bool, String> 
     if !is_up_to_date(replica, node).await? {
         return Ok(false);
     }
-    let missing = replica.ask_what_it_lacks(node.0).await?.bodies_missing;
+    let missing = replica.ask_for_missing_bodies(node.0).await?.bodies_missing;
     if missing > 0 {
         tracing::debug!(%node, missing, "a learner fetches bodies");
         return Ok(false);
@@ -146,7 +146,7 @@ async fn has_caught_up(replica: &Replica, node: NodeId) -> Result<bool, String> 
 
 async fn is_up_to_date(replica: &Replica, node: NodeId) -> Result<bool, String> {
     let newest = applied_index(&replica.status());
-    let why = weakness(&Ok(replica.ask_newcomer(node.0).await?), newest);
+    let why = why_not_ready(&Ok(replica.ask_newcomer(node.0).await?), newest);
     if let Some(why) = &why {
         tracing::debug!(%node, "a learner {why}");
     }
@@ -162,7 +162,7 @@ pub(crate) async fn resume_promotions(replica: Replica) {
             continue;
         }
         replace::finish_joint(&replica).await;
-        take_out_removed(&replica).await;
+        drop_removed_learners(&replica).await;
         announce::update_raft_nodes(&replica).await;
         let voters = voters(&replica);
         let joined = replica.members().into_iter();
@@ -186,7 +186,7 @@ pub(crate) async fn resume_promotions(replica: Replica) {
 
 /// Removes learners that the ledger knows as removed. A leader that had not applied the removal yet may have added
 /// the node again. The node is no member, so no command can remove it.
-async fn take_out_removed(replica: &Replica) {
+async fn drop_removed_learners(replica: &Replica) {
     let removed = removed_learners(replica);
     if removed.is_empty() {
         return;
@@ -258,7 +258,7 @@ mod tests {
         raft.add_learner(node.0, raft_node, false).await.unwrap();
         alone.expect_learners(&[node.0]).await;
         assert_eq!(removed_learners(replica), BTreeSet::from([node.0]));
-        take_out_removed(replica).await;
+        drop_removed_learners(replica).await;
         alone.expect_learners(&[]).await;
         alone.close().await;
     }

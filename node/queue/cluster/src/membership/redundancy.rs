@@ -11,7 +11,7 @@ use holdfast_cluster_proto::MemberStatus;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Advised, NodeId};
 
-use super::health::{Fitness, has_the_log, newest};
+use super::health::{Fitness, has_nearly_all_entries, newest};
 use super::{blocked, name_of};
 use crate::upkeep::comparison;
 use crate::{NodeReport, Replica};
@@ -29,23 +29,23 @@ fn has_mail(view: &dyn KvRead) -> Result<bool, KvError> {
 }
 
 /// The nodes other than `without` that have had every body, apart from those in transit.
-fn with_the_log(reports: &[NodeReport], without: Option<NodeId>) -> Vec<&MemberStatus> {
+fn caught_up_nodes(reports: &[NodeReport], without: Option<NodeId>) -> Vec<&MemberStatus> {
     let newest = newest(reports);
     Fitness::of_all(reports)
         .filter(|(report, fitness)| fitness.is_current() && Some(report.member.id) != without)
         .filter_map(|(report, _)| report.status.as_ref().ok())
-        .filter(|status| has_the_log(status, newest))
+        .filter(|status| has_nearly_all_entries(status, newest))
         .collect()
 }
 
 fn copies_without(reports: &[NodeReport], without: Option<NodeId>) -> u32 {
-    let current = with_the_log(reports, without);
+    let current = caught_up_nodes(reports, without);
     let voters: Vec<&MemberStatus> = reports
         .iter()
         .filter(|it| it.member.voter && Some(it.member.id) != without)
         .filter_map(|it| it.status.as_ref().ok())
         .collect();
-    // A node that has the log had every body once. And each message was on a quorum, whichever nodes are behind.
+    // A node that has caught up had every body once. And each message was on a quorum, whichever nodes are behind.
     let all_voters = reports.iter().filter(|report| report.member.voter).count();
     let of_quorum = (all_voters / 2 + 1).saturating_sub(all_voters - voters.len());
     let by_log = current.len() - lacking_together(&current);
@@ -105,7 +105,7 @@ pub fn may_spare(replica: &Replica, reports: &[NodeReport], node: NodeId) -> Res
 #[must_use]
 pub fn others_have_all(reports: &[NodeReport], node: NodeId) -> bool {
     let others = reports.iter().filter(|it| it.member.id != node).count();
-    let current = with_the_log(reports, Some(node));
+    let current = caught_up_nodes(reports, Some(node));
     others > 0 && current.len() == others && lacking_together(&current) == 0
 }
 

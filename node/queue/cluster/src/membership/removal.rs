@@ -44,19 +44,19 @@ pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), N
         return Err(NotDone::AskLeader(replica.leader().map(|leader| leader.0)));
     }
     retire(replica, node).await;
-    take_out(replica, node).await
+    remove_from_cluster(replica, node).await
 }
 
 /// Checks whether the cluster can continue without a node. An error says why not, and what to do first. A removal that
 /// costs the quorum cannot be undone, because the remaining voters would have to commit that.
 pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), Advised> {
     let reports = replica.reports().await;
-    can_go_on(&reports, node, &name_of(replica, node))?;
+    check_quorum(&reports, node, &name_of(replica, node))?;
     may_spare(replica, &reports, node)
 }
 
 /// Whether the remaining voters that can stand in for the node are a quorum.
-fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), Advised> {
+fn check_quorum(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), Advised> {
     let voters = Fitness::without(reports, node).filter(|(report, _)| report.member.voter);
     let (gone, left): (Vec<_>, Vec<_>) = voters.partition(|(report, _)| report.member.id == node);
     if left.is_empty() {
@@ -96,8 +96,8 @@ fn can_go_on(reports: &[NodeReport], node: NodeId, without: &str) -> Result<(), 
     ))
 }
 
-/// Removes a node from the voters. After that, every node refuses it.
-pub(crate) async fn take_out(replica: &Replica, node: NodeId) -> Result<(), NotDone> {
+/// Removes a node from Raft's membership and from the ledger. After that, every node refuses it.
+pub(crate) async fn remove_from_cluster(replica: &Replica, node: NodeId) -> Result<(), NotDone> {
     let raft = &replica.0.raft;
     let learner = raft.learner_ids().any(|id| id == node.0);
     let unfinished = |e: &dyn std::fmt::Display| {
@@ -174,14 +174,18 @@ mod tests {
         };
         raft.add_learner(99, unknown, false).await.unwrap();
         alone.expect_learners(&[99]).await;
-        assert!(take_out(&alone.replica, NodeId(99)).await.is_ok());
+        assert!(
+            remove_from_cluster(&alone.replica, NodeId(99))
+                .await
+                .is_ok()
+        );
         alone.expect_learners(&[]).await;
         alone.close().await;
     }
 
     #[test]
     fn no_node_leaves_if_that_stops_the_cluster_and_the_error_says_what_to_do_first() {
-        let leaves = |nodes| can_go_on(&reports(nodes), NodeId(1), "n1");
+        let leaves = |nodes| check_quorum(&reports(nodes), NodeId(1), "n1");
         for (nodes, what, fix) in [
             ("well well silent", "n3 does not answer", "bring back n3"),
             ("silent well silent", "n3 does not answer", "bring back n3"),
@@ -227,7 +231,7 @@ mod tests {
 
     #[test]
     fn a_node_with_bad_links_may_leave_and_the_one_between_two_others_may_not() {
-        let leaves = |broken| can_go_on(&linked("well well well", broken), NodeId(1), "n1");
+        let leaves = |broken| check_quorum(&linked("well well well", broken), NodeId(1), "n1");
         assert_eq!(leaves("1>2 3>1"), Ok(()));
         let why = leaves("2>3").unwrap_err().text();
         assert!(why.contains("(n2 cannot reach n3)"), "{why}");

@@ -11,9 +11,9 @@
 //! 3. Once all members present such a certificate, an operator can retire the old authority
 //!    (`RetireAuthority`). Connections from before are then closed.
 //!
-//! `apply` decides about steps 2 and 3. The old authority also signs the new one, and nodes send that certificate
-//! along. So a client that trusts only the old authority can still connect to every node. Such a client has an
-//! older invitation or an older file for remote access.
+//! `apply` decides about steps 2 and 3. The old authority cross-signs the new one, and nodes send that certificate
+//! along. So a client that trusts only the old authority can still connect to every node. Such a client has an older
+//! invitation or an older file for remote access.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ use tonic::Status;
 use crate::handle::Replica;
 
 /// How often a node checks whether its certificate or its authorities must change.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_EVERY: Duration = Duration::from_secs(2);
 
 /// The shortest and the longest delay between two attempts to renew. In between, the delay is a small part of the
 /// remaining life.
@@ -53,7 +53,7 @@ pub(crate) async fn run(replica: Replica) {
     // If this node's clock is far ahead, a new certificate looks old at once. It is not renewed again before this time.
     let mut is_new_until = Instant::now();
     let mut last = String::new();
-    let mut every = tokio::time::interval(LOOK_EVERY);
+    let mut every = tokio::time::interval(CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         every.tick().await;
@@ -109,7 +109,7 @@ pub(crate) async fn run(replica: Replica) {
     }
 }
 
-/// The current authority, and whether it is the successor of another one.
+/// The authority that signs now. A new one comes with its cross-certificate and the old authority's certificate.
 struct Signer {
     authority: Authority,
     cluster_id: [u8; 16],
@@ -147,7 +147,7 @@ fn signer(replica: &Replica) -> Result<Signer, String> {
 }
 
 impl Signer {
-    /// The certificates that a node sends after one from this authority.
+    /// The chain that a node presents with a certificate from this authority.
     fn above(&self) -> Vec<Vec<u8>> {
         match (&self.cross, &self.older) {
             (Some(cross), Some(older)) => vec![cross.clone(), older.clone()],
@@ -190,8 +190,8 @@ fn due(replica: &Replica, jitter: f64, is_new: bool) -> Result<Option<Duration>,
         .authorities
         .iter()
         .find(|authority| authority::is_issued_by(&mine.certificate, authority));
-    let moves_on = place(&signer.authority.certificate) > ours.and_then(place);
-    Ok(moves_on.then_some(left))
+    let has_newer_authority = place(&signer.authority.certificate) > ours.and_then(place);
+    Ok(has_newer_authority.then_some(left))
 }
 
 /// A third of the certificate's life, plus up to a tenth of that.
@@ -207,7 +207,7 @@ fn seconds(at: Timestamp) -> i64 {
 /// Gets a certificate for a new key from another member, and uses it from then on.
 async fn renew(replica: &Replica) -> Result<(), String> {
     let (key, request) = authority::request().map_err(|e| e.to_string())?;
-    let certificate = certified(replica, request).await?;
+    let certificate = request_certificate(replica, request).await?;
     let me = (replica.me().id, replica.cluster_id());
     if authority::named_node(&certificate) != Some(me) {
         return Err("the signed certificate belongs to another node".into());
@@ -232,18 +232,18 @@ async fn renew(replica: &Replica) -> Result<(), String> {
         above,
         authorities: mine.authorities.clone(),
     };
-    let kept = replica
+    let stored = replica
         .0
         .credentials
         .change(renewed, &replica.0.peers)
         .await;
-    kept.map_err(|error| format!("the new certificate could not be stored: {error}"))?;
+    stored.map_err(|error| format!("the new certificate could not be stored: {error}"))?;
     tracing::info!(ends, "this node has a new certificate in the cluster");
     Ok(())
 }
 
 /// Asks one member after another, the leader first. Only a sole member signs its own certificate.
-async fn certified(replica: &Replica, request: Vec<u8>) -> Result<Vec<u8>, String> {
+async fn request_certificate(replica: &Replica, request: Vec<u8>) -> Result<Vec<u8>, String> {
     let me = replica.me().id;
     let leader = replica.leader();
     let mut others: Vec<NodeId> = replica.members().iter().map(|it| it.id).collect();
@@ -305,12 +305,12 @@ async fn follow_rotation(replica: &Replica) -> Result<(), String> {
             authorities,
             ..(*mine).clone()
         };
-        let kept = replica
+        let stored = replica
             .0
             .credentials
             .change(changed, &replica.0.peers)
             .await;
-        kept.map_err(|error| format!("the new authority could not be stored: {error}"))?;
+        stored.map_err(|error| format!("the new authority could not be stored: {error}"))?;
         if retired {
             tracing::info!("the old certificate authority is no longer trusted");
         } else {
@@ -339,7 +339,6 @@ fn trusted(mine: &[Vec<u8>], current: Vec<u8>, rotation: Option<&Rotation>) -> V
     list
 }
 
-/// Reports to the ledger how far this node is with `rotation`.
 async fn report_progress(replica: &Replica, rotation: &Rotation) -> Result<(), String> {
     let me = replica.me().id;
     let is_me = |members: &[holdfast_ledger::Member]| members.iter().any(|m| m.id == me);

@@ -17,7 +17,7 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::promotion::promote_here;
-use super::removal::{remove_here, take_out};
+use super::removal::{remove_from_cluster, remove_here};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{
     CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, may_spare, name_of, voter_sets, voters,
@@ -66,11 +66,11 @@ pub struct Plan {
 /// Checks whether the replacement is possible, and changes nothing.
 pub async fn plan(replica: &Replica, dead: NodeId, new: NodeId) -> Result<Plan, MembershipError> {
     wait_for_quorum(replica).await?;
-    refusal(replica, dead, new)
+    check_replacement(replica, dead, new)
         .await
         .map_err(MembershipError::Refused)?;
     let status = replica
-        .ask_what_it_lacks(new.0)
+        .ask_for_missing_bodies(new.0)
         .await
         .map_err(MembershipError::refused)?;
     let all = replica.status().last_log.unwrap_or_default().index;
@@ -159,8 +159,8 @@ async fn wait_for_quorum(replica: &Replica) -> Result<(), MembershipError> {
     Ok(())
 }
 
-/// Why the replacement is not allowed, as far as this node knows.
-async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Advised> {
+/// Checks that the replacement is allowed, as far as this node knows.
+async fn check_replacement(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Advised> {
     if dead == new {
         return Err(Advised::new(
             format!("node {dead} cannot replace itself; nothing was changed"),
@@ -205,12 +205,12 @@ async fn refusal(replica: &Replica, dead: NodeId, new: NodeId) -> Result<(), Adv
             ),
         ));
     }
-    will_talk(&reports, dead, new)?;
+    check_links(&reports, dead, new)?;
     may_spare(replica, &reports, dead)
 }
 
 /// Checks that no bad link keeps the voters after the replacement from being a quorum.
-fn will_talk(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), Advised> {
+fn check_links(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), Advised> {
     let votes = |member: &RaftMember| member.id == new || member.voter && member.id != dead;
     let after = Vec::from_iter(Fitness::among(reports, votes).filter(|(it, _)| votes(&it.member)));
     let bad = Vec::from_iter(after.iter().filter_map(|(_, it)| match it.fault() {
@@ -238,11 +238,10 @@ async fn answers(replica: &Replica, node: NodeId) -> Result<(), String> {
 
 /// Whether the node is completely removed: from the voters and from the ledger.
 fn is_gone(replica: &Replica, node: NodeId) -> Result<bool, KvError> {
-    let sits = voters(replica).contains(&node.0);
-    Ok(!sits && query::is_removed(&replica.view(), node)?)
+    let is_voter = voters(replica).contains(&node.0);
+    Ok(!is_voter && query::is_removed(&replica.view(), node)?)
 }
 
-/// Whether the replacement was done before.
 pub fn is_done(replica: &Replica, dead: NodeId, new: NodeId) -> Result<bool, KvError> {
     Ok(dead != new && voters(replica).contains(&new.0) && is_gone(replica, dead)?)
 }
@@ -328,7 +327,7 @@ pub(crate) async fn replace_here(
 ) -> Result<(), NotDone> {
     must_lead(replica)?;
     let me = replica.me().id.0;
-    refusal(replica, dead, new)
+    check_replacement(replica, dead, new)
         .await
         .map_err(NotDone::Refused)?;
     while !voters(replica).contains(&new.0) {
@@ -344,13 +343,13 @@ pub(crate) async fn replace_here(
     if is_gone(replica, dead).map_err(|error| NotDone::refused(error.0))? {
         return Ok(());
     }
-    refusal(replica, dead, new)
+    check_replacement(replica, dead, new)
         .await
         .map_err(NotDone::Refused)?;
     if answers(replica, dead).await.is_ok() {
         remove_here(replica, dead).await?;
     } else {
-        take_out(replica, dead).await?;
+        remove_from_cluster(replica, dead).await?;
     }
     tracing::info!(%dead, %new, "a node was replaced");
     Ok(())
@@ -413,7 +412,7 @@ mod tests {
     fn a_quorum_of_the_voters_after_a_replacement_must_reach_each_other() {
         let with = |broken| {
             let reports = super::super::health::tests::linked("well well well well", broken);
-            will_talk(&reports, NodeId(1), NodeId(4))
+            check_links(&reports, NodeId(1), NodeId(4))
         };
         assert_eq!(with("1>2 1>3 2>3"), Ok(()));
         assert!(

@@ -1,5 +1,5 @@
-//! Steps that only the leader can do. Any node can request one: it finds the leader and asks again until the step is
-//! done, refused or in doubt.
+//! Membership changes and leadership transfers, which only the leader can do. Any node can request one: it finds the
+//! leader and asks again until the step is done or refused, or its outcome stays unknown.
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::replace::replace_here;
 use super::{MembershipError, voters};
 use crate::handle::Replica;
 
-/// How long the leader may still work on a step after the time for it is over. The leader's own time-outs should strike
+/// How long the leader may still work on a step after the time for it is over. The leader's own time-outs should expire
 /// first, because their errors say more.
 const LATE_MAX: Duration = Duration::from_secs(10);
 
@@ -30,7 +30,6 @@ pub(crate) enum Step {
     },
 }
 
-/// Why a step was not done on this node.
 pub(crate) enum NotDone {
     Refused(Advised),
     AskLeader(Option<u64>),
@@ -74,15 +73,15 @@ pub(crate) async fn at_leader(
     limit: Duration,
 ) -> Result<(), MembershipError> {
     let deadline = Instant::now() + limit;
-    let mut turn = 0;
+    let mut round_robin = 0;
     let mut next = replica.leader().map(|node| node.0);
     // A node got the request and did not report the result.
     let mut in_doubt = false;
     loop {
         let target = next.unwrap_or_else(|| {
-            turn += 1;
+            round_robin += 1;
             others
-                .get(turn % others.len().max(1))
+                .get(round_robin % others.len().max(1))
                 .copied()
                 .unwrap_or(replica.me().id.0)
         });
@@ -186,7 +185,6 @@ async fn ask(replica: &Replica, step: Step, target: u64) -> Result<(), NotDone> 
     }
 }
 
-/// The meaning of another node's answer.
 fn outcome(reply: wire::MembershipReply) -> Result<(), NotDone> {
     let leader = (reply.leader != 0).then_some(reply.leader);
     match (reply.not_leader, reply.in_doubt) {

@@ -4,7 +4,7 @@
 //! meanwhile, so a busy node causes one log entry and one reply for many messages, and no command waits for a round
 //! trip between regions.
 //!
-//! Nearly every command is safe to repeat: the ledger answers a repeated one as it answered the first.
+//! Nearly every command is idempotent: the ledger answers a repeated one as it answered the first.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -48,7 +48,7 @@ const COLLECT_TIME_MAX: Duration = Duration::from_millis(10);
 /// Batches in flight at a time: enough for two round trips between continents.
 const BATCHES_IN_FLIGHT_MAX: usize = 64;
 
-/// How long a proposal waits for the lease of a leader. A new leader gets its lease with the first answers of a quorum.
+/// How long a proposal waits for the Raft leader lease. A new leader gets its lease with the first answers of a quorum.
 const LEASE_TIME_MAX: Duration = Duration::from_secs(1);
 const LEASE_POLL: Duration = Duration::from_millis(20);
 
@@ -85,13 +85,13 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
                 .is_ok()
         });
         let replica = replica.clone();
-        let carried = tokio::spawn(async move {
-            carry(&replica, batch).await;
+        let proposing = tokio::spawn(async move {
+            propose_with_retries(&replica, batch).await;
             drop(permit);
         });
         // Commands that did not fit into the batch leave without a wait.
         if next.is_empty() {
-            let _goes_on = tokio::time::timeout(COLLECT_TIME_MAX, carried).await;
+            let _goes_on = tokio::time::timeout(COLLECT_TIME_MAX, proposing).await;
         }
     }
 }
@@ -133,7 +133,7 @@ enum Try {
 }
 
 /// Repeats a batch until it is answered or the deadline of every caller has passed.
-async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
+async fn propose_with_retries(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
     while !batch.is_empty() {
         let commands = commands_of(&batch);
         let count = commands.len();
@@ -174,10 +174,10 @@ async fn carry(replica: &Arc<Inner>, mut batch: Vec<Waiting>) {
         let mut kept = Vec::with_capacity(batch.len());
         for mut waiting in batch {
             waiting.ambiguous |= unknown;
-            let over = now >= waiting.deadline;
-            if waiting.ambiguous && (over || waiting.repeat == Repeat::Never) {
+            let is_expired = now >= waiting.deadline;
+            if waiting.ambiguous && (is_expired || waiting.repeat == Repeat::Never) {
                 let _gone = waiting.reply.send(Err(ProposeError::Unknown(why.clone())));
-            } else if over {
+            } else if is_expired {
                 let _gone = waiting
                     .reply
                     .send(Err(ProposeError::NotProposed(why.clone())));
@@ -199,9 +199,15 @@ async fn attempt(replica: &Arc<Inner>, proposal: &Proposal) -> Try {
     }
     let leader = replica.raft.metrics().borrow_watched().current_leader;
     let outcome = match leader {
-        None => return Try::Not("no leader is elected: too few nodes can reach each other".into()),
+        None => {
+            return Try::Not("no leader is elected: too few nodes can reach each other".into());
+        }
         Some(me) if me == replica.me.id.0 => {
-            tokio::time::timeout(TRY_TIME_MAX, lead(replica, proposal.clone(), me)).await
+            tokio::time::timeout(
+                TRY_TIME_MAX,
+                propose_as_leader(replica, proposal.clone(), me),
+            )
+            .await
         }
         Some(leader) => {
             let forwarded = async {
@@ -220,7 +226,6 @@ async fn attempt(replica: &Arc<Inner>, proposal: &Proposal) -> Try {
     outcome.unwrap_or_else(|_| Try::Unknown("no quorum answered in time".into()))
 }
 
-/// Resolves when this node knows another leader than `leader`.
 async fn led_by_another(replica: &Arc<Inner>, leader: u64) {
     let mut metrics = replica.raft.server_metrics();
     loop {
@@ -262,7 +267,7 @@ async fn forward(replica: &Arc<Inner>, proposal: &Proposal, leader: u64) -> Try 
 }
 
 /// Proposes the batch on this node, which is the leader. `sender` is the node that the commands came from.
-async fn lead(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try {
+async fn propose_as_leader(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try {
     // Checked for every sender, because followers would refuse the entry and all entries after it.
     if proposal.bytes.len() > ENTRY_BYTES_MAX {
         return Try::Not(format!(
@@ -282,8 +287,8 @@ async fn lead(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
     if let Err(closed) = gate::before_proposal(&replica.bodies, &proposal, sender).await {
         return Try::Not(closed.to_string());
     }
-    if mutant("acknowledged-before-quorum") && proposal.batch.commands.iter().all(is_of_senders) {
-        return lie(replica, proposal);
+    if mutant("acknowledged-before-quorum") && proposal.batch.commands.iter().all(is_for_sender) {
+        return reply_before_commit(replica, proposal);
     }
     let begun = Instant::now();
     loop {
@@ -294,8 +299,8 @@ async fn lead(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
             }
             // Nothing entered the log.
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(to))) => {
-                let is_new = to.reason == ForwardReason::LeaseExpired;
-                if !is_new || begun.elapsed() >= LEASE_TIME_MAX {
+                let lacks_lease = to.reason == ForwardReason::LeaseExpired;
+                if !lacks_lease || begun.elapsed() >= LEASE_TIME_MAX {
                     return Try::Not(format!("this node does not lead now ({:?})", to.reason));
                 }
                 tokio::time::sleep(LEASE_POLL).await;
@@ -307,7 +312,7 @@ async fn lead(replica: &Arc<Inner>, mut proposal: Proposal, sender: u64) -> Try 
 
 /// Whether the sender of a message waits for this command. The mutant answers only these too early. So the tests
 /// find it only when a sender gets a wrong answer.
-fn is_of_senders(command: &Command) -> bool {
+fn is_for_sender(command: &Command) -> bool {
     matches!(
         command,
         Command::Accept { .. } | Command::Receive { .. } | Command::Cancel { .. }
@@ -315,7 +320,7 @@ fn is_of_senders(command: &Command) -> bool {
 }
 
 /// Answers before anything is committed. Only a mutant calls this: a deliberate fault that the tests must detect.
-fn lie(replica: &Arc<Inner>, proposal: Proposal) -> Try {
+fn reply_before_commit(replica: &Arc<Inner>, proposal: Proposal) -> Try {
     let replies = proposal
         .batch
         .commands
@@ -341,7 +346,7 @@ pub(crate) async fn answer(replica: &Arc<Inner>, bytes: Bytes, sender: u64) -> w
         Ok(proposal) => {
             let leader = replica.raft.metrics().borrow_watched().current_leader;
             if leader == Some(replica.me.id.0) {
-                match lead(replica, proposal, sender).await {
+                match propose_as_leader(replica, proposal, sender).await {
                     Try::Done(replies, at) => {
                         index = at;
                         Outcome::Replies(encode_replies(&replies))

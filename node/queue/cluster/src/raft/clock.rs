@@ -19,7 +19,7 @@ use tokio::time::Instant;
 const SKEW_MAX_MS: u64 = 2_000;
 
 /// How long a reported clock counts.
-const KEPT: Duration = Duration::from_secs(60);
+const REPORT_TTL: Duration = Duration::from_secs(60);
 
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
@@ -80,7 +80,7 @@ impl Clock {
         })
     }
 
-    /// The time to log instead of `stamp` from `node`, if `stamp` is far off.
+    /// The time stamp for the log entry instead of `stamp` from `node`, if `stamp` is far off.
     ///
     /// If the clocks were ahead and were set back, the log is later than they are, and it never runs back. Logged time
     /// must not stop either until the clocks have caught up, because leases and sessions would not end. So it runs at
@@ -128,7 +128,7 @@ impl Reports {
         let fresh = self
             .clocks
             .iter()
-            .filter(|(_, (_, at))| at.elapsed() < KEPT);
+            .filter(|(_, (_, at))| at.elapsed() < REPORT_TTL);
         let ahead = fresh.map(|(node, (reported, at))| {
             let by_now = reported.plus(at.elapsed());
             (NodeId(*node), difference(by_now, own))

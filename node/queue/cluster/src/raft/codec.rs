@@ -81,7 +81,6 @@ pub(crate) fn vote(vote: &wire::Vote) -> Vote {
     }
 }
 
-/// A vote that a message must have.
 pub(crate) fn some_vote(from: Option<&wire::Vote>) -> Result<Vote, Undecodable> {
     from.map(vote)
         .ok_or_else(|| Undecodable::new("a vote", "it is missing"))

@@ -2,7 +2,7 @@
 //!
 //! Raft promises that a leader has every committed entry, so openraft does not compare them. Disks that are restored
 //! from an older snapshot break that promise. This node may then have the only copy of acknowledged mail, and following
-//! the leader would destroy it. So the node ends, and a file keeps it from starting again.
+//! the leader would destroy it. So the process exits, and a marker file prevents a restart.
 
 use std::cmp::Ordering;
 use std::fs::{self, File};
@@ -32,7 +32,7 @@ const TERM_BOUNDS_MAX: usize = 1024;
 /// Why the node must not start, if it has stopped for this reason.
 pub(crate) fn mark(data_dir: &Path) -> io::Result<Option<String>> {
     match fs::read_to_string(data_dir.join(MARK)) {
-        // A full disk may have taken the name and not the text.
+        // On a full disk, the file may have been created without its text.
         Ok(why) if why.trim().is_empty() => Ok(Some(reason("the details were not saved"))),
         Ok(why) => Ok(Some(why.trim().to_owned())),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

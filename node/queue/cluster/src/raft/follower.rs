@@ -1,4 +1,4 @@
-//! Takes a leader's entries and heartbeats: first the gate, then openraft, then the reply.
+//! Handles AppendEntries on a follower: first the gate (`bodies/gate.rs`), then openraft, then the reply.
 //!
 //! The requests of a stream wait for their bodies together, and reach openraft in their order. The next one does not
 //! wait for the flush of the one before.
@@ -40,7 +40,6 @@ struct Pending {
     applied: u64,
 }
 
-/// Answers one request.
 pub(crate) async fn append(replica: &Inner, append: Append) -> Result<wire::AppendReply, Status> {
     record_arrival(replica, &append);
     let (rpc, pending) = admit(replica, pass_gate(replica, append).await?)?;
@@ -155,12 +154,12 @@ async fn pass_gate(replica: &Inner, append: Append) -> Result<Passed, Status> {
     Ok(request)
 }
 
-/// The last step before openraft.
+/// Checks after the wait at the gate that the leader is still alive.
 fn admit(
     replica: &Inner,
     passed: Passed,
 ) -> Result<(AppendEntriesRequest<Types>, Pending), Status> {
-    still_hears(replica, passed.leader)?;
+    check_leader_contact(replica, passed.leader)?;
     if passed.pending.has_entries {
         failpoint::reach("gate-passed");
     }
@@ -169,7 +168,7 @@ fn admit(
 
 /// Refuses what a leader has sent if the leader was silent while this node fetched the bodies. openraft would count it
 /// as a sign of life.
-pub(crate) fn still_hears(replica: &Inner, leader: u64) -> Result<(), Status> {
+pub(crate) fn check_leader_contact(replica: &Inner, leader: u64) -> Result<(), Status> {
     let silence_max = replica.profile.heartbeat_gap_max();
     if replica.leader_contact.is_silent(leader, silence_max) {
         Err(leader_silent())

@@ -2,7 +2,7 @@
 //!
 //! An entry may have to wait for its bodies before it enters the log. If its leader is lost meanwhile, the entry must
 //! not enter the log any more. openraft would take it for a sign of life, and this node would refuse its vote to a new
-//! leader for another lease.
+//! leader until the leader lease expires again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,7 @@ impl LeaderContact {
         self.0.lock().arrived.insert(leader, Instant::now());
     }
 
-    /// Records a leader's last commit. openraft learns of it later, if the request has to wait for bodies.
+    /// Records a leader's commit index. openraft learns of it later, if the request has to wait for bodies.
     pub(crate) fn announce_commit(&self, index: u64) {
         let mut contact = self.0.lock();
         contact.announced_commit = contact.announced_commit.max(index);
@@ -50,7 +50,6 @@ impl LeaderContact {
         accepted.is_some_and(|at| at.elapsed() < age)
     }
 
-    /// Whether `leader` has sent nothing for this time.
     pub(crate) fn is_silent(&self, leader: u64, silence_max: Duration) -> bool {
         self.heard(leader, silence_max).is_none()
     }

@@ -1,7 +1,8 @@
 //! Sends openraft's calls to other nodes over gRPC.
 //!
 //! Entries go to a follower one request at a time until the end of its log is found, and it has stored a request and
-//! said that it takes streams. Then they are pipelined until something fails. Heartbeats are always single requests.
+//! said that it supports `AppendStream`. Then they are pipelined until something fails. Heartbeats are always single
+//! requests.
 
 use std::future::Future;
 use std::sync::Arc;
@@ -39,7 +40,6 @@ pub(super) const APPEND_TIME_MAX: Duration = Duration::from_secs(20);
 
 type Client = wire::raft_client::RaftClient<tonic::transport::Channel>;
 
-/// Creates connections for openraft.
 #[derive(Clone)]
 pub(crate) struct Network {
     pub(crate) peers: Arc<Peers>,
@@ -58,7 +58,7 @@ pub(crate) struct Connection {
     search: LogSearch,
     /// The last entry that the follower has acknowledged.
     stored: Option<u64>,
-    /// The last request was a success, and the follower takes streams.
+    /// The last request was a success, and the follower supports `AppendStream`.
     may_stream: bool,
 }
 
@@ -177,7 +177,7 @@ impl Connection {
         };
         let request = self.request(&rpc);
         let mut client = self.client()?;
-        match within(limit, request, |request| client.append(request)).await {
+        match call_with_timeout(limit, request, |request| client.append(request)).await {
             Ok(reply) => self.result(span, reply),
             Err(status) => Err(self.failed(&status)),
         }
@@ -207,7 +207,7 @@ impl Connection {
                 (id != wire::LogId::default()).then(|| codec::log_id(&id))
             }
             (Some(Outcome::Conflict(_)), Some(prev)) => {
-                self.lacks(prev.index, reply.hint.as_ref());
+                self.handle_conflict(prev.index, reply.hint.as_ref());
                 let hint = reply.hint.as_ref().map(codec::hint);
                 return Ok(Err(AppendError::Conflict { log_id: prev, hint }));
             }
@@ -222,9 +222,9 @@ impl Connection {
         Ok(Ok(stored))
     }
 
-    /// Handles a follower without an entry at `prev`. At the beginning this is normal: the leader finds out what
-    /// the follower has. Later it means that its disk was set back, or has lost flushed writes.
-    fn lacks(&mut self, prev: u64, hint: Option<&wire::ConflictHint>) {
+    /// Handles a follower without an entry at `prev`. At the beginning this is normal: the leader finds out what the
+    /// follower has. Later it means that its disk was rolled back, or has lost flushed writes.
+    fn handle_conflict(&mut self, prev: u64, hint: Option<&wire::ConflictHint>) {
         // A heartbeat names the last entry that the follower has acknowledged.
         let named = (self.purpose == Purpose::Pulse).then_some(prev);
         if let Some(stored) = self.stored.take_if(|stored| prev <= *stored).max(named) {
@@ -252,9 +252,9 @@ impl Connection {
     }
 }
 
-/// Makes a call that ends in time. openraft does not end a late call, and the time-out of gRPC begins only when the
+/// Limits the whole call to `limit`. openraft does not end a late call, and the time-out of gRPC begins only when the
 /// connection is open.
-async fn within<M, R, F>(
+async fn call_with_timeout<M, R, F>(
     limit: Duration,
     message: M,
     call: impl FnOnce(Request<M>) -> F,
@@ -376,7 +376,7 @@ impl RaftNetworkV2<Types> for Connection {
             last: rpc.last_log_id().map(codec::log_id_to_wire),
         };
         let mut client = self.client()?;
-        let reply = within(option.hard_ttl(), request, |it| client.transfer_leader(it));
+        let reply = call_with_timeout(option.hard_ttl(), request, |it| client.transfer_leader(it));
         let reply = reply.await.map_err(|s| self.failed(&s))?;
         match reply.outcome {
             Some(wire::transfer_reply::Outcome::Accepted(_)) => Ok(Ok(())),
@@ -405,7 +405,7 @@ impl Connection {
         // openraft made this connection for entries. A vote must not wait behind them, so it shares the connection of
         // the heartbeats.
         let mut client = self.client_for(Purpose::Pulse)?;
-        let reply = within(option.hard_ttl(), request, |it| client.vote(it));
+        let reply = call_with_timeout(option.hard_ttl(), request, |it| client.vote(it));
         let reply = reply.await.map_err(|s| self.failed(&s))?;
         let vote = codec::some_vote(reply.vote.as_ref())
             .map_err(|e| RPCError::Network(NetworkError::new(&e)))?;

@@ -15,7 +15,7 @@ pub enum ProposeError {
     /// The command did not enter a log, so it will have no effect.
     #[error("{0}")]
     NotProposed(String),
-    /// The command entered a log, and may still be committed.
+    /// The command may have entered a log, and may still be committed.
     #[error("{0}")]
     Unknown(String),
 }
@@ -36,7 +36,6 @@ const WITHDRAWN: u8 = 2;
 
 /// Commands that wait for their replies. They enter the log in one entry. Most callers have only one.
 pub(crate) struct Waiting {
-    /// The encoded commands.
     pub(super) commands: Vec<Bytes>,
     pub(super) repeat: Repeat,
     /// Whether the command needs a batch of its own.
@@ -102,7 +101,7 @@ impl Waiting {
         Self {
             commands: commands.iter().map(|it| it.encode().into()).collect(),
             repeat: (commands.iter().map(Command::repeat)).fold(Repeat::Safe, Repeat::max),
-            alone: commands.iter().any(travels_alone),
+            alone: commands.iter().any(needs_own_entry),
             deadline,
             stage: Arc::new(AtomicU8::new(QUEUED)),
             reply,
@@ -135,7 +134,7 @@ impl Waiting {
 }
 
 /// A node id is the index of a log entry, so the command that allocates it needs an entry of its own.
-fn travels_alone(command: &Command) -> bool {
+fn needs_own_entry(command: &Command) -> bool {
     matches!(command, Command::Redeem { .. })
 }
 

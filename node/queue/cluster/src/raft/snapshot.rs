@@ -37,7 +37,7 @@ pub(crate) type Row = (Vec<u8>, Vec<u8>);
 /// Durably deletes the snapshot files in a data directory.
 ///
 /// Older versions keep a file, and take it for the state at which their log begins. So that file must be gone before
-/// this version shortens the log. Without the file, they make a new one when they start.
+/// this version purges the log. Without the file, they make a new one when they start.
 pub(crate) fn forget(data_dir: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(data_dir.join(FOLDER)) {
         Ok(()) => File::open(data_dir)?.sync_all(),
@@ -59,7 +59,7 @@ impl Snapshots {
         Ok(Self(dir))
     }
 
-    /// An empty file. It has no name, so its space is free when its last clone is dropped, also by a crash.
+    /// An empty file. It is unlinked, so its space is free when its last clone is dropped, also by a crash.
     pub(crate) fn new_file(&self, name: &str) -> io::Result<SnapshotFile> {
         let path = self.0.join(name);
         let file = File::create_new(&path)?;
@@ -140,7 +140,7 @@ impl SnapshotFile {
         let mut rows = Rows {
             input: BufReader::with_capacity(
                 1 << 18,
-                At {
+                OffsetReader {
                     file: self.clone(),
                     offset: 0,
                 },
@@ -170,12 +170,12 @@ fn damaged(why: &str) -> io::Error {
     )
 }
 
-struct At {
+struct OffsetReader {
     file: SnapshotFile,
     offset: u64,
 }
 
-impl Read for At {
+impl Read for OffsetReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let n = std::os::unix::fs::FileExt::read_at(&*self.file.0, buffer, self.offset)?;
         self.offset += n as u64;
@@ -185,7 +185,7 @@ impl Read for At {
 
 /// The rows of a snapshot file, in key order.
 pub(crate) struct Rows {
-    input: BufReader<At>,
+    input: BufReader<OffsetReader>,
     hasher: blake3::Hasher,
     done: bool,
 }

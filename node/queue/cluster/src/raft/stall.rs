@@ -18,7 +18,7 @@ use crate::raft::types::LogId;
 /// How long an entry may wait for a quorum.
 const COMMIT_TIME_MAX: Duration = Duration::from_secs(5);
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// Whether the log is stalled, as the leader has last said.
 #[derive(Debug, Default)]
@@ -48,7 +48,7 @@ pub(crate) async fn watch(replica: Replica) {
     // An entry that was not committed yet, and since when it is in the log at least.
     let mut awaited: Option<(u64, Instant)> = None;
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         let Some((stored, last)) = progress(&replica) else {
             awaited = None;
             continue;

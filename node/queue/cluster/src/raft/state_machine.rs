@@ -3,7 +3,7 @@
 //! The commit comes first: an effect is sent after the entry's rows are in the store. Effects are hints. A receiver
 //! that misses some scans the state.
 //!
-//! A snapshot is only a view of the state, and no file. openraft shortens the log after it has got a snapshot. That is
+//! A snapshot is only a view of the state, and no file. openraft purges the log after it has got a snapshot. That is
 //! safe, because log and state share one write-ahead log: entries are never gone before their rows are durable.
 
 use std::io;
@@ -33,7 +33,6 @@ pub(crate) type Raft = super::stoppable::Stoppable;
 pub(crate) const APPLIED: &[u8] = b"applied";
 pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
-/// The replicated state on this node.
 pub(crate) struct StateMachine {
     store: Arc<Store>,
     effects: broadcast::Sender<Effect>,

@@ -14,7 +14,7 @@
 use openraft::{Config, SnapshotPolicy, StepDownPolicy};
 use serde::{Deserialize, Serialize};
 
-/// Log entries between two snapshots of the state. After each, the log is shortened.
+/// Log entries between two snapshots of the state. After each, old entries are purged.
 pub const SNAPSHOT_EVERY: u64 = 20_000;
 
 /// How late a heartbeat may be, milliseconds: for a busy machine, or for a packet that is sent again.
@@ -78,7 +78,7 @@ impl WanProfile {
             // one. openraft asks for at least twice the longest time-out.
             quorum_loss_probe_interval: Some(election_timeout_max * 5 / 2),
             enable_leader_restore: Some(false),
-            // A follower with an older disk gets its entries again. That does not make it safe to set a disk back: the
+            // A follower with an older disk gets its entries again. That does not make it safe to roll a disk back: the
             // node may have voted before. But the node would vote without this option too, and `divergence.rs` notices
             // the harm.
             allow_log_reversion: Some(true),

@@ -41,13 +41,13 @@ const WRAPPED: [(&[u8], &str, &str); 12] = [
     (b"\xc3", "encrypted", "gpg --decrypt"),
 ];
 
-/// The length of the longest beginning in [`WRAPPED`].
+/// The length of the longest magic number in [`WRAPPED`].
 const WRAPPED_BYTES: u64 = 14;
 
 /// The longest frame, bytes. The size of a log entry limits the rows.
 const FRAME_BYTES_MAX: u32 = 64 << 20;
 
-/// The types of frames.
+/// The `kind` byte of a frame.
 const END: u8 = 0;
 const HEAD: u8 = 1;
 const ROW: u8 = 2;
@@ -208,7 +208,7 @@ impl Replica {
 pub struct Reader<R> {
     input: R,
     hasher: blake3::Hasher,
-    over: bool,
+    has_ended: bool,
 }
 
 impl<R: Read> Reader<R> {
@@ -221,14 +221,14 @@ impl<R: Read> Reader<R> {
             let mut first = Vec::new();
             let mut whole = magic.chain(input).take(WRAPPED_BYTES);
             whole.read_to_end(&mut first)?;
-            return Err(no_copy(&first));
+            return Err(not_a_backup(&first));
         }
         let mut hasher = blake3::Hasher::new();
         hasher.update(&magic);
         Ok(Self {
             input,
             hasher,
-            over: false,
+            has_ended: false,
         })
     }
 
@@ -240,7 +240,7 @@ impl<R: Read> Reader<R> {
             return Err(damaged("a length in it is impossible"));
         }
         let mut bytes = vec![0; len as usize];
-        self.input.read_exact(&mut bytes).map_err(cut)?;
+        self.input.read_exact(&mut bytes).map_err(explain_eof)?;
         self.hasher.update(&bytes);
         let bytes = Bytes::from(bytes);
         let unreadable = |error: prost::DecodeError| damaged(&error.to_string());
@@ -257,7 +257,7 @@ impl<R: Read> Reader<R> {
 
     fn exactly<const N: usize>(&mut self) -> io::Result<[u8; N]> {
         let mut bytes = [0; N];
-        self.input.read_exact(&mut bytes).map_err(cut)?;
+        self.input.read_exact(&mut bytes).map_err(explain_eof)?;
         self.hasher.update(&bytes);
         Ok(bytes)
     }
@@ -267,17 +267,17 @@ impl<R: Read> Iterator for Reader<R> {
     type Item = io::Result<Item>;
 
     fn next(&mut self) -> Option<io::Result<Item>> {
-        if self.over {
+        if self.has_ended {
             return None;
         }
         let item = self.item().transpose();
-        self.over = !matches!(item, Some(Ok(_)));
+        self.has_ended = !matches!(item, Some(Ok(_)));
         item
     }
 }
 
 /// What is wrong with a file that begins with these bytes.
-fn no_copy(first: &[u8]) -> io::Error {
+fn not_a_backup(first: &[u8]) -> io::Error {
     let Some((_, how, command)) = WRAPPED.iter().find(|(start, ..)| first.starts_with(start))
     else {
         return damaged("it does not begin like a backup of a cluster");
@@ -293,7 +293,7 @@ fn damaged(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
-fn cut(error: io::Error) -> io::Error {
+fn explain_eof(error: io::Error) -> io::Error {
     match error.kind() {
         io::ErrorKind::UnexpectedEof => damaged("it is incomplete"),
         _ => error,

@@ -47,8 +47,8 @@ impl Source {
         read().map_err(damaged)
     }
 
-    /// The end of the log, in Raft's order. The copy with the highest value has everything that any copy knows to
-    /// be committed, unless a disk was set back.
+    /// Term and index of the last entry. The copy with the highest value has everything that any copy knows to be
+    /// committed, unless a disk was rolled back.
     fn end(&self) -> (u64, u64) {
         (self.head.term, self.head.index)
     }
@@ -76,7 +76,7 @@ pub struct Merged {
     pub sorted: Sorted,
 }
 
-/// Adds the data of other survivors, and sorts the mail.
+/// Adds the data of other survivors, and decides which mail stays queued, goes on hold or is lost.
 pub(super) fn merge(
     known: Source,
     others: &[PathBuf],

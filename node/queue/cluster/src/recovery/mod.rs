@@ -1,4 +1,4 @@
-//! Copies of a cluster, and a new cluster from a copy or from a stopped node.
+//! Backups (*copies*) of a cluster, and a new cluster from a copy or from a stopped node.
 //!
 //! - A copy (`copy.rs`) has the rows of one view and the bodies that they name, in frames with checksums. If a body
 //!   is gone before it is copied, its message was delivered. A restore drops that message, with any notification

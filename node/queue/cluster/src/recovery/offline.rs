@@ -151,7 +151,7 @@ impl Stopped {
     pub fn merge(self, others: &[PathBuf], keep_queued: bool) -> Result<Merged, OfflineError> {
         let mut bodies = BTreeSet::new();
         for body in query::bodies(&self.rows, None, usize::MAX)? {
-            if is_there(&self.bodies, &body)? {
+            if has_end_row(&self.bodies, &body)? {
                 bodies.insert(body.id);
             }
         }
@@ -173,7 +173,6 @@ impl Stopped {
         Ok(self.write(file)?.sync_all()?)
     }
 
-    /// Writes a copy of the data to any output.
     pub fn write<W: Write>(&self, out: W) -> Result<W, OfflineError> {
         let rows = self.rows.rows();
         let rows = rows.map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
@@ -187,13 +186,13 @@ impl Stopped {
 /// read counts as missing. One message without content must not prevent a copy of all the others.
 pub(crate) fn body_of(bodies: &BodyStore, body: &BodyRef) -> io::Result<Option<Vec<Bytes>>> {
     match chunks_of(bodies, body) {
-        Err(error) if is_gone(&error) => Ok(None),
+        Err(error) if is_missing_or_damaged(&error) => Ok(None),
         read => read,
     }
 }
 
 fn chunks_of(bodies: &BodyStore, body: &BodyRef) -> io::Result<Option<Vec<Bytes>>> {
-    if !is_there(bodies, body)? {
+    if !has_end_row(bodies, body)? {
         return Ok(None);
     }
     let mut reader = bodies.reader(body.id)?;
@@ -204,16 +203,16 @@ fn chunks_of(bodies: &BodyStore, body: &BodyRef) -> io::Result<Option<Vec<Bytes>
     Ok(Some(chunks))
 }
 
-/// Whether the body has an end row. Its chunks may still be damaged.
-fn is_there(bodies: &BodyStore, body: &BodyRef) -> io::Result<bool> {
+/// The end row must match the envelope. The chunks may still be damaged.
+fn has_end_row(bodies: &BodyStore, body: &BodyRef) -> io::Result<bool> {
     match bodies.end(body.id) {
         Ok(end) => Ok(end.is_some_and(|end| end.len == body.len && end.digest == body.digest)),
-        Err(error) if is_gone(&error) => Ok(false),
+        Err(error) if is_missing_or_damaged(&error) => Ok(false),
         Err(error) => Err(error),
     }
 }
 
-fn is_gone(error: &io::Error) -> bool {
+fn is_missing_or_damaged(error: &io::Error) -> bool {
     matches!(
         error.kind(),
         io::ErrorKind::NotFound | io::ErrorKind::InvalidData

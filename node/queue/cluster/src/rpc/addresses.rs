@@ -22,7 +22,6 @@ impl Addresses {
         address.clone_into(&mut self.0.lock().entry(node).or_default().in_use);
     }
 
-    /// Records the address in Raft's membership.
     pub(crate) fn learn_from_raft(&self, node: u64, address: &str) {
         let mut all = self.0.lock();
         let known = all.entry(node).or_default();

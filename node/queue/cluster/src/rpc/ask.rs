@@ -20,7 +20,6 @@ impl Replica {
         self.0.hooks.requests.add::<R, F>(answer);
     }
 
-    /// Sends a request to another node and returns its answer.
     pub async fn ask<R: PeerRequest>(
         &self,
         node: NodeId,

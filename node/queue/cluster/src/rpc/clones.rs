@@ -9,12 +9,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// How long a process keeps the node's identity after its last answer. After that, another process may use the
-/// identity.
-const ANSWER_LASTS: Duration = Duration::from_secs(10);
+/// How long after its last answer a process has the exclusive use of the node's identity.
+const ANSWER_TTL: Duration = Duration::from_secs(10);
 
 /// A caller that was silent for this time is forgotten.
-const CALLER_LASTS: Duration = Duration::from_secs(60);
+const CALLER_TTL: Duration = Duration::from_secs(60);
 
 /// This many probes of a process that has ended may still arrive: one on each connection.
 const LATE_PROBES_MAX: u32 = 5;
@@ -59,15 +58,14 @@ impl Clones {
             return true;
         };
         let now = Instant::now();
-        node.others
-            .retain(|_, it| now - it.last_call < CALLER_LASTS);
+        node.others.retain(|_, it| now - it.last_call < CALLER_TTL);
         let caller = node.others.entry(process).or_insert(Caller {
             first_call: now,
             last_call: now,
             refused_probes: 0,
         });
         caller.last_call = now;
-        node.asked_at <= caller.first_call || now - node.asked_at >= ANSWER_LASTS
+        node.asked_at <= caller.first_call || now - node.asked_at >= ANSWER_TTL
     }
 
     /// Counts a refused probe, and returns whether its sender certainly still runs.
@@ -116,7 +114,7 @@ mod tests {
         clones.answered(2, 70, Instant::now());
         assert!(!clones.admits(2, 71) && clones.admits(2, 70));
         assert!((0..=LATE_PROBES_MAX).any(|_| clones.keeps_probing(2, 71)));
-        sleep(ANSWER_LASTS).await;
+        sleep(ANSWER_TTL).await;
         assert!(clones.admits(2, 71));
     }
 }

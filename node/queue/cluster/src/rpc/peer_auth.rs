@@ -21,7 +21,7 @@ const JOIN: &str = "/Join";
 #[derive(Clone)]
 pub(crate) struct PeerAuth<S> {
     nodes: S,
-    /// The service with smaller limits, for callers without a certificate. `None`: they may not use it.
+    /// The service with smaller limits, for callers without a certificate. `None`: they are refused.
     unauthenticated: Option<S>,
 }
 

@@ -42,7 +42,6 @@ pub(crate) enum Purpose {
     Probe,
 }
 
-/// This node's connections to the others.
 pub(crate) struct Peers {
     identity: Arc<Identity>,
     client: ClusterClient,

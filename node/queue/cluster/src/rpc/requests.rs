@@ -32,7 +32,6 @@ pub trait PeerRequest: 'static {
     /// Whether the request is answered while a drill cuts this node off.
     const IN_DRILLS: bool = false;
 
-    /// The envelope with the sender and the receiver.
     fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope>;
 }
 
@@ -55,7 +54,6 @@ pub(crate) trait SenderCheck: Send + Sync {
 pub(crate) struct Requests(RwLock<HashMap<&'static str, Answer>>);
 
 impl Requests {
-    /// Sets the function that answers requests `R`.
     pub(crate) fn add<R, F>(&self, answer: impl Fn(NodeId, R::Message) -> F + Send + Sync + 'static)
     where
         R: PeerRequest,

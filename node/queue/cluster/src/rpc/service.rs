@@ -188,8 +188,8 @@ pub(crate) fn caller(
     };
     let envelope =
         envelope.ok_or_else(|| Status::invalid_argument("the request names no receiver"))?;
-    let strange = cluster_id != ours || envelope.cluster_id[..] != ours[..];
-    if strange && !mutant("cluster-id-not-checked") {
+    let is_other_cluster = cluster_id != ours || envelope.cluster_id[..] != ours[..];
+    if is_other_cluster && !mutant("cluster-id-not-checked") {
         return Err(Status::permission_denied(
             "the caller belongs to another cluster; check the addresses in its configuration",
         ));
@@ -306,7 +306,7 @@ impl wire::raft_server::Raft for Service {
         divergence::check(&self.replica, vote, ids.map(codec::log_id))?;
         let snapshot = snapshot_transfer::receive(&self.snapshots, from, parts).await?;
         let meta = self.gather_bodies(snapshot.clone(), from).await?;
-        follower::still_hears(&self.replica, from)?;
+        follower::check_leader_contact(&self.replica, from)?;
         let snapshot = SnapshotData::Received(snapshot);
         let response = self
             .replica

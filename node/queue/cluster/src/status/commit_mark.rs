@@ -1,6 +1,6 @@
-//! Whether this node has applied the commits that it knows of. Only then may it give a final answer from its state.
+//! Whether this node has applied all commits that it knows of. Only then is a final answer, such as `5xx`, safe.
 //!
-//! No other node is asked. Each heartbeat and each append names the leader's last commit, also if this node lacks the
+//! No other node is asked. Each heartbeat and each append names the leader's commit index, also if this node lacks the
 //! entries before it. So does the reply to a proposal of this node. [`Replica::read_barrier`] is the stronger test, and
 //! costs a round trip.
 
@@ -73,7 +73,7 @@ impl Replica {
     }
 
     /// Waits until a new leader has applied what was committed before its term. Returns whether it has.
-    pub(crate) async fn knows_earlier_terms(&self, limit: Duration) -> bool {
+    pub(crate) async fn wait_for_earlier_terms(&self, limit: Duration) -> bool {
         let term = self.0.raft.metrics().borrow_watched().current_term;
         let mark = CommitMark { index: 0, term };
         let mut applied = self.0.applied.clone();

@@ -18,7 +18,7 @@ pub const LAG_MAX: Duration = Duration::from_secs(3);
 /// A node that has just started may lack this many entries before it has measured a time.
 const ENTRIES_BEHIND_MAX: u64 = 64;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
 pub(crate) struct Lag(Mutex<Measured>);
@@ -58,11 +58,11 @@ impl Replica {
     #[must_use]
     pub fn steady_since(&self) -> Option<Instant> {
         let (term, since) = self.0.lag.0.lock().steady?;
-        (self.led_term() == Some(term)).then_some(since)
+        (self.term_with_live_leader() == Some(term)).then_some(since)
     }
 
     /// The term, if its leader was heard lately and commits entries. The time-out is half that of [`Self::has_quorum`].
-    fn led_term(&self) -> Option<u64> {
+    fn term_with_live_leader(&self) -> Option<u64> {
         let term = self.term_heard_within(self.0.profile.leader_silence_max());
         term.filter(|_| !self.is_stalled())
     }
@@ -72,11 +72,11 @@ pub(crate) async fn measure(replica: Replica) {
     // The commits that are waited for, and since when.
     let mut awaited = None;
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         let now = Instant::now();
         let mut measured = *replica.0.lag.0.lock();
         let was_behind = measured.behind_since.is_some();
-        let term = replica.led_term();
+        let term = replica.term_with_live_leader();
         // Without a leader nothing arrives, and that time is not this node's lag.
         awaited = awaited.filter(|_| term.is_some() || replica.is_stalled());
         awaited = awaited.or_else(|| Some((replica.commit_mark()?, now)));

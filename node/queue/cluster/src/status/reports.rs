@@ -135,7 +135,7 @@ impl Replica {
             let status = if raft_node.id == self.0.me.id {
                 Ok(self.status_for(asked))
             } else {
-                self.request_status_by_any_way(raft_node.id.0, asked.clone())
+                self.request_status_by_any_route(raft_node.id.0, asked.clone())
                     .await
             };
             let rows = status
@@ -152,28 +152,28 @@ impl Replica {
         futures::future::join_all(asks).await
     }
 
-    /// Asks for a status in a way that avoids a bad link, so that all nodes judge by the same reports: through a third
-    /// node, or with a request and an answer that fit into small packets.
-    pub(crate) async fn request_status_by_any_way(
+    /// Asks for a status by a route that avoids a bad link, so that all nodes judge by the same reports: through a
+    /// third node, or with a request and an answer that fit into small packets.
+    pub(crate) async fn request_status_by_any_route(
         &self,
         node: u64,
         mut request: wire::MemberStatusRequest,
     ) -> Result<wire::MemberStatus, String> {
         let me = self.me().id.0;
         let table = self.link_table();
-        let way = |works: &dyn Fn(u64, u64) -> bool| {
+        let next_hop = |works: &dyn Fn(u64, u64) -> bool| {
             let others = table.rows().map(|row| row.node).filter(|it| *it != me);
             [node]
                 .into_iter()
                 .chain(others)
                 .find(|next| works(me, *next) && works(*next, node))
         };
-        let whole = way(&|from, to| table.talk(from, to));
-        let next = whole.or_else(|| way(&|from, to| table.calls(from, to)));
+        let over_good_links = next_hop(&|from, to| table.talk(from, to));
+        let next = over_good_links.or_else(|| next_hop(&|from, to| table.calls(from, to)));
         let Some(next) = next.filter(|_| table.has_row(node)) else {
             return self.request_status_with(node, request).await;
         };
-        request.brief = whole.is_none();
+        request.brief = over_good_links.is_none();
         request.of_node = if next == node { 0 } else { node };
         self.request_status_with(next, request).await
     }
@@ -189,7 +189,10 @@ impl Replica {
     }
 
     /// Does what [`Self::ask_newcomer`] does, and waits until the node knows which bodies it lacks.
-    pub(crate) async fn ask_what_it_lacks(&self, node: u64) -> Result<wire::MemberStatus, String> {
+    pub(crate) async fn ask_for_missing_bodies(
+        &self,
+        node: u64,
+    ) -> Result<wire::MemberStatus, String> {
         let asked = wire::MemberStatusRequest {
             with_missing: true,
             ..self.for_a_newcomer()
@@ -294,7 +297,6 @@ pub struct NodeReport {
     pub answered_at: Timestamp,
 }
 
-/// A member in Raft's membership.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftMember {
     pub id: NodeId,

@@ -1,4 +1,4 @@
-//! The nodes compare their states.
+//! Detects replicas that differ, by comparing hashes of their states.
 //!
 //! The leader writes a blank entry within its term. Each node hashes its state after that entry, in the background, and
 //! reports the hash. Older versions apply the entry and report nothing. A difference stops no node: the hashes do not
@@ -15,12 +15,12 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::status::incidents::incident;
 use crate::{NodeReport, Replica, StateHash};
 
-const LOOK_EVERY: Duration = Duration::from_secs(60);
+const CHECK_EVERY: Duration = Duration::from_secs(60);
 
 const COMPARE_EVERY: Duration = Duration::from_secs(23 * 3600);
 
 /// The shortest time between two comparisons, so that a node that restarts often does not keep the others hashing.
-const REST: Duration = Duration::from_secs(600);
+const COOLDOWN: Duration = Duration::from_secs(600);
 
 #[derive(Default)]
 pub(crate) struct Comparison {
@@ -68,13 +68,13 @@ async fn hash(comparison: &Comparison) {
 
 async fn ask_for_hashes(replica: &Replica) {
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         let leads = replica.is_leader() && replica.commits();
         if !leads || !is_due(&replica.reports().await) {
             continue;
         }
-        match timeout(LOOK_EVERY, replica.0.raft.write_blank()).await {
-            Ok(Ok(_)) => sleep(REST).await,
+        match timeout(CHECK_EVERY, replica.0.raft.write_blank()).await {
+            Ok(Ok(_)) => sleep(COOLDOWN).await,
             _ => tracing::info!("the states are compared later: no entry commits now"),
         }
     }

@@ -5,9 +5,9 @@
 //! full. On the other hand, one node that is nearly full must not stop mail that the others have space for. So
 //! there are two limits:
 //!
-//! - Below `limits.disk_free_min_bytes` a node is *low*. It accepts no mail from senders, and from other nodes only
-//!   the bodies of accepted messages. It hands leadership on, and tells the leader with every reply. If no quorum
-//!   of the voters that answer has space, the leader tells all nodes, and no node accepts mail.
+//! - Below `limits.disk_free_min_bytes` a node is *low*. It accepts no mail from senders, and from other nodes only the
+//!   bodies of accepted messages. It transfers leadership, and tells the leader with every reply. If no quorum of the
+//!   voters that answer has space, the leader tells all nodes, and no node accepts mail.
 //! - Below half of that limit a node is *full*. It accepts no body at all. Its log stops before the first message
 //!   whose body it lacks, until that message is completed or there is space. The quorum continues without this
 //!   node. If another node is down too, an operator must free space.
@@ -37,7 +37,7 @@ use crate::raft::types::VoterSets;
 
 /// How long a node's report counts: several heartbeats, even with the slowest `wan_profile`. A node that is silent
 /// for longer cannot store new mail.
-const KEPT: Duration = Duration::from_secs(10);
+const REPORT_TTL: Duration = Duration::from_secs(10);
 
 pub(crate) struct DiskSpace {
     me: u64,
@@ -104,7 +104,7 @@ impl DiskSpace {
         }
     }
 
-    /// Updates the free space on this node's disk, in bytes. Returns whether the node is low, if that has changed.
+    /// Updates the free space on this node's disk, in bytes. Returns the new [`Self::is_low`], if that has changed.
     pub(crate) fn update(&self, free: u64, free_min: u64) -> Option<bool> {
         let low = free < free_min;
         let margin = free_min / 2;
@@ -152,7 +152,7 @@ impl DiskSpace {
         let reports = self.reports.lock();
         let room_of = |voter: &u64| match reports.nodes.get(voter) {
             _ if *voter == self.me => Some(reports.own_room),
-            Some((report, at)) if at.elapsed() < KEPT => {
+            Some((report, at)) if at.elapsed() < REPORT_TTL => {
                 Some(report.room.or(report.is_low.then_some(0)))
             }
             _ => None,
@@ -180,7 +180,7 @@ impl DiskSpace {
     /// `None`: no quorum is tight.
     pub(crate) fn quorum_room(&self) -> Option<u64> {
         let told = self.reports.lock().quorum_room;
-        told.filter(|(_, at)| at.elapsed() < KEPT)
+        told.filter(|(_, at)| at.elapsed() < REPORT_TTL)
             .map(|(room, _)| room)
     }
 
@@ -212,7 +212,7 @@ impl DiskSpace {
     /// Whether the leader said recently that no quorum has space.
     pub(crate) fn is_quorum_full(&self) -> bool {
         let full = self.reports.lock().quorum_full;
-        full.is_some_and(|at| at.elapsed() < KEPT)
+        full.is_some_and(|at| at.elapsed() < REPORT_TTL)
     }
 
     /// The voters with space that answered this node recently. Only the leader knows them.
@@ -222,7 +222,7 @@ impl DiskSpace {
         let with_space = reports
             .nodes
             .iter()
-            .filter(|(_, (report, at))| !report.is_low && at.elapsed() < KEPT);
+            .filter(|(_, (report, at))| !report.is_low && at.elapsed() < REPORT_TTL);
         with_space
             .map(|(node, _)| *node)
             .filter(|node| voters.iter().flatten().any(|voter| voter == node))
@@ -237,8 +237,8 @@ impl DiskSpace {
         self.voters.borrow().clone()
     }
 
-    /// Silent voters count as full only if a voter is low. A new leader has not heard from any voter yet, and must
-    /// not refuse mail for that.
+    /// Whether no quorum has space. Silent voters count as full only if a voter is low. A new leader has not heard from
+    /// any voter yet, and must not refuse mail for that.
     fn lacks_a_quorum(&self) -> bool {
         let mut with_space = self.with_space();
         with_space.retain(|node| node.0 != self.me);
@@ -290,7 +290,7 @@ mod tests {
         assert_eq!(space.check_room(), None, "one tight node stops no domain");
         space.record(2, tight(100));
         assert_eq!(space.check_room(), Some(400));
-        tokio::time::advance(KEPT).await;
+        tokio::time::advance(REPORT_TTL).await;
         assert_eq!(space.share(), None, "the leader says no more");
         space.record(2, tight(100));
         assert_eq!(space.check_room(), Some(100));
@@ -352,7 +352,7 @@ mod tests {
         space.record(3, low(false));
         assert!(!space.check_quorum() && !space.is_quorum_full());
         // One of three is silent, so both others need space.
-        tokio::time::advance(KEPT).await;
+        tokio::time::advance(REPORT_TTL).await;
         space.record(2, low(true));
         assert!(space.check_quorum());
         space.record(2, low(false));
@@ -364,7 +364,7 @@ mod tests {
         let space = space(3);
         space.set_quorum_full(true);
         assert!(space.is_quorum_full());
-        tokio::time::advance(KEPT).await;
+        tokio::time::advance(REPORT_TTL).await;
         assert!(!space.is_quorum_full());
     }
 

@@ -18,7 +18,7 @@ use crate::handle::Replica;
 const TRY_EVERY: Duration = Duration::from_secs(2);
 
 /// The delay between two searches if no domain had to be renamed.
-const LOOK_EVERY: Duration = Duration::from_secs(3600);
+const CHECK_EVERY: Duration = Duration::from_secs(3600);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
 
@@ -30,7 +30,7 @@ pub(crate) async fn run(replica: Replica) {
         ticks.tick().await;
         if !replica.is_leader() || replica.level() < level::MERGES {
             done = None;
-        } else if done.is_none_or(|at| at.elapsed() >= LOOK_EVERY) {
+        } else if done.is_none_or(|at| at.elapsed() >= CHECK_EVERY) {
             done = merge(&replica).await.then(Instant::now);
         }
     }

@@ -48,7 +48,7 @@ const ORPHAN_SEARCH_EVERY: Duration = Duration::from_secs(3600);
 const ORPHAN_SEARCH_EVERY_WHEN_TIGHT: Duration = Duration::from_secs(5);
 
 /// A search reads the id of every body. The delay after it is at least this many times as long as it took.
-const ORPHAN_SEARCH_DELAY: u32 = 30;
+const ORPHAN_SEARCH_DELAY_FACTOR: u32 = 30;
 
 /// How long `Cancel` for a refused message may take. After that, the body stays for a day.
 const DISCARD_TIME_MAX: Duration = Duration::from_secs(20);
@@ -71,7 +71,6 @@ impl Replica {
     }
 }
 
-/// Releases the bodies that the ledger no longer needs.
 pub(crate) async fn release_bodies(replica: Replica) {
     let mut effects = replica.effects();
     loop {
@@ -253,7 +252,7 @@ async fn reclaim(replica: Replica) {
     tokio::time::sleep(RECLAIM_EVERY).await;
 }
 
-/// Regular maintenance: released bodies and abandoned bodies.
+/// Periodically deletes released and abandoned bodies.
 pub(crate) async fn run_chores(replica: Replica) {
     let mut searched_at = Instant::now();
     let mut search_took = Duration::ZERO;
@@ -269,21 +268,21 @@ pub(crate) async fn run_chores(replica: Replica) {
             tracing::error!("cannot delete bodies that are no longer needed: {error}");
         }
         let delay = if is_tight {
-            (search_took * ORPHAN_SEARCH_DELAY)
+            (search_took * ORPHAN_SEARCH_DELAY_FACTOR)
                 .clamp(ORPHAN_SEARCH_EVERY_WHEN_TIGHT, ORPHAN_SEARCH_EVERY)
         } else {
             ORPHAN_SEARCH_EVERY
         };
         if searched_at.elapsed() >= delay {
             let begun = Instant::now();
-            sweep(&replica).await;
+            delete_orphans(&replica).await;
             searched_at = Instant::now();
             search_took = begun.elapsed();
         }
     }
 }
 
-async fn sweep(replica: &Replica) {
+async fn delete_orphans(replica: &Replica) {
     let all_applied = {
         let raft = replica.0.raft.clone();
         move || {

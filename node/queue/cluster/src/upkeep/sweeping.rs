@@ -28,7 +28,7 @@ async fn sweep_state(replica: &Replica) {
     loop {
         ticker.after(every.tick()).await;
         if last.elapsed() >= SWEEP_EVERY {
-            if sweep(replica, has_unchecked_answers).await {
+            if sweep(replica, is_sweeping_verify_cache).await {
                 last = Instant::now();
             }
         } else if is_urgent(replica) {
@@ -52,7 +52,7 @@ fn is_urgent(replica: &Replica) -> bool {
 
 /// The cached results of recipient verification are not in the order of their age, so a complete sweep reads all of
 /// them.
-fn has_unchecked_answers(replica: &Replica) -> bool {
+fn is_sweeping_verify_cache(replica: &Replica) -> bool {
     query::is_sweeping_answers(&replica.view()).unwrap_or_else(|error| {
         tracing::error!("cannot read the verify cache: {error}");
         false
@@ -60,11 +60,11 @@ fn has_unchecked_answers(replica: &Replica) -> bool {
 }
 
 /// Removes all that has expired, step by step, while this node is the leader. Returns whether nothing is left.
-async fn sweep(replica: &Replica, goes_on: fn(&Replica) -> bool) -> bool {
+async fn sweep(replica: &Replica, has_more: fn(&Replica) -> bool) -> bool {
     while replica.is_leader() {
         let deadline = Instant::now() + STEP_TIME_MAX;
         match replica.propose(Command::Sweep, deadline).await {
-            Ok(Reply::Swept { more }) if more || goes_on(replica) => {}
+            Ok(Reply::Swept { more }) if more || has_more(replica) => {}
             Ok(_) => return true,
             Err(error) => {
                 tracing::info!("cannot remove expired rows now; trying again later: {error}");

@@ -16,7 +16,7 @@ use crate::Replica;
 
 /// How long entries and bodies stay after they are chosen, so that a follower that is a little behind needs no
 /// snapshot.
-const FOLLOWERS_TIME: Duration = Duration::from_secs(10);
+const FOLLOWER_GRACE: Duration = Duration::from_secs(10);
 
 /// How long a step may wait for consensus or for a reader.
 const WAIT_TIME_MAX: Duration = Duration::from_secs(120);
@@ -31,7 +31,7 @@ impl Replica {
     pub async fn wipe(&self) -> io::Result<()> {
         let upto = self.applied_index();
         let unneeded = self.bodies().blocking(|it| it.unneeded()).await?;
-        sleep(FOLLOWERS_TIME).await;
+        sleep(FOLLOWER_GRACE).await;
         // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
         self.apply_an_entry().await?;
         let bodies = self.bodies().clone();
@@ -98,11 +98,11 @@ impl Replica {
     }
 }
 
-async fn wait(otherwise: &str, is_over: impl Fn() -> io::Result<bool>) -> io::Result<()> {
+async fn wait(timeout_error: &str, is_done: impl Fn() -> io::Result<bool>) -> io::Result<()> {
     let deadline = Instant::now() + WAIT_TIME_MAX;
-    while !is_over()? {
+    while !is_done()? {
         if Instant::now() > deadline {
-            return Err(io::Error::other(otherwise));
+            return Err(io::Error::other(timeout_error));
         }
         sleep(WAIT_POLL).await;
     }

@@ -9,8 +9,7 @@ use super::{BLOB_FILE_BYTES, BodyStore, END, key};
 use crate::broken;
 use crate::old_files::{OldFiles, rewrite_all};
 
-/// While RocksDB collects garbage, each compaction rewrites what is left of this part of the blob files, the oldest
-/// ones.
+/// The fraction of the blob files, oldest first, whose live bodies blob garbage collection relocates.
 const BLOB_AGE_CUTOFF: &str = "0.75";
 
 /// RocksDB collects garbage while more than one in this many bytes of the blob files is deleted.
@@ -43,10 +42,10 @@ impl BodyStore {
             self.0.deleted.store(true, Ordering::Relaxed);
             broken(error)
         })?;
-        let mut collects = self.0.collects_garbage.lock();
-        self.collect_garbage(&mut collects, false)?;
+        let mut is_on = self.0.is_blob_gc_on.lock();
+        self.set_blob_gc(&mut is_on, false)?;
         self.0.db()?.compact_range(None::<&[u8]>, None::<&[u8]>);
-        self.collect_garbage(&mut collects, self.has_much_garbage()?)
+        self.set_blob_gc(&mut is_on, self.has_much_garbage()?)
     }
 
     /// Replaces the write-ahead log and the table files. Returns the blob files: deleted bodies are now only in these.
@@ -57,7 +56,7 @@ impl BodyStore {
         OldFiles::list(dir, ".sst")?.must_fit(free)?;
         let logs = OldFiles::list(dir, ".log")?;
         logs.must_fit(free)?;
-        // RocksDB begins a new log only if there is something to flush. No body has this id.
+        // RocksDB begins a new write-ahead log only if there is something to flush. No body has this id.
         self.0.write(|batch| batch.delete(key(MessageId(0), END)))?;
         self.0.db()?.flush().map_err(broken)?;
         let tables = OldFiles::list(dir, ".sst")?;
@@ -86,12 +85,12 @@ impl BodyStore {
             let options = [("blob_garbage_collection_age_cutoff", &share.to_string()[..])];
             database.db()?.set_options(&options).map_err(broken)
         };
-        let mut collects = self.0.collects_garbage.lock();
+        let mut is_on = self.0.is_blob_gc_on.lock();
         set_share(share)?;
         database
             .db()?
             .compact_range_opt(None::<&[u8]>, None::<&[u8]>, &rewrite_all());
-        *collects = false;
+        *is_on = false;
         database.reopen_if_stopped()?;
         set_share(0.0)?;
         database.forget_broken_files()
@@ -99,22 +98,22 @@ impl BodyStore {
 
     /// Call this after all bodies are deleted for which [`Self::read_rows`] finds damage.
     pub fn resume_garbage_collection(&self, free: u64) -> io::Result<()> {
-        // A compaction moves a deleted body too, if the deletion is in a table file that it does not read.
+        // A compaction relocates a deleted body too, if the deletion is in a table file that it does not read.
         self.rewrite_keys(free)?;
         self.0.database.forget_damaged_blobs()
     }
 
-    /// Lets RocksDB move the remaining bodies out of old files, but only while much of these files is deleted. It would
-    /// otherwise rewrite a growing queue again and again. A file without any body is deleted in any case. Call this
-    /// every few seconds.
+    /// Enables blob garbage collection only while over a third of the blob bytes is garbage. RocksDB would otherwise
+    /// rewrite a growing queue again and again. A file without any body is deleted in any case. Call this every few
+    /// seconds.
     pub fn plan_garbage_collection(&self) -> io::Result<()> {
         // `reclaim` may take long, and ends with the same decision.
-        let Some(mut collects) = self.0.collects_garbage.try_lock() else {
+        let Some(mut is_on) = self.0.is_blob_gc_on.try_lock() else {
             return Ok(());
         };
         self.0.database.reopen_if_stopped()?;
         self.0.database.forget_broken_files()?;
-        self.collect_garbage(&mut collects, self.has_much_garbage()?)
+        self.set_blob_gc(&mut is_on, self.has_much_garbage()?)
     }
 
     fn has_much_garbage(&self) -> io::Result<bool> {
@@ -123,12 +122,12 @@ impl BodyStore {
         Ok(garbage * GARBAGE_ONE_IN > all)
     }
 
-    fn collect_garbage(&self, collects: &mut bool, should: bool) -> io::Result<()> {
-        if *collects != should {
-            let age = if should { BLOB_AGE_CUTOFF } else { "0" };
+    fn set_blob_gc(&self, is_on: &mut bool, enable: bool) -> io::Result<()> {
+        if *is_on != enable {
+            let age = if enable { BLOB_AGE_CUTOFF } else { "0" };
             let options = [("blob_garbage_collection_age_cutoff", age)];
             self.0.db()?.set_options(&options).map_err(broken)?;
-            *collects = should;
+            *is_on = enable;
         }
         Ok(())
     }

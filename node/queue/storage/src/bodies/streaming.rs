@@ -97,7 +97,7 @@ impl Writer {
     /// that the caller expects, the body stays incomplete.
     ///
     /// `done` must not own a handle to a store. If it drops the last handle, the database closes on the flusher's
-    /// thread. The process may exit before the database is closed, and RocksDB then aborts it.
+    /// thread. The process may exit before the database is closed, and RocksDB then aborts.
     pub fn finish(
         mut self,
         len: u64,
@@ -124,15 +124,15 @@ impl Writer {
             batch.put(key(self.id, END), end);
         };
         let id = self.id;
-        self.store.known.lock().pending.insert(id);
+        self.store.id_cache.lock().pending.insert(id);
         if let Err(error) = self.store.write(last_rows) {
             done(Err(error));
             return;
         }
-        let known = Arc::clone(&self.store.known);
+        let id_cache = Arc::clone(&self.store.id_cache);
         self.store.flusher.flushed(move |result| {
             if result.is_ok() {
-                known.lock().durable(id);
+                id_cache.lock().durable(id);
             }
             done(result);
         });

@@ -83,9 +83,12 @@ fn aftermath() -> std::io::Error {
 #[test]
 fn a_write_after_an_error_is_known_by_its_words() {
     for text in AFTERMATHS {
-        assert!(crate::is_aftermath(&std::io::Error::other(text)), "{text}");
+        assert!(
+            crate::is_secondary_error(&std::io::Error::other(text)),
+            "{text}"
+        );
     }
-    assert!(!crate::is_aftermath(&lost()));
+    assert!(!crate::is_secondary_error(&lost()));
 }
 
 #[test]

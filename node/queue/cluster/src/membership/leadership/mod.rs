@@ -1,7 +1,7 @@
 //! Transfers leadership.
 //!
 //! While a transfer runs, no mail is accepted. So the next leader is checked first. If it does not take over within an
-//! election time-out, the old leader asks for votes itself.
+//! election time-out, the old leader starts an election itself.
 
 pub(crate) mod placement;
 pub(crate) mod succession;
@@ -12,7 +12,7 @@ use holdfast_mail::{Advised, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
-use super::health::{Unfit, last_index, newest, weakness};
+use super::health::{Unfit, last_index, newest, why_not_ready};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{MembershipError, STEP_TIME_MAX, name_of, voter_sets, voters};
 use crate::NodeReport;
@@ -66,11 +66,11 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
     let sets = voter_sets(replica);
     let links = broken_links(&reports);
     let mut best = None;
-    let mut weak = Vec::new();
+    let mut objections = Vec::new();
     for NodeReport { member, status, .. } in &reports {
         let is_asked_for = to.is_none_or(|node| node == member.id);
-        let may = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
-        if !is_asked_for || !may {
+        let is_eligible = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
+        if !is_asked_for || !is_eligible {
             continue;
         }
         let can_lead = table.can_lead(member.id.0, &sets);
@@ -79,12 +79,12 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
             .iter()
             .find(|it| it.other_end(member.id).is_some_and(hinders));
         let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
-        match (bad.or_else(|| weakness(status, newest)), status) {
+        match (bad.or_else(|| why_not_ready(status, newest)), status) {
             (None, Ok(status)) => {
-                let worth = (table.reach(member.id.0, &sets), last_index(status));
-                best = best.max(Some((worth, member.id)));
+                let score = (table.reach(member.id.0, &sets), last_index(status));
+                best = best.max(Some((score, member.id)));
             }
-            (why, _) => weak.push(format!("{} {}", member.name, why.unwrap_or_default())),
+            (why, _) => objections.push(format!("{} {}", member.name, why.unwrap_or_default())),
         }
     }
     match (best, to) {
@@ -92,18 +92,18 @@ pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, Membe
         (None, Some(_)) => refuse(Advised::new(
             format!(
                 "{}, and no mail would be accepted until another node is elected; nothing was changed",
-                weak.join(", ")
+                objections.join(", ")
             ),
             OTHER_SUCCESSOR,
         )),
-        (None, None) if weak.is_empty() => refuse(Advised::new(
+        (None, None) if objections.is_empty() => refuse(Advised::new(
             "there is no other voter that is not drained; nothing was changed",
             "let another node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)",
         )),
         (None, None) => refuse(Advised::new(
             format!(
                 "no other voter can lead now: {}; nothing was changed",
-                weak.join(", ")
+                objections.join(", ")
             ),
             "bring them back, and wait until they have caught up: holdfast cluster status",
         )),
@@ -127,21 +127,21 @@ pub(crate) async fn transfer(
         ));
     }
     match heir(replica, to).await? {
-        heir if heir == me => Ok(me),
-        heir => step_down(replica, heir, wait_max).await,
+        successor if successor == me => Ok(me),
+        successor => step_down(replica, successor, wait_max).await,
     }
 }
 
 /// Begins the transfer. From here on, no node accepts mail until one is elected.
 async fn step_down(
     replica: &Replica,
-    heir: NodeId,
+    successor: NodeId,
     wait_max: Duration,
 ) -> Result<NodeId, MembershipError> {
     let raft = &replica.0.raft;
     let vote = || raft.metrics().borrow_watched().vote;
     let before = vote().leader_id;
-    let begun = raft.trigger().transfer_leader(heir.0).await;
+    let begun = raft.trigger().transfer_leader(successor.0).await;
     begun.map_err(|stopped| MembershipError::refused(stopped.to_string()))?;
     let deadline = Instant::now() + wait_max;
     while Instant::now() < deadline {
@@ -154,7 +154,7 @@ async fn step_down(
             return Err(MembershipError::InDoubt(Advised::new(
                 format!(
                     "{} was asked to lead and did not take over. {} leads again, and mail is accepted",
-                    name_of(replica, heir),
+                    name_of(replica, successor),
                     replica.me().name
                 ),
                 "see who does not answer: holdfast cluster status",
@@ -166,7 +166,7 @@ async fn step_down(
         format!(
             "{} was asked to lead and does not yet, after {} s. No mail is accepted until a node is elected, which \
              takes some seconds where a quorum of the voters can reach each other. What was accepted is safe",
-            name_of(replica, heir),
+            name_of(replica, successor),
             wait_max.as_secs()
         ),
         "see who leads and who does not answer: holdfast cluster status",
@@ -184,15 +184,17 @@ mod tests {
     async fn a_leader_whose_heir_does_not_take_over_leads_again() {
         let alone = Alone::start().await;
         let replica = &alone.replica;
-        let heir = NodeId(99);
-        let Err(MembershipError::InDoubt(early)) = step_down(replica, heir, Duration::ZERO).await
+        let successor = NodeId(99);
+        let Err(MembershipError::InDoubt(early)) =
+            step_down(replica, successor, Duration::ZERO).await
         else {
             panic!("no node is elected at once");
         };
         let early = early.text();
         assert!(early.contains("No mail is accepted until"), "{early}");
 
-        let Err(MembershipError::InDoubt(later)) = step_down(replica, heir, STEP_TIME_MAX).await
+        let Err(MembershipError::InDoubt(later)) =
+            step_down(replica, successor, STEP_TIME_MAX).await
         else {
             panic!("there is no other node that could lead");
         };

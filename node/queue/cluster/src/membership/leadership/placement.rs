@@ -1,4 +1,4 @@
-//! Moves leadership to the node with which senders wait least.
+//! Moves leadership to the node that gives the lowest commit latency.
 //!
 //! A message waits for the round trip between its node and the leader, and for that between the leader and the last
 //! node of its nearest quorum. Each node measures its round trips, and the leader compares the mean wait of all nodes
@@ -16,17 +16,17 @@ use super::transfer;
 use crate::membership::{MembershipError, name_of};
 use crate::{NodeReport, Replica, broken_links};
 
-const LOOK_EVERY: Duration = Duration::from_secs(10);
+const CHECK_EVERY: Duration = Duration::from_secs(10);
 
 /// How long another node must be the better leader.
-const STEADY: Duration = Duration::from_secs(60);
+const BETTER_FOR_MIN: Duration = Duration::from_secs(60);
 
 /// A transfer must shorten the wait by at least `GAIN_MIN`, and by at least one part in `GAIN_PARTS`.
 const GAIN_MIN: Duration = Duration::from_millis(10);
 const GAIN_PARTS: u32 = 10;
 
 /// How long an operator's choice stands, and how long a node waits before it hands over for a gain again.
-const REST: Duration = Duration::from_secs(3600);
+const COOLDOWN: Duration = Duration::from_secs(3600);
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -74,13 +74,13 @@ impl Placement {
     pub(crate) fn keeps_leader(&self) -> bool {
         self.operator_chose
             .lock()
-            .is_some_and(|at| at.elapsed() < REST)
+            .is_some_and(|at| at.elapsed() < COOLDOWN)
     }
 }
 
 /// A better leader, and the mean wait before and after a transfer to it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Better {
+struct BetterLeader {
     node: NodeId,
     wait_now: Duration,
     wait_then: Duration,
@@ -90,7 +90,7 @@ pub(crate) async fn run(replica: Replica) {
     let me = replica.me().id;
     let mut better_since: Option<Instant> = None;
     loop {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
         let better = if replica.leader() == Some(me) && !mutant("leader-stays-where-it-is") {
             better_leader(&replica.reports().await, me)
         } else {
@@ -100,7 +100,7 @@ pub(crate) async fn run(replica: Replica) {
             better_since = None;
             continue;
         };
-        if better_since.get_or_insert_with(Instant::now).elapsed() < STEADY {
+        if better_since.get_or_insert_with(Instant::now).elapsed() < BETTER_FOR_MIN {
             continue;
         }
         better_since = None;
@@ -119,13 +119,13 @@ pub(crate) async fn run(replica: Replica) {
                 continue;
             }
         }
-        sleep(REST).await;
+        sleep(COOLDOWN).await;
     }
 }
 
 /// `None` also if a voter does not answer, or does not report its round trips. While a link is broken,
 /// `succession.rs` decides.
-fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<Better> {
+fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<BetterLeader> {
     if !broken_links(reports).is_empty() {
         return None;
     }
@@ -138,7 +138,7 @@ fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<Better> {
     let waits = candidates.filter_map(|it| Some((mean_wait(&voters, it)?, NodeId(it.node_id))));
     let (wait_then, node) = waits.min()?;
     let is_clear = wait_then + GAIN_MIN.max(wait_now / GAIN_PARTS) <= wait_now;
-    is_clear.then_some(Better {
+    is_clear.then_some(BetterLeader {
         node,
         wait_now,
         wait_then,

@@ -1,9 +1,9 @@
 //! Moves leadership away from a node with bad links, or with a disk that hangs.
 //!
 //! Raft keeps a leader for as long as its heartbeats arrive, even if its entries do not, or if no follower can call it.
-//! Such a leader cannot hand over, because its successor would need its last entries. So it falls silent, and the
-//! others elect a new leader. Each body must also be durable on the leader, so its disk alone can stop all mail. Where
-//! no other node would do better, as when all disks are slow or a body is damaged, the leader stays.
+//! Such a leader cannot hand over, because its successor would need its last entries. So it stops its heartbeats, and
+//! the others elect a new leader. Each body must also be durable on the leader, so its disk alone can stop all mail.
+//! Where no other node would do better, as when all disks are slow or a body is damaged, the leader stays.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use crate::links::{Table, is_quorum};
 use crate::membership::{name_of, voter_sets};
 use crate::raft::types::VoterSets;
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_EVERY: Duration = Duration::from_millis(250);
 
 /// How long the link table must call for a new leader while no mail is accepted. Reports in transit have arrived by
 /// then.
@@ -34,7 +34,7 @@ const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The leader stays silent for at least this many election time-outs. The others wait for two before they begin an
 /// election.
-const SILENCES: u32 = 4;
+const ELECTION_TIMEOUTS: u32 = 4;
 
 /// Whether this leader sends no heartbeats and no entries.
 #[derive(Debug, Default)]
@@ -54,49 +54,59 @@ enum Move {
     Relieve(NodeId),
 }
 
-/// What a leader should do. `heirs` are the possible successors: the voters that are not drained, and have disk space.
-fn next_move(table: &Table, leader: u64, voters: &VoterSets, heirs: &[NodeId]) -> Option<Move> {
-    if table.must_leave_the_lead(leader, voters) {
+/// What a leader should do. `candidates`: the voters that are not drained, and have disk space.
+fn next_move(
+    table: &Table,
+    leader: u64,
+    voters: &VoterSets,
+    candidates: &[NodeId],
+) -> Option<Move> {
+    if table.must_step_down(leader, voters) {
         return Some(Move::FallSilent);
     }
     let is_quick = |node| table.flush_seconds(node) == Some(0);
-    let mut heirs = heirs
+    let mut candidates = candidates
         .iter()
         .copied()
-        .filter(|heir| is_quick(heir.0) && table.talk(leader, heir.0));
+        .filter(|node| is_quick(node.0) && table.talk(leader, node.0));
     if table.flush_seconds(leader) >= Some(SLOW_FLUSH_SECONDS) {
-        let is_helped =
-            |heir: &NodeId| is_quorum(voters, |it| is_quick(it) && table.talk(heir.0, it));
-        return heirs.find(is_helped).map(Move::Relieve);
+        let has_quick_quorum =
+            |node: &NodeId| is_quorum(voters, |it| is_quick(it) && table.talk(node.0, it));
+        return candidates.find(has_quick_quorum).map(Move::Relieve);
     }
     if table.can_lead(leader, voters) && table.rows().any(|row| row.keeps_leader) {
         return None;
     }
-    let is_better = |NodeId(heir): &NodeId| {
-        table.can_lead(*heir, voters) && table.reach(*heir, voters) > table.reach(leader, voters)
+    let is_better = |NodeId(node): &NodeId| {
+        table.can_lead(*node, voters) && table.reach(*node, voters) > table.reach(leader, voters)
     };
-    let better = heirs.filter(is_better);
+    let better = candidates.filter(is_better);
     better
-        .max_by_key(|heir| table.reach(heir.0, voters))
+        .max_by_key(|node| table.reach(node.0, voters))
         .map(Move::HandOver)
 }
 
-fn wanted(replica: &Replica) -> Option<Move> {
+fn needed_move(replica: &Replica) -> Option<Move> {
     let me = replica.me().id;
     if replica.leader() != Some(me) || mutant("leader-with-bad-links-stays") {
         return None;
     }
-    let mut heirs = Vec::from_iter(replica.0.disk_space.with_space());
-    heirs.retain(|node| replica.drained_since(*node).is_none());
-    next_move(&replica.link_table(), me.0, &voter_sets(replica), &heirs)
+    let mut candidates = Vec::from_iter(replica.0.disk_space.with_space());
+    candidates.retain(|node| replica.drained_since(*node).is_none());
+    next_move(
+        &replica.link_table(),
+        me.0,
+        &voter_sets(replica),
+        &candidates,
+    )
 }
 
 pub(crate) async fn run(replica: Replica) {
     let mut last = None;
     let mut since = Instant::now();
     loop {
-        sleep(LOOK_EVERY).await;
-        let next = wanted(&replica);
+        sleep(CHECK_EVERY).await;
+        let next = needed_move(&replica);
         // The best successor may change while the table fills.
         let kind = next.as_ref().map(std::mem::discriminant);
         if std::mem::replace(&mut last, kind) != kind {
@@ -104,11 +114,11 @@ pub(crate) async fn run(replica: Replica) {
         }
         match next {
             Some(Move::FallSilent) if since.elapsed() >= URGENT_AFTER => be_silent(&replica).await,
-            Some(Move::HandOver(heir)) if since.elapsed() >= HAND_OVER_AFTER => {
-                hand_over(&replica, heir, "reaches more nodes").await
+            Some(Move::HandOver(node)) if since.elapsed() >= HAND_OVER_AFTER => {
+                hand_over(&replica, node, "reaches more nodes").await
             }
-            Some(Move::Relieve(heir)) if since.elapsed() >= URGENT_AFTER => {
-                hand_over(&replica, heir, "has a quicker disk").await
+            Some(Move::Relieve(node)) if since.elapsed() >= URGENT_AFTER => {
+                hand_over(&replica, node, "has a quicker disk").await
             }
             _ => continue,
         }
@@ -120,19 +130,19 @@ async fn be_silent(replica: &Replica) {
     tracing::warn!(
         "this leader has no good links with a quorum: it falls silent, so that the other nodes elect a leader"
     );
-    let until = Instant::now() + replica.0.profile.leader_silence_max() * SILENCES;
+    let until = Instant::now() + replica.0.profile.leader_silence_max() * ELECTION_TIMEOUTS;
     replica.0.silence.0.store(true, Ordering::Relaxed);
     while replica.is_leader()
-        && (Instant::now() < until || wanted(replica) == Some(Move::FallSilent))
+        && (Instant::now() < until || needed_move(replica) == Some(Move::FallSilent))
     {
-        sleep(LOOK_EVERY).await;
+        sleep(CHECK_EVERY).await;
     }
     replica.0.silence.0.store(false, Ordering::Relaxed);
 }
 
-async fn hand_over(replica: &Replica, heir: NodeId, why: &str) {
-    let name = name_of(replica, heir);
-    match transfer(replica, Some(heir), HAND_OVER_TIME_MAX).await {
+async fn hand_over(replica: &Replica, node: NodeId, why: &str) {
+    let name = name_of(replica, node);
+    match transfer(replica, Some(node), HAND_OVER_TIME_MAX).await {
         Ok(_) => tracing::info!("leadership transferred to {name}, which {why}"),
         Err(error) => tracing::warn!("{name} {why} than this leader: {error}"),
     }
@@ -144,10 +154,10 @@ mod tests {
     use crate::NodeReport;
     use crate::membership::health::tests::linked;
 
-    fn move_of_n1(reports: &[NodeReport], heirs: &[u64]) -> Option<Move> {
+    fn move_of_n1(reports: &[NodeReport], candidates: &[u64]) -> Option<Move> {
         let voters = vec![reports.iter().map(|it| it.member.id.0).collect()];
-        let heirs = Vec::from_iter(heirs.iter().copied().map(NodeId));
-        next_move(&Table::of(reports), 1, &voters, &heirs)
+        let candidates = Vec::from_iter(candidates.iter().copied().map(NodeId));
+        next_move(&Table::of(reports), 1, &voters, &candidates)
     }
 
     #[test]

@@ -28,7 +28,7 @@ impl AsyncRuntime for Runtime {
     type Instant = <TokioRuntime as AsyncRuntime>::Instant;
     type TimeoutError = <TokioRuntime as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + Send> = <TokioRuntime as AsyncRuntime>::Timeout<R, T>;
-    type ThreadLocalRng = Dice;
+    type ThreadLocalRng = MachineRng;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -64,8 +64,8 @@ impl AsyncRuntime for Runtime {
         join_error.is_panic()
     }
 
-    fn thread_rng() -> Dice {
-        Dice
+    fn thread_rng() -> MachineRng {
+        MachineRng
     }
 
     type Mpsc = <TokioRuntime as AsyncRuntime>::Mpsc;
@@ -86,9 +86,9 @@ impl AsyncRuntime for Runtime {
 }
 
 /// The random numbers of the simulated machine.
-pub(crate) struct Dice;
+pub(crate) struct MachineRng;
 
-impl rand::TryRng for Dice {
+impl rand::TryRng for MachineRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
