@@ -85,7 +85,7 @@ pub struct Options {
     /// `None`: notices of events are deferred.
     pub notifier: Option<Arc<dyn Notifier>>,
     pub counters: Counters,
-    /// Connections that customers made, and that wait for mail.
+    /// ATRN connections that wait for mail.
     pub reversed: ReversedConnections,
 }
 

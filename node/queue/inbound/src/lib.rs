@@ -96,19 +96,17 @@ pub struct Options {
     pub tls: SmtpServer,
 }
 
-/// The service of a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ListenerKind {
     /// Any client may send mail to the cluster's domains.
     Exchange,
     /// Customers who log in may send mail to any address.
     Submission {
-        /// TLS from the first byte.
+        /// Implicit TLS (RFC 8314).
         tls: bool,
     },
 }
 
-/// The open connections of each service.
 struct OpenConnections {
     exchange: ConnectionCounter,
     submission: ConnectionCounter,
@@ -148,7 +146,6 @@ impl OpenConnections {
     }
 }
 
-/// What this crate needs of the node.
 pub struct Dependencies {
     pub cluster: Cluster,
     pub pickup_requests: Arc<PickupRequests>,

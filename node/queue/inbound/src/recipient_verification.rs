@@ -1,13 +1,13 @@
 //! Asks the primary whether it accepts mail for a recipient, and records the answer in the cluster (`CacheAnswer`).
 //!
-//! A *question* is a callout: an SMTP session without content. Its sender is the postmaster of this node: some
-//! mailboxes refuse the null sender, and an answer about the client's sender would not apply to others. It takes ten
-//! seconds at most. By default, a yes counts for a day, and a no for half an hour. While the primary does not answer,
-//! an old yes stays valid for 366 days, and the sender of mail for an unknown recipient gets 451.
+//! A *callout* is an SMTP session without content. Its sender is the postmaster of this node: some mailboxes refuse the
+//! null sender, and an answer about the client's sender would not apply to others. It takes ten seconds at most. By
+//! default, a yes counts for a day, and a no for half an hour. While the primary does not answer, an old yes stays
+//! valid for 366 days, and the sender of mail for an unknown recipient gets 451.
 //!
-//! Senders choose the names, and each question costs the primary a connection. So there is one question about a name at
-//! a time, and a few about a domain. A primary that does not answer gets no question for a moment. The cluster
-//! remembers ten thousand names of a domain, and prefers those with a yes.
+//! Senders choose the names, and each callout costs the primary a connection. So there is one callout for a name at a
+//! time, and a few for a domain. A primary that does not answer gets no callout for a moment. The cluster remembers ten
+//! thousand names of a domain, and prefers those with a yes.
 //!
 //! Senders also choose how a name is written. An answer in the cluster's state counts for all spellings of a name, and
 //! U+212A KELVIN SIGN is a spelling of `k`. But the no to `\u{212A}arl` is not about `karl`. So the node records a no
@@ -49,21 +49,21 @@ const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
 /// How long the DNS may take for the name of a host. After this time, mail for the host is accepted.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(3);
 
-/// After a question without an answer, the primary gets no question for this time.
-const SILENCE_KEPT: Duration = Duration::from_secs(10);
+/// After a callout without an answer, the primary gets no callout for this time.
+const BACKOFF: Duration = Duration::from_secs(10);
 
-/// Open questions about one domain on this node. Each uses a connection that the primary could have for mail.
-const QUESTIONS_MAX: usize = 4;
+/// Open callouts for one domain on this node. Each uses a connection that the primary could have for mail.
+const CALLOUTS_MAX: usize = 4;
 
-/// One client's share of the open questions. A client that invents names must not delay the mail of others.
-const QUESTIONS_PER_CLIENT_MAX: usize = 2;
+/// One client's share of the open callouts. A client that invents names must not delay the mail of others.
+const CALLOUTS_PER_CLIENT_MAX: usize = 2;
 
-/// Questions for one client within [`CLIENT_PERIOD`], about all domains. An honest sender has fewer new recipients.
-const CLIENT_QUESTIONS_MAX: u32 = 120;
+/// Questions for one client within [`CLIENT_PERIOD`], for all domains. An honest sender has fewer new recipients.
+const CLIENT_CALLOUTS_MAX: u32 = 120;
 const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 
-/// Domains in memory: those with an open question, and those whose primary did not answer. If there are more, no
-/// question is asked about another domain.
+/// Domains in memory: those with an open callout, and those whose primary did not answer. If there are more, no callout
+/// is made for another domain.
 const DOMAINS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -78,25 +78,23 @@ pub(super) enum Answer {
     Silent(String),
 }
 
-/// This node's questions to primaries.
 pub(super) struct RecipientVerification {
     cluster: Cluster,
     resolver: Arc<Resolver>,
-    domains: Mutex<HashMap<Domain, Questions>>,
+    domains: Mutex<HashMap<Domain, Callouts>>,
     clients: Mutex<RateLimit<Network>>,
 }
 
 #[derive(Default)]
-struct Questions {
+struct Callouts {
     /// By the local part as the client wrote it.
-    open: HashMap<String, Question>,
-    /// When the primary last failed to answer.
-    silent: Option<Instant>,
+    open: HashMap<String, Callout>,
+    failed_at: Option<Instant>,
 }
 
-struct Question {
+struct Callout {
     answer: watch::Receiver<Option<Answer>>,
-    /// The client that caused the question.
+    /// The client that caused the callout.
     client: IpAddr,
 }
 
@@ -110,7 +108,7 @@ impl RecipientVerification {
         })
     }
 
-    /// Asks the primary, or waits for the answer to an equal question. The question continues if the client leaves,
+    /// Asks the primary, or waits for the answer to an equal callout. The callout continues if the client leaves,
     /// because the next client may need the answer.
     pub(super) async fn ask(
         self: &Arc<Self>,
@@ -142,33 +140,33 @@ impl RecipientVerification {
         let name = address.local().to_owned();
         let mut domains = self.domains.lock();
         if domains.len() >= DOMAINS_MAX {
-            domains.retain(|_, questions| !questions.is_over());
+            domains.retain(|_, callouts| !callouts.is_unused());
         }
         if domains.len() >= DOMAINS_MAX && !domains.contains_key(domain) {
             return Err("too many domains are being verified");
         }
-        let questions = domains.entry(domain.clone()).or_default();
-        if let Some(question) = questions.open.get(&name) {
-            return Ok(question.answer.clone());
+        let callouts = domains.entry(domain.clone()).or_default();
+        if let Some(callout) = callouts.open.get(&name) {
+            return Ok(callout.answer.clone());
         }
-        if let Some(why) = questions.are_too_many(client) {
+        if let Some(why) = callouts.reached_limit(client) {
             return Err(why);
         }
-        if !RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_QUESTIONS_MAX) {
+        if !RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_CALLOUTS_MAX) {
             return Err("too many recipients to verify from your address");
         }
         let (answered, answer) = watch::channel(None);
-        let question = Question {
+        let callout = Callout {
             answer: answer.clone(),
             client,
         };
-        questions.open.insert(name.clone(), question);
+        callouts.open.insert(name.clone(), callout);
         drop(domains);
         let verification = self.clone();
         let address = address.clone();
         let domain = domain.clone();
         tokio::spawn(async move {
-            let answers = timeout(ASK_TIME_MAX, verification.question(&address, &domain)).await;
+            let answers = timeout(ASK_TIME_MAX, verification.callout(&address, &domain)).await;
             let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
             let answer = match &answers {
                 Ok(answers) => verification.note(&address, &domain, answers).await,
@@ -178,10 +176,10 @@ impl RecipientVerification {
                 tracing::info!(%domain, "the primary did not say whether it has a recipient: {why}");
             }
             let mut domains = verification.domains.lock();
-            if let Some(questions) = domains.get_mut(&domain) {
-                questions.open.remove(&name);
-                questions.silent = answers.is_err().then(Instant::now);
-                if questions.is_over() {
+            if let Some(callouts) = domains.get_mut(&domain) {
+                callouts.open.remove(&name);
+                callouts.failed_at = answers.is_err().then(Instant::now);
+                if callouts.is_unused() {
                     domains.remove(&domain);
                 }
             }
@@ -199,8 +197,8 @@ impl RecipientVerification {
     }
 
     /// The primary's answer about the address. If the last check is too old, the primary is also asked about an
-    /// invented address, to find out whether it accepts every address.
-    async fn question(&self, address: &Address, domain: &Domain) -> Result<Answers, String> {
+    /// invented address, to find out whether it is a catch-all.
+    async fn callout(&self, address: &Address, domain: &Domain) -> Result<Answers, String> {
         let destination = Destination {
             cluster: self.cluster.clone(),
             resolver: self.resolver.clone(),
@@ -209,7 +207,10 @@ impl RecipientVerification {
             relay: None,
         };
         let mut asked = vec![address.clone()];
-        if self.must_try_invented(domain).map_err(|e| e.to_string())? {
+        if self
+            .is_catch_all_check_due(domain)
+            .map_err(|e| e.to_string())?
+        {
             let invented = format!("no-such-mailbox-{:032x}@{domain}", random_id());
             asked.push(Address::parse(&invented, false).map_err(|e| e.to_string())?);
         }
@@ -218,8 +219,8 @@ impl RecipientVerification {
         let recipients = asked.into_iter().map(Recipient::new);
         let sender = format!("postmaster@{}", self.cluster.me().smtp_name);
         let sender = Address::parse(&sender, false).map_err(|e| e.to_string())?;
-        let question = question(ReversePath::Mailbox(sender), recipients.collect());
-        let outcome = connection.ask(question).await;
+        let callout = callout_envelope(ReversePath::Mailbox(sender), recipients.collect());
+        let outcome = connection.ask(callout).await;
         tokio::spawn(connection.quit());
         let outcome = outcome.ok_or_else(|| "it ended the session".to_owned())?;
         let mut answers = outcome.results.into_iter();
@@ -231,7 +232,7 @@ impl RecipientVerification {
         }
     }
 
-    fn must_try_invented(&self, domain: &Domain) -> Result<bool, KvError> {
+    fn is_catch_all_check_due(&self, domain: &Domain) -> Result<bool, KvError> {
         let view = self.cluster.view();
         let policy = query::policy(&view, domain)?;
         Ok(query::cached_answer(&view, domain, "")?
@@ -243,7 +244,7 @@ impl RecipientVerification {
         let is_decided = |result: &&RecipientResult| result.fate != Fate::Deferred;
         if let Some(invented) = answers.invented.as_ref().filter(is_decided) {
             let takes = invented.fate == Fate::Known;
-            self.learn(domain, "", takes, &invented.reply).await;
+            self.cache_answer(domain, "", takes, &invented.reply).await;
             // The primary accepts every address, so its answer about one means nothing.
             if takes {
                 return Answer::Taken;
@@ -256,7 +257,8 @@ impl RecipientVerification {
             *about == Some(Subject::Mailbox) && MailboxState::of(reply) == Some(MailboxState::Full);
         match fate {
             Fate::Known => {
-                self.learn(domain, address.local(), true, reply).await;
+                self.cache_answer(domain, address.local(), true, reply)
+                    .await;
                 Answer::Taken
             }
             Fate::Refused if self.is_doubtful(address, domain) => Answer::Silent(format!(
@@ -264,7 +266,8 @@ impl RecipientVerification {
             )),
             Fate::Refused => {
                 if is_lower_case(address.local()) {
-                    self.learn(domain, address.local(), false, reply).await;
+                    self.cache_answer(domain, address.local(), false, reply)
+                        .await;
                 }
                 Answer::Unknown
             }
@@ -276,7 +279,7 @@ impl RecipientVerification {
         }
     }
 
-    /// A primary that is not completely restored may refuse recipients that it will have in a moment.
+    /// Whether a refusal is not trusted yet. A partly restored primary might refuse recipients that it will soon have.
     fn is_doubtful(&self, address: &Address, domain: &Domain) -> bool {
         let view = self.cluster.view();
         let now = self.cluster.time();
@@ -297,7 +300,7 @@ impl RecipientVerification {
         doubtful().unwrap_or(true)
     }
 
-    async fn learn(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
+    async fn cache_answer(&self, domain: &Domain, name: &str, takes: bool, reply: &str) {
         // The ledger does not store longer names.
         if name.len() > LOCAL_PART_OCTETS_MAX || takes && mutant("yes-is-not-kept") {
             return;
@@ -327,29 +330,29 @@ fn is_lower_case(name: &str) -> bool {
     name.to_lowercase() == name
 }
 
-impl Questions {
-    /// The reason why there may be no further question for this client now.
-    fn are_too_many(&self, client: IpAddr) -> Option<&'static str> {
-        if self.is_silent() {
+impl Callouts {
+    /// The limit or back-off that forbids another callout for this client now.
+    fn reached_limit(&self, client: IpAddr) -> Option<&'static str> {
+        if self.is_backing_off() {
             return Some("the primary did not answer a moment ago");
         }
-        if self.open.len() >= QUESTIONS_MAX {
+        if self.open.len() >= CALLOUTS_MAX {
             return Some("the primary is being asked about others");
         }
         // All addresses of a site count as one client.
         let site = |client| enclosing_networks(client).next();
         let open = self.open.values();
-        let mine = open.filter(|question| site(question.client) == site(client));
-        (mine.count() >= QUESTIONS_PER_CLIENT_MAX)
+        let mine = open.filter(|callout| site(callout.client) == site(client));
+        (mine.count() >= CALLOUTS_PER_CLIENT_MAX)
             .then_some("the primary is being asked about others from your address")
     }
 
-    fn is_silent(&self) -> bool {
-        self.silent.is_some_and(|at| at.elapsed() < SILENCE_KEPT)
+    fn is_backing_off(&self) -> bool {
+        self.failed_at.is_some_and(|at| at.elapsed() < BACKOFF)
     }
 
-    fn is_over(&self) -> bool {
-        self.open.is_empty() && !self.is_silent()
+    fn is_unused(&self) -> bool {
+        self.open.is_empty() && !self.is_backing_off()
     }
 }
 
@@ -359,8 +362,8 @@ struct Answers {
     invented: Option<RecipientResult>,
 }
 
-/// The envelope of a message that is never sent.
-pub(super) fn question(reverse_path: ReversePath, recipients: Vec<Recipient>) -> Envelope {
+/// The envelope for a callout. It has no content.
+pub(super) fn callout_envelope(reverse_path: ReversePath, recipients: Vec<Recipient>) -> Envelope {
     let body = BodyRef {
         id: MessageId::new(now(), random_id()),
         len: 0,
@@ -389,14 +392,14 @@ mod tests {
 
     #[test]
     fn who_makes_names_up_leaves_room_for_the_questions_of_others() {
-        let mut questions = Questions::default();
+        let mut callouts = Callouts::default();
         let mut ask = |name: &str, client: &str| {
             let client = client.parse().unwrap();
-            let refused = questions.are_too_many(client);
+            let refused = callouts.reached_limit(client);
             if refused.is_none() {
                 let (_, answer) = watch::channel(None);
-                let question = Question { answer, client };
-                questions.open.insert(name.to_owned(), question);
+                let callout = Callout { answer, client };
+                callouts.open.insert(name.to_owned(), callout);
             }
             refused.is_none()
         };

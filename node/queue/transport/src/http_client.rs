@@ -1,4 +1,4 @@
-//! The node's HTTP client. Each request has a connection of its own, and redirects are the caller's business.
+//! The node's HTTP client. It opens one connection for each request, and does not follow redirects.
 //!
 //! The connection goes to exactly the address that was checked, because a second look-up could return another one.
 
@@ -65,7 +65,7 @@ pub enum Scope<'a> {
 pub enum Certificates {
     Trusted(Trust),
     SignedBy(Authorities),
-    /// The client shows a certificate too.
+    /// Mutual TLS: the client presents a certificate too.
     Mutual(Trust, Arc<Identity>),
 }
 
@@ -75,7 +75,7 @@ pub struct Client<'a> {
     pub certificates: Certificates,
     /// The time limit for the whole request, including the DNS look-up.
     pub time_max: Duration,
-    /// Octets of the answer's body. 0: the body is not read.
+    /// The size limit of the response body, octets. 0: the body is not read.
     pub answer_max: usize,
 }
 
@@ -139,7 +139,7 @@ impl Client<'_> {
         sent.unwrap_or(Err(Error::Late))
     }
 
-    /// Returns when the head of the answer has come. The caller limits the time and the size of the body.
+    /// Returns when the response headers have arrived. The caller limits the time and the size of the body.
     pub async fn open(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
         let opened = tokio::time::timeout(self.time_max, self.open_without_limit(request)).await;
         opened.unwrap_or(Err(Error::Late))
@@ -179,7 +179,7 @@ impl Client<'_> {
             };
             match secured {
                 Ok(stream) => return begin(stream, request).await,
-                Err(error) => addresses.last = Some(Error::Connection(address, error)),
+                Err(error) => addresses.last_error = Some(Error::Connection(address, error)),
             }
         }
     }
@@ -190,8 +190,7 @@ pub struct Addresses<'a> {
     scope: Scope<'a>,
     host: &'a str,
     left: std::vec::IntoIter<SocketAddr>,
-    /// Why the last address failed.
-    last: Option<Error>,
+    last_error: Option<Error>,
 }
 
 impl<'a> Addresses<'a> {
@@ -211,14 +210,14 @@ impl<'a> Addresses<'a> {
             scope,
             host,
             left: first.collect::<Vec<_>>().into_iter(),
-            last: None,
+            last_error: None,
         })
     }
 
     /// Connects to the next address that is within the scope, and answers.
     pub async fn connect_next(&mut self) -> Result<(SocketAddr, TcpStream), Error> {
         for address in self.left.by_ref() {
-            self.last = Some(match self.scope.check(self.host, address.ip()) {
+            self.last_error = Some(match self.scope.check(self.host, address.ip()) {
                 Err(refusal) => refusal,
                 Ok(()) => match connect::tcp(address, CONNECT_TIMEOUT).await {
                     Ok(stream) => return Ok((address, stream)),
@@ -230,11 +229,11 @@ impl<'a> Addresses<'a> {
             self.scope
                 .no_address(self.host, std::io::ErrorKind::NotFound.into())
         };
-        Err(self.last.take().unwrap_or_else(none))
+        Err(self.last_error.take().unwrap_or_else(none))
     }
 }
 
-/// Where a reference in an answer leads (RFC 3986 section 5). Never from https to http.
+/// Resolves `location` against `from` (RFC 3986 section 5). A downgrade from https to http gives `None`.
 pub fn redirected(from: &Uri, location: &str) -> Option<Uri> {
     let mut to = Url::parse(&from.to_string()).ok()?.join(location).ok()?;
     to.set_fragment(None);
@@ -257,10 +256,10 @@ async fn begin(
     request: Request<Body>,
 ) -> Result<Response<Body>, Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let talking = AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection_task = AbortOnDropHandle::new(tokio::spawn(connection));
     let (parts, body) = sender.send_request(request).await?.into_parts();
     let pieces = Body::new(body).into_data_stream().inspect(move |_| {
-        let _kept = (&sender, &talking);
+        let _kept = (&sender, &connection_task);
     });
     Ok(Response::from_parts(parts, Body::from_stream(pieces)))
 }

@@ -26,7 +26,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(10);
 /// Domains that one command with `@domain` starts.
 const DOMAINS_MAX: usize = 100;
 
-/// Domains that are read at a time in the search for those below one.
+/// The page size of the search for subdomains.
 const PAGE: usize = 512;
 
 /// The shortest time between two starts for one domain. The node tries the primary meanwhile.
@@ -44,17 +44,15 @@ pub struct PickupRequests {
     domains: Mutex<RateLimit<Domain>>,
 }
 
-/// The domains for which a client asks.
 #[derive(Clone, Debug)]
 pub enum Wanted {
     Domain(Domain),
-    /// A configured domain and all below it.
+    /// A configured domain and all its subdomains.
     Below(Domain),
     /// A name that no domain has.
     Nothing,
 }
 
-/// How much mail waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pending {
     Known(u64),
@@ -64,12 +62,11 @@ pub enum Pending {
     Uncounted,
 }
 
-/// Why nothing was started.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotStarted {
     #[error("too many requests; try again in a minute")]
     TooOften,
-    /// The domain is unknown, or this client may not ask for it.
+    /// The domain is unknown, or its access list excludes this client.
     #[error("this server has no such domain for your address")]
     NotAllowed,
     #[error("delivery is paused, and the mail stays queued; end the pause first")]
@@ -79,7 +76,6 @@ pub enum NotStarted {
 }
 
 impl PickupRequests {
-    /// Starts delivery for the domains that `client` asks for.
     pub async fn ask(
         &self,
         cluster: &Cluster,
@@ -98,7 +94,7 @@ impl PickupRequests {
         if domains.is_empty() {
             return Err(NotStarted::NotAllowed);
         }
-        let is_cut = domains.len() >= DOMAINS_MAX;
+        let is_truncated = domains.len() >= DOMAINS_MAX;
         // All at once, because a hundred domains in turn would take too long for the client.
         let started = domains
             .into_iter()
@@ -110,10 +106,14 @@ impl PickupRequests {
                 _ => Pending::Started,
             };
         }
-        Ok(if is_cut { Pending::Uncounted } else { pending })
+        Ok(if is_truncated {
+            Pending::Uncounted
+        } else {
+            pending
+        })
     }
 
-    /// Starts delivery for a domain whose owner has signed in at `client`.
+    /// Starts delivery for a domain's authenticated owner. The rate limits apply, but the access list does not.
     pub async fn order(
         &self,
         cluster: &Cluster,
@@ -131,7 +131,7 @@ impl PickupRequests {
         RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_REQUESTS_MAX)
     }
 
-    /// Starts delivery for a domain without a request, because its primary seems to be back.
+    /// Proposes `Flush` for a domain with mail, within the domain's rate limit. No client is checked.
     pub async fn start(
         &self,
         cluster: &Cluster,
@@ -197,13 +197,13 @@ fn counted(cluster: &Cluster, domain: &Domain) -> Result<(bool, Domain), KvError
 
 /// The configured domains that are wanted and that `client` may ask for.
 fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Domain>, KvError> {
-    let may = |domain: &Domain| Ok(query::pickup_acl(view, domain)?.include(client));
+    let is_in_acl = |domain: &Domain| Ok(query::pickup_acl(view, domain)?.include(client));
     match wanted {
         Wanted::Domain(domain) => {
             let domain = names::stored(view, &domain)?;
             let is_known = query::domain(view, &domain)?.is_some()
                 || query::parent_domain(view, &domain)?.is_some();
-            let is_allowed = is_known && may(&domain)?;
+            let is_allowed = is_known && is_in_acl(&domain)?;
             Ok(is_allowed.then_some(domain).into_iter().collect())
         }
         Wanted::Nothing => Ok(Vec::new()),
@@ -228,7 +228,7 @@ fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
                 };
                 after = Some(last.name.clone());
                 for name in page.into_iter().map(|record| record.name) {
-                    if is_below(&name) && may(&name)? {
+                    if is_below(&name) && is_in_acl(&name)? {
                         found.push(name);
                     }
                     if found.len() == DOMAINS_MAX {
@@ -246,7 +246,7 @@ fn allowed(view: &dyn KvRead, client: IpAddr, wanted: Wanted) -> Result<Vec<Doma
                 after = Some(last.clone());
                 for name in page {
                     let is_host = is_below(&name) && query::parent_domain(view, &name)?.is_some();
-                    if is_host && may(&name)? {
+                    if is_host && is_in_acl(&name)? {
                         found.push(name);
                     }
                     if found.len() == DOMAINS_MAX {

@@ -10,7 +10,7 @@ use crate::queue::Job;
 /// How many recipients go in one transaction. A primary may accept each of them, and then refuse the message for their
 /// number. After such an answer half as many go with each attempt, down to one.
 pub(crate) fn recipients_at_once(max: usize, job: &Job) -> usize {
-    let all = max.min(job.turns.len());
+    let all = max.min(job.rcpts.len());
     match Subject::of_recorded(&job.entry.last_reply, false) {
         Some(Subject::Recipients) => (all >> job.attempts.min(16)).max(1),
         _ => all,
@@ -19,22 +19,22 @@ pub(crate) fn recipients_at_once(max: usize, job: &Job) -> usize {
 
 /// Whether the primary accepted the message for none of several recipients, because of their number.
 pub(crate) fn are_too_many(outcome: &Outcome) -> bool {
-    outcome.results.len() > 1 && outcome.results.iter().all(is_one_too_many)
+    outcome.results.len() > 1 && outcome.results.iter().all(is_excess_recipient)
 }
 
-fn is_one_too_many(result: &RecipientResult) -> bool {
+fn is_excess_recipient(result: &RecipientResult) -> bool {
     result.about == Some(Subject::Recipients)
 }
 
 /// Removes and returns the recipients that got "too many recipients". Returns none if all of them got that reply,
 /// because another transaction would get it again.
-pub(crate) fn take_one_too_many(outcome: &mut Outcome) -> Vec<u32> {
-    if outcome.connection_failed || outcome.results.iter().all(is_one_too_many) {
+pub(crate) fn take_excess_recipients(outcome: &mut Outcome) -> Vec<u32> {
+    if outcome.connection_failed || outcome.results.iter().all(is_excess_recipient) {
         return Vec::new();
     }
     let others = outcome
         .results
-        .extract_if(.., |result| is_one_too_many(result));
+        .extract_if(.., |result| is_excess_recipient(result));
     others.map(|result| result.recipient).collect()
 }
 
@@ -54,7 +54,7 @@ pub(crate) fn judge_external(outcome: &mut Outcome, is_relay: bool) {
 }
 
 /// Defers submitted mail whose sender the primary refuses. A primary may demand a login from its own users.
-pub(crate) fn judge_own(outcome: &mut Outcome) {
+pub(crate) fn judge_submitted(outcome: &mut Outcome) {
     for result in &mut outcome.results {
         if result.fate == Fate::Refused && is_about_the_sender(&result.reply) {
             result.fate = Fate::Deferred;
@@ -122,7 +122,7 @@ mod tests {
         ] {
             let mut refused = deferred(reply, Some(Subject::Message));
             refused.results[0].fate = Fate::Refused;
-            judge_own(&mut refused);
+            judge_submitted(&mut refused);
             assert_eq!(refused.results[0].fate, fate, "{reply}");
         }
     }
@@ -168,7 +168,7 @@ mod tests {
         ] {
             let mut outcome = answered(abouts);
             assert_eq!(are_too_many(&outcome), expected, "{abouts:?}");
-            assert_eq!(take_one_too_many(&mut outcome), others, "{abouts:?}");
+            assert_eq!(take_excess_recipients(&mut outcome), others, "{abouts:?}");
         }
     }
 

@@ -1,4 +1,4 @@
-//! The content of a message on its way to a primary.
+//! Streams a message's content to a primary, as long as the lease is live and the message is still wanted.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -50,7 +50,7 @@ impl Content for LeasedContent<'_> {
 }
 
 /// Returns the header fields that the cluster prepends, and an envelope whose size includes them.
-pub(crate) fn with_results(envelope: &Arc<Envelope>) -> (Arc<Envelope>, Bytes) {
+pub(crate) fn with_added_fields(envelope: &Arc<Envelope>) -> (Arc<Envelope>, Bytes) {
     let fields = envelope.added_fields();
     if fields.is_empty() {
         return (Arc::clone(envelope), Bytes::new());

@@ -11,7 +11,7 @@ use crate::queue::Job;
 impl Attempt {
     /// The recipients that another host may accept now.
     pub(crate) fn for_next_host(&self, job: &Job) -> Vec<u32> {
-        if self.in_doubt || self.unreadable || self.is_cut_off || self.is_for_next_node {
+        if self.in_doubt || self.unreadable || self.is_aborted || self.is_for_next_node {
             return Vec::new();
         }
         // All hosts of a domain have the same mailboxes.
@@ -26,7 +26,7 @@ impl Attempt {
             let result = self.results.iter().find(|it| it.recipient == *recipient);
             result.map_or(self.on_rate_limit.is_some(), is_of_this_host)
         };
-        job.turns
+        job.rcpts
             .iter()
             .map(|it| it.recipient)
             .filter(is_left)
@@ -35,7 +35,7 @@ impl Attempt {
 
     /// Whether the failure seems to be the host's, and not that of a message or a mailbox.
     pub(crate) fn blames_host(&self) -> bool {
-        let is_about_it = |result: &RecipientResult| {
+        let is_about_host = |result: &RecipientResult| {
             matches!(
                 result.about,
                 Some(Subject::Server | Subject::Rate | Subject::Us(_))
@@ -43,7 +43,7 @@ impl Attempt {
         };
         self.connection_failed
             || self.on_rate_limit.is_some()
-            || self.results.iter().all(is_about_it)
+            || self.results.iter().all(is_about_host)
     }
 
     pub(crate) fn has_delivered(&self) -> bool {
@@ -62,13 +62,13 @@ impl Attempt {
             self.on_rate_limit = None;
         }
         for result in next.results {
-            let is_news = result.fate != Fate::Deferred || next.in_doubt;
+            let replaces_first = result.fate != Fate::Deferred || next.in_doubt;
             match self
                 .results
                 .iter_mut()
                 .find(|it| it.recipient == result.recipient)
             {
-                Some(first) if is_news || first.about.is_none() => *first = result,
+                Some(first) if replaces_first || first.about.is_none() => *first = result,
                 Some(_) => {}
                 None => self.results.push(result),
             }
@@ -76,7 +76,7 @@ impl Attempt {
         self.without_dsn.extend(next.without_dsn);
         self.in_doubt |= next.in_doubt;
         self.unreadable |= next.unreadable;
-        self.is_cut_off |= next.is_cut_off;
+        self.is_aborted |= next.is_aborted;
         self.is_for_next_node |= next.is_for_next_node;
         self.asked |= next.asked;
         self.is_begun |= next.is_begun;

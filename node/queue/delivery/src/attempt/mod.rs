@@ -21,7 +21,7 @@ use holdfast_mail::{Envelope, MessageId};
 use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
 use holdfast_system::{failpoint, select};
 use holdfast_transport::primary::original_client;
-use holdfast_transport::primary::target::CurrentWay;
+use holdfast_transport::primary::target::NextHop;
 use holdfast_transport::smtp_io::client::Connection;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
@@ -31,10 +31,10 @@ use crate::connection::session::Session;
 use crate::domain_delivery::state::DeliveryState;
 use crate::queue::order::{Progress, TRIES_IF_SUSPECT, TRIES_MAX};
 use crate::queue::{After, Job};
-use content::{LeasedContent, with_results};
+use content::{LeasedContent, with_added_fields};
 
 /// How long a stopping connection waits for the replies that precede the content. The primary has nothing yet, so
-/// another node can deliver. This is less than `LAST_ANSWERS`, so that earlier transactions are still recorded.
+/// another node can deliver. This is less than `LAST_REPLIES_WAIT`, so that earlier transactions are still recorded.
 const ANSWERS_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// An attempt that lasts longer checks the ledger again before each chunk of the content.
@@ -53,16 +53,21 @@ pub(super) struct Offer<'a> {
 
 impl Offer<'_> {
     /// Whether the message may still be sent: delivery is not paused, the recipients are queued, and the route is the
-    /// same. `way` is the route at the start of the session; `None` if the customer opened the session (ATRN).
-    fn is_wanted(&self, recipients: &[u32], way: Option<&CurrentWay>) -> bool {
+    /// same. `next_hop` is from the start of the session; `None` if the customer opened the session (ATRN).
+    fn is_wanted(&self, recipients: &[u32], next_hop: Option<&NextHop>) -> bool {
         let state = self.state;
         let is_queued = || match state.row(self.job.entry.seq) {
             Ok(Some(row)) => (recipients.iter()).all(|it| row.pending.contains(it)),
             _ => false,
         };
-        let has_moved = |way: &CurrentWay| state.destination.way().is_some_and(|now| now != *way);
+        let has_moved = |next_hop: &NextHop| {
+            state
+                .destination
+                .next_hop()
+                .is_some_and(|now| now != *next_hop)
+        };
         self.taken.elapsed() < TRUSTED_FOR
-            || !state.is_stopped() && is_queued() && !way.is_some_and(has_moved)
+            || !state.is_stopped() && is_queued() && !next_hop.is_some_and(has_moved)
     }
 }
 
@@ -76,8 +81,8 @@ pub(super) struct Attempt {
     pub(super) connection_failed: bool,
     pub(super) unreadable: bool,
     /// The delivery stopped, or the message was withdrawn, during a transaction. The session cannot be reused.
-    pub(super) is_cut_off: bool,
-    /// An external server has refused this node for good, and another node tries next.
+    pub(super) is_aborted: bool,
+    /// An external server has refused this node permanently, and another node tries next.
     pub(super) is_for_next_node: bool,
     /// The reply, if the primary ended the session with a rate limit before it was asked about the message.
     pub(super) on_rate_limit: Option<String>,
@@ -98,8 +103,8 @@ impl Attempt {
             ..
         } = offer;
         let connection = &mut session.connection;
-        let way = session
-            .way
+        let next_hop = session
+            .next_hop
             .as_ref()
             .filter(|_| !connection.host().is_empty());
         let mut at_once = answers::recipients_at_once(connection.recipients_max(), offer.job);
@@ -108,7 +113,7 @@ impl Attempt {
             connection.avoid_chunking();
         }
         let mut attempt = Self::default();
-        let (sent, results) = with_results(envelope);
+        let (sent, results) = with_added_fields(envelope);
         while !left.is_empty() {
             let recipients: Vec<u32> = left.drain(..at_once.min(left.len())).collect();
             let body = match state.cluster().bodies().read(&envelope.body).await {
@@ -126,7 +131,7 @@ impl Attempt {
                 tracing::error!(domain = %state.domain(), %error, "the state cannot be read, so no mail leaves");
             });
             let Ok(Leaving::Cleared(clearance)) = leaving else {
-                attempt.is_cut_off = true;
+                attempt.is_aborted = true;
                 break;
             };
             let is_begun = AtomicBool::new(false);
@@ -134,7 +139,7 @@ impl Attempt {
                 before: results.clone(),
                 body,
                 lease: &state.lease,
-                is_wanted: &|| offer.is_wanted(&recipients, way),
+                is_wanted: &|| offer.is_wanted(&recipients, next_hop),
                 is_withdrawn: false,
                 is_begun: &is_begun,
                 progressed,
@@ -148,13 +153,13 @@ impl Attempt {
             let begun = Instant::now();
             let delivered = select! {
                 delivered = connection.deliver(clearance, mail, &mut content) => delivered,
-                () = cut_off(stop, &is_begun) => {
-                    attempt.is_cut_off = true;
+                () = abort_on_stop(stop, &is_begun) => {
+                    attempt.is_aborted = true;
                     None
                 }
             };
             attempt.is_begun |= is_begun.load(Ordering::Relaxed);
-            attempt.is_cut_off |= content.is_withdrawn;
+            attempt.is_aborted |= content.is_withdrawn;
             let Some(mut outcome) = delivered.filter(|_| !content.is_withdrawn) else {
                 break;
             };
@@ -179,10 +184,10 @@ impl Attempt {
                     outcome = judged;
                 }
             } else if envelope.is_submitted() {
-                answers::judge_own(&mut outcome);
+                answers::judge_submitted(&mut outcome);
             }
             let are_too_many = answers::are_too_many(&outcome);
-            let others = answers::take_one_too_many(&mut outcome);
+            let others = answers::take_excess_recipients(&mut outcome);
             if !others.is_empty() {
                 at_once = outcome.results.len();
                 left.splice(0..0, others);
@@ -226,7 +231,7 @@ impl Attempt {
     }
 
     /// Whether the connection broke without an answer.
-    pub(super) fn is_cut(&self) -> bool {
+    pub(super) fn is_disconnected(&self) -> bool {
         self.connection_failed
             && self
                 .results
@@ -249,12 +254,12 @@ impl Attempt {
             .any(|it| it.about == Some(Subject::Server) && it.reply.starts_with('5'))
     }
 
-    /// Gives a result to the recipients that have none, so that the ledger learns of the attempt.
+    /// Defers the recipients that have no result, so that the ledger learns of the attempt.
     pub(super) fn defer_rest(&mut self, job: &Job, why: &str) {
-        for turn in &job.turns {
-            if self.results.iter().all(|it| it.recipient != turn.recipient) {
+        for rcpt in &job.rcpts {
+            if self.results.iter().all(|it| it.recipient != rcpt.recipient) {
                 self.results.push(RecipientResult {
-                    recipient: turn.recipient,
+                    recipient: rcpt.recipient,
                     fate: Fate::Deferred,
                     about: None,
                     reply: why.to_owned(),
@@ -264,7 +269,7 @@ impl Attempt {
     }
 
     /// What the attempt means for the order of delivery. A broken connection or a rate limit would hit the next message
-    /// too, so this one keeps its position. Not so at an external server, which is retried too rarely.
+    /// too, so this one keeps its position. At an external server it does not, because retries there are too rare.
     pub(super) fn progress(&self, job: &Job, is_external: bool) -> Progress {
         let is_answered = |result: &&RecipientResult| {
             let is_rate = matches!(result.about, Some(Subject::MailboxRate | Subject::Rate));
@@ -276,7 +281,7 @@ impl Attempt {
             answered.len() < self.results.len() || self.unreadable || self.on_rate_limit.is_some();
         let tries_max = if is_external {
             1
-        } else if self.is_begun || self.unreadable || job.turns.len() > 1 {
+        } else if self.is_begun || self.unreadable || job.rcpts.len() > 1 {
             TRIES_IF_SUSPECT
         } else {
             TRIES_MAX
@@ -322,7 +327,7 @@ pub(super) fn is_for_all_nodes(refusal: &RecipientResult) -> bool {
 }
 
 /// Returns shortly after `stop` is cancelled. Never returns once the content has begun.
-async fn cut_off(stop: &CancellationToken, is_begun: &AtomicBool) {
+async fn abort_on_stop(stop: &CancellationToken, is_begun: &AtomicBool) {
     stop.cancelled().await;
     sleep(ANSWERS_TIME_MAX).await;
     if is_begun.load(Ordering::Relaxed) {
@@ -348,7 +353,7 @@ pub(super) fn after(job: &Job, attempt: &Attempt, delay: Duration) -> After {
         After::Retry(retry::demand_delay(job.attempts.saturating_add(1)))
     } else if is_deferred || attempt.unreadable {
         After::Retry(delay)
-    } else if attempt.results.len() < job.turns.len() {
+    } else if attempt.results.len() < job.rcpts.len() {
         After::GoOn
     } else {
         After::Done

@@ -29,7 +29,7 @@ use crate::queue::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::queue::{After, Job};
 use crate::round::Step;
 use crate::servers::ConnectionSlot;
-use session::{Session, Terms};
+use session::{Session, SessionNeeds};
 
 /// How long an idle session stays open for new mail.
 const IDLE_KEPT: Duration = Duration::from_secs(2);
@@ -52,10 +52,9 @@ pub(super) enum Ended {
 pub(super) struct DeliveryConnection {
     pub(super) state: Arc<DeliveryState>,
     pub(super) reports: mpsc::UnboundedSender<Report>,
-    /// The number of the domain's connections.
     pub(super) connections: Arc<AtomicUsize>,
     pub(super) stop: CancellationToken,
-    /// `None`: the server is not known, or the customer has opened the connection.
+    /// `None`: the server is not known, or this is an ATRN connection.
     pub(super) slot: Option<Arc<ConnectionSlot>>,
 }
 
@@ -78,7 +77,7 @@ impl DeliveryConnection {
         let mut session = match opened {
             Ok(Some(session)) => session,
             Ok(None) => return Ended::Quit,
-            Err(why) if self.is_one_too_many(&why).await => return Ended::Quit,
+            Err(why) if self.is_at_connection_limit(&why).await => return Ended::Quit,
             Err(why) => return Ended::Unreachable(why),
         };
         self.begin(&session.connection);
@@ -114,7 +113,7 @@ impl DeliveryConnection {
     async fn connect(&self) -> Result<Option<Session>, Unreachable> {
         let since = Instant::now();
         self.state.queue_state().begin_dialing(since);
-        let opened = self.open(&Terms::default(), Duration::MAX).await;
+        let opened = self.open(&SessionNeeds::default(), Duration::MAX).await;
         self.state.queue_state().end_dialing(since);
         if let Ok(Some(session)) = &opened {
             self.state.mark_up(session.connection.address());
@@ -123,7 +122,7 @@ impl DeliveryConnection {
     }
 
     /// Whether the server has refused this connection while others work. Then it has a limit, and is not down.
-    async fn is_one_too_many(&self, why: &Unreachable) -> bool {
+    async fn is_at_connection_limit(&self, why: &Unreachable) -> bool {
         let (Some(slot), Some(why)) = (&self.slot, why.turned_away()) else {
             return false;
         };
@@ -142,11 +141,11 @@ impl DeliveryConnection {
     /// minutes.
     async fn open(
         &self,
-        terms: &Terms,
+        needs: &SessionNeeds,
         wait_max: Duration,
     ) -> Result<Option<Session>, Unreachable> {
         select! {
-            opened = Session::open(&self.state, wait_max, terms) => opened,
+            opened = Session::open(&self.state, wait_max, needs) => opened,
             () = self.stop.cancelled() => Ok(None),
         }
     }
@@ -195,7 +194,7 @@ impl DeliveryConnection {
         Ended::Quit
     }
 
-    /// Waits for the next message. A wake-up does not restart the idle time, because each scan of the scheduler is one.
+    /// Waits for the next message. A wake-up does not restart the idle time, because each scheduler scan causes one.
     async fn next(&self, connection: &mut Connection, idle_since: Instant) -> Next {
         let work = self.state.work.notified();
         if let Some(job) = self.state.take() {
@@ -286,9 +285,9 @@ impl DeliveryConnection {
                 return Ok(session);
             }
         };
-        let mut terms = session.terms(state, job.entry.seq, &envelope);
-        if !session.fits(&terms) {
-            session = match self.reopen(session, &terms).await {
+        let mut needs = session.needs(state, job.entry.seq, &envelope);
+        if !session.fits(&needs) {
+            session = match self.reopen(session, &needs).await {
                 Ok(session) => session,
                 Err(ended) => {
                     self.report(job, &Progress::default(), Vec::new(), After::GoOn);
@@ -296,7 +295,7 @@ impl DeliveryConnection {
                 }
             };
         }
-        let recipients = job.turns.iter().map(|turn| turn.recipient).collect();
+        let recipients = job.rcpts.iter().map(|rcpt| rcpt.recipient).collect();
         let offer = Offer {
             state,
             job: &job,
@@ -318,13 +317,13 @@ impl DeliveryConnection {
             hosts.remember(state.domain(), session.connection.address());
         }
         let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
-            terms.tried.push(session.connection.address());
-            terms.avoid_tls = false;
+            needs.tried.push(session.connection.address());
+            needs.avoid_tls = false;
             tokio::spawn(session.connection.quit());
-            self.fail_over(terms, &offer, &mut attempt).await;
+            self.fail_over(needs, &offer, &mut attempt).await;
             None
         } else {
-            Some(session).filter(|_| !attempt.is_cut_off)
+            Some(session).filter(|_| !attempt.is_aborted)
         };
         self.learn(&job, &attempt);
         let after = after(&job, &attempt, self.delay(&job));
@@ -363,17 +362,17 @@ impl DeliveryConnection {
 
     /// Offers the deferred recipients to the next hosts in turn. If one accepts, the hosts that failed before it are
     /// remembered, and later mail tries them last.
-    async fn fail_over(&self, mut terms: Terms, offer: &Offer<'_>, attempt: &mut Attempt) {
+    async fn fail_over(&self, mut needs: SessionNeeds, offer: &Offer<'_>, attempt: &mut Attempt) {
         let state = offer.state;
         let job = offer.job;
-        let mut blamed: Vec<_> = terms
+        let mut blamed: Vec<_> = needs
             .tried
             .iter()
             .copied()
             .filter(|_| attempt.blames_host())
             .collect();
-        while terms.tried.len() < SESSIONS_MAX && state.lease.is_live() {
-            let Ok(Some(mut next)) = self.open(&terms, NEXT_HOST_WAIT_MAX).await else {
+        while needs.tried.len() < SESSIONS_MAX && state.lease.is_live() {
+            let Ok(Some(mut next)) = self.open(&needs, NEXT_HOST_WAIT_MAX).await else {
                 return;
             };
             state.counters.connections.inc();
@@ -390,7 +389,7 @@ impl DeliveryConnection {
                 blamed.push(address);
             }
             attempt.merge(answer);
-            terms.tried.push(address);
+            needs.tried.push(address);
             let goes_on = next.connection.has_others && !attempt.for_next_host(job).is_empty();
             if next.connection.is_ready() {
                 // The outcome must not wait for the answer.
@@ -415,8 +414,8 @@ impl DeliveryConnection {
         let row = state.row(job.entry.seq).map_err(unreadable)?;
         job.entry = row.ok_or(After::Done)?;
         let pending = &job.entry.pending;
-        job.turns.retain(|turn| pending.contains(&turn.recipient));
-        if job.turns.is_empty() {
+        job.rcpts.retain(|rcpt| pending.contains(&rcpt.recipient));
+        if job.rcpts.is_empty() {
             // These recipients were decided meanwhile. There may be others.
             return Err(After::GoOn);
         }
@@ -426,14 +425,14 @@ impl DeliveryConnection {
 
     /// Replaces the session by one that fits the next message. The old one ends first, because a primary may accept
     /// only so many connections from this node.
-    async fn reopen(&self, old: Session, terms: &Terms) -> Result<Session, Ended> {
+    async fn reopen(&self, old: Session, needs: &SessionNeeds) -> Result<Session, Ended> {
         old.connection.quit().await;
-        let opened = self.open(terms, Duration::MAX).await;
+        let opened = self.open(needs, Duration::MAX).await;
         let needs_tls = match &opened {
             Ok(new) => new.as_ref().is_some_and(|it| it.connection.is_encrypted()),
             Err(_) => true,
         };
-        if terms.avoid_tls && needs_tls {
+        if needs.avoid_tls && needs_tls {
             // Clear text is not possible, so the message goes under TLS again.
             self.state.tls_fallback.lock().clear_text_refused();
         }
@@ -458,9 +457,9 @@ impl DeliveryConnection {
             // The domain's delivery learns of the break when this connection ends.
             state
                 .queue_state()
-                .on_disconnect(job.entry.seq, &job.turns, Instant::now());
+                .on_disconnect(job.entry.seq, &job.rcpts, Instant::now());
         } else if attempt.asked {
-            state.answered(&job.turns, attempt);
+            state.answered(&job.rcpts, attempt);
         }
         if let Some(reply) = &attempt.on_rate_limit {
             state.on_rate_limit(reply);

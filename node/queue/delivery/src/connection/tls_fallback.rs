@@ -12,7 +12,7 @@ use std::time::Duration;
 use holdfast_ledger::Seq;
 use tokio::time::Instant;
 
-/// Sessions under TLS that one message may break before it goes in clear text.
+/// A message goes in clear text after it has broken this many TLS sessions.
 const BROKEN_MAX: u32 = 3;
 
 /// If this many different messages break sessions in a row, all mail goes in clear text for a while.

@@ -31,7 +31,7 @@ use state::DeliveryState;
 
 /// How long to wait for the replies to fully sent messages after the lease is lost. If no other node has the lease yet,
 /// their outcomes can still be recorded, and they do not arrive twice.
-const LAST_ANSWERS: Duration = Duration::from_secs(3);
+const LAST_REPLIES_WAIT: Duration = Duration::from_secs(3);
 
 /// How often the domain's server is looked up again.
 const LOCATE_AGAIN: Duration = Duration::from_secs(60);
@@ -185,7 +185,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         tracing::warn!(domain = %state.domain(), "lease lost, delivering stopped");
         // From now on the connections begin no message, and get no more content.
         delivery.template.stop.cancel();
-        let _in_time = timeout(LAST_ANSWERS, delivery.deliver()).await;
+        let _in_time = timeout(LAST_REPLIES_WAIT, delivery.deliver()).await;
     }
     if let Primary::NoProbeSlot(why) = &delivery.primary {
         health::mark_down(state.cluster(), state.domain(), why).await;
@@ -223,7 +223,7 @@ impl DomainDelivery {
                 self.probe_now();
             }
             let stopping =
-                stop.is_cancelled() || state.destination.is_elsewhere() || state.is_stopped();
+                stop.is_cancelled() || state.destination.is_atrn_elsewhere() || state.is_stopped();
             if stopping && self.connections() == 0 {
                 return;
             }
@@ -245,7 +245,7 @@ impl DomainDelivery {
             if self.connections() == 0 && !is_waiting || state.is_all_sent() {
                 state.started.cancel();
             }
-            if self.is_over() {
+            if self.is_finished() {
                 return;
             }
             let is_idle =
@@ -313,7 +313,6 @@ impl DomainDelivery {
         }
     }
 
-    /// Looks up the domain's server, if that is due.
     fn locate(&mut self) {
         let location = &mut self.location;
         if location.is_looking
@@ -369,7 +368,7 @@ impl DomainDelivery {
     }
 
     /// No mail is left, and no connection waits with an open session for more.
-    fn is_over(&self) -> bool {
+    fn is_finished(&self) -> bool {
         let state = &self.state;
         if self.connections() > 0 {
             return false;

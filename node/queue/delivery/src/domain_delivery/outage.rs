@@ -16,7 +16,7 @@ use tokio::time::Instant;
 use super::state::jitter;
 use super::{DomainDelivery, Primary, Sessionless, Task};
 use crate::connection::Ended;
-use crate::connection::session::{Session, Terms};
+use crate::connection::session::{Session, SessionNeeds};
 use crate::servers::SlotRequester;
 use crate::servers::probes::ProbeSlot;
 
@@ -35,10 +35,10 @@ const PARALLEL_PROBE_DELAY: Duration = Duration::from_secs(5);
 const FAILURE_BACKOFF: Duration = Duration::from_secs(1);
 
 /// How long a primary is down before the other nodes are asked to try it. A restart takes less.
-const ASK_AFTER: Duration = Duration::from_secs(10);
+const ASK_OTHERS_AFTER: Duration = Duration::from_secs(10);
 
 /// How long until the other nodes are asked again, with the next probe.
-const ASK_AGAIN: Duration = Duration::from_secs(60);
+const ASK_OTHERS_INTERVAL: Duration = Duration::from_secs(60);
 
 /// When the other nodes are asked to try, and asked again, while the greeting hangs or names a rate limit.
 pub(super) const COMPARE_AFTER: Duration = Duration::from_secs(15);
@@ -53,8 +53,7 @@ pub(super) struct Outage {
     waiting: usize,
     /// When to ask the other nodes whether they reach the primary. `None` while they are asked.
     ask_at: Option<Instant>,
-    /// The other nodes were asked during this outage.
-    has_asked: bool,
+    has_asked_others: bool,
     /// The reason that was logged last.
     logged: String,
     probe_slot: Box<ProbeSlot>,
@@ -82,7 +81,8 @@ impl DomainDelivery {
                     let state = Arc::clone(&self.state);
                     state.counters.probes.inc();
                     self.tasks.spawn(async move {
-                        let result = Session::open(&state, PROBE_WAIT_MAX, &Terms::default()).await;
+                        let result =
+                            Session::open(&state, PROBE_WAIT_MAX, &SessionNeeds::default()).await;
                         Task::Probed {
                             began: now,
                             result: result.map(|session| session.map(Box::new)),
@@ -108,7 +108,7 @@ impl DomainDelivery {
         let state = &self.state;
         // If a connection breaks during a message, the reason may be the mailbox. The mailbox has a back-off.
         let backoff = matches!(ended, Ended::Unreachable(_)).then_some(FAILURE_BACKOFF);
-        let is_too_much = matches!(&ended, Ended::Unreachable(why) if why.is_too_much());
+        let is_rate_limit = matches!(&ended, Ended::Unreachable(why) if why.is_rate_limit());
         let (why, final_reply) = match ended {
             Ended::Quit => return,
             // One broken connection is no outage. The next connection shows whether the primary is down.
@@ -123,7 +123,7 @@ impl DomainDelivery {
             }
         };
         let is_up = matches!(self.primary, Primary::Up);
-        if self.connections() == 0 && is_up && is_too_much && !state.is_external {
+        if self.connections() == 0 && is_up && is_rate_limit && !state.is_external {
             // A rate limit is no outage. An outage would put the primary's refusals on probation again.
             return state.on_rate_limit(&why);
         }
@@ -150,14 +150,14 @@ impl DomainDelivery {
         } else if let Some(probe_slot) = state.probe_slot() {
             tracing::info!(domain = %state.domain(), "the primary is down; mail stays queued");
             state.note("away", String::new(), why);
-            let ask_in =
-                ASK_AFTER.saturating_sub(health::unrecorded_for(state.cluster(), state.domain()));
+            let ask_in = ASK_OTHERS_AFTER
+                .saturating_sub(health::unrecorded_for(state.cluster(), state.domain()));
             self.primary = Primary::Down(Outage {
                 probe_at: Instant::now() + probe_interval().min(ask_in),
                 parallel_delay: PARALLEL_PROBE_DELAY,
                 waiting: 0,
                 ask_at: Some(Instant::now() + ask_in),
-                has_asked: false,
+                has_asked_others: false,
                 logged: String::new(),
                 probe_slot: Box::new(probe_slot),
             });
@@ -190,7 +190,7 @@ impl DomainDelivery {
                 let _may_wait = self.start_connection(Some(*session));
             }
             // The server is up, and the sessions of its other domains have all its connections.
-            Err(why) if is_down && self.is_one_too_many(&why) => {
+            Err(why) if is_down && self.is_at_connection_limit(&why) => {
                 let server = self.location.requester.as_ref().map(|it| &it.server);
                 self.came_back(server.map(ToString::to_string).unwrap_or_default());
             }
@@ -202,7 +202,7 @@ impl DomainDelivery {
         }
     }
 
-    fn is_one_too_many(&self, why: &Unreachable) -> bool {
+    fn is_at_connection_limit(&self, why: &Unreachable) -> bool {
         let requester = self.location.requester.as_ref();
         why.turned_away().is_some() && requester.and_then(SlotRequester::refused).is_some()
     }
@@ -219,8 +219,8 @@ impl DomainDelivery {
 
     fn probe_failed(&mut self, began: Instant, why: Unreachable) {
         let state = Arc::clone(&self.state);
-        // Quick failures lead to `ask`, so the timer for hanging attempts starts again.
-        if !why.is_costly() && !why.is_about_us() {
+        // Quick failures lead to `ask`, so restart the timer for hanging attempts.
+        if !why.is_session_lost() && !why.refuses_cluster() {
             self.compare_in(COMPARE_AFTER);
         }
         let text = why.to_string();
@@ -237,7 +237,7 @@ impl DomainDelivery {
             }
         }
         // A primary that fails at once is probed often. One that hangs, or refuses this cluster, gets a back-off.
-        if !why.is_costly() && !why.is_about_us() {
+        if !why.is_session_lost() && !why.refuses_cluster() {
             outage.parallel_delay = PARALLEL_PROBE_DELAY;
             outage.probe_at = (began + probe_interval()).max(now);
         }
@@ -245,7 +245,7 @@ impl DomainDelivery {
             |recorded: String| why.needs_an_operator() && !released::is_record_of(&recorded, &text);
         // The ledger lacks this reason: there was no quorum, or an older result has replaced it.
         if health::recorded_reason(state.cluster(), state.domain()).is_none_or(is_outdated) {
-            outage.ask_at = outage.ask_at.map(|at| at.min(now + ASK_AFTER));
+            outage.ask_at = outage.ask_at.map(|at| at.min(now + ASK_OTHERS_AFTER));
         }
         if why.needs_an_operator() && outage.logged != text {
             // Waiting does not help. The operator reads the reason in `domain show`.
@@ -260,7 +260,7 @@ impl DomainDelivery {
                 self.ask(why.into(), is_same_for_all);
             }
             // The other nodes are asked only after a failed probe, so bring the next probe forward.
-            Some(at) if !outage.has_asked => outage.probe_at = at.min(outage.probe_at),
+            Some(at) if !outage.has_asked_others => outage.probe_at = at.min(outage.probe_at),
             _ => {}
         }
     }
@@ -297,8 +297,8 @@ impl DomainDelivery {
 
     pub(super) fn asked(&mut self, other: Option<NodeId>) {
         if let Primary::Down(outage) = &mut self.primary {
-            outage.ask_at = Some(Instant::now() + ASK_AGAIN);
-            outage.has_asked = true;
+            outage.ask_at = Some(Instant::now() + ASK_OTHERS_INTERVAL);
+            outage.has_asked_others = true;
             self.hand_over_to(other);
         }
     }
@@ -310,8 +310,8 @@ impl DomainDelivery {
         }
     }
 
-    /// Asks whether another node gets a session, if that is due. Otherwise returns when it is. The node's own attempts
-    /// cannot set the time, because they may hang for minutes.
+    /// Asks whether another node gets a session, if that is due. Otherwise returns the due time. The node's own
+    /// attempts cannot set the time, because they may hang for minutes.
     pub(super) fn compare(&mut self) -> Option<Instant> {
         let state = &self.state;
         self.sessionless
@@ -344,7 +344,11 @@ impl DomainDelivery {
         // A server that answers may count connections against us, so it is tried less often than one that hangs.
         let hangs = self.connections() > 0
             || matches!(self.primary, Primary::Down(Outage { waiting: 1.., .. }));
-        self.compare_in(if hangs { COMPARE_AGAIN } else { ASK_AGAIN });
+        self.compare_in(if hangs {
+            COMPARE_AGAIN
+        } else {
+            ASK_OTHERS_INTERVAL
+        });
         match compared {
             Compared::UpFor(node) => {
                 self.hand_over_to(state.cluster().on_duty().contains(node).then_some(*node))

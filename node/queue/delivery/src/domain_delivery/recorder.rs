@@ -44,18 +44,18 @@ const PROPOSAL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay between two proposals of the same batch.
 const PROPOSAL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// How long to go on after the lease is lost. No other node may have it yet, and a message with a recorded outcome does
-/// not arrive twice. If another node has it, the ledger refuses the old epoch.
+/// How long to keep proposing after the lease is lost. If no other node has the lease yet, the outcomes are recorded,
+/// which prevents duplicates. Otherwise the ledger refuses the old epoch.
 const RECORD_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// How long to wait until the local state has the recorded outcomes. A node that is further behind must not deliver.
 const VIEW_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// The delay between two looks at the local state, at first and at most.
+/// The first and the longest interval for polling the local state.
 const VIEW_POLL: Duration = Duration::from_millis(2);
 const VIEW_POLL_MAX: Duration = Duration::from_millis(100);
 
-/// An attempt that is over.
+/// The outcomes of one attempt, for the recorder.
 pub(crate) struct Report {
     /// The row as it was when the message was taken.
     pub(crate) row: QueueEntry,
@@ -189,7 +189,6 @@ fn tried(batch: &[Report]) -> Vec<(MessageId, Vec<u32>)> {
         .collect()
 }
 
-/// Whether the command was committed.
 async fn commit(state: &DeliveryState, command: Command) -> bool {
     let domain = state.domain();
     let mut lost_at: Option<Instant> = None;

@@ -24,7 +24,7 @@ use crate::connection::tls_fallback::TlsFallback;
 use crate::lease::Lease;
 use crate::metrics::Counters;
 use crate::queue::dispatch::{Opening, QueueState, Rows, Unreadable};
-use crate::queue::mailboxes::{Limits, MailboxTurn};
+use crate::queue::mailboxes::{Limits, RecipientKeys};
 use crate::queue::{After, Job, Page, QueuedMessage};
 use crate::round::{HandOver, Samples};
 use crate::servers::probes::{ProbeSlot, Probes};
@@ -39,7 +39,7 @@ pub(crate) struct DeliveryState {
     probes: Arc<Probes>,
     servers: Arc<Servers>,
     connections_max: usize,
-    /// Cancelled when the delivery has nothing to send for the first time.
+    /// Cancelled when the delivery first has nothing to send. Then the next domain starts (`scheduler/starts.rs`).
     pub(crate) started: CancellationToken,
     /// Messages for one mailbox in a minute, as the operator set it. 0: as the provider publishes it.
     per_minute: u32,
@@ -270,7 +270,7 @@ impl DeliveryState {
         let published = Limits::of(host, greeting);
         let mut limits = match self.per_minute {
             0 => published,
-            number => Limits::a_minute(number),
+            number => Limits::per_minute(number),
         };
         let both = [published.connections, self.own_connections()];
         limits.connections = both.into_iter().flatten().min();
@@ -293,9 +293,9 @@ impl DeliveryState {
         self.announce_work();
     }
 
-    pub(crate) fn answered(&self, turns: &[MailboxTurn], attempt: &Attempt) {
+    pub(crate) fn answered(&self, rcpts: &[RecipientKeys], attempt: &Attempt) {
         let now = Instant::now();
-        if self.queue_state().answered(turns, attempt, jitter(), now) {
+        if self.queue_state().answered(rcpts, attempt, jitter(), now) {
             self.wake.notify_one();
         }
     }
@@ -333,7 +333,7 @@ impl DeliveryState {
         self.announce_work();
     }
 
-    /// Attempts are over, and the view shows what was recorded of them.
+    /// Schedules the retries of finished attempts. The view must already show their outcomes.
     pub(crate) fn settle(&self, attempts: impl IntoIterator<Item = (Seq, After)>) {
         let mut queue_state = self.queue_state();
         let now = Instant::now();
@@ -352,7 +352,6 @@ impl DeliveryState {
         self.queue_state().queue.is_drained()
     }
 
-    /// Whether the ledger has queued mail for the domain.
     pub(crate) fn has_mail(&self) -> Result<bool, KvError> {
         Ok(query::pending(&self.cluster().view(), self.domain())? > 0)
     }
@@ -379,16 +378,16 @@ impl DeliveryState {
     ) -> Result<QueuedMessage, KvError> {
         // A message that is gone by now is noticed when it is taken.
         let envelope = query::envelope(view, entry.message)?;
-        let turns = envelope.map(|envelope| MailboxTurn::of(&envelope, &entry.pending));
+        let rcpts = envelope.map(|envelope| RecipientKeys::of(&envelope, &entry.pending));
         let clock = self.cluster().time();
-        // The next node could not try a message in doubt yet, so two such messages would move the lease to and fro.
+        // The next node could not try a message in doubt yet, so two such messages would move the lease back and forth.
         if entry.round.failed.contains(&self.me()) && !entry.round.is_in_doubt() {
             self.wait_for_others(&entry);
         }
         let is_my_turn = entry.round.waits_for(self.me());
         let not_before = entry.retry_at.filter(|at| *at > clock && !is_my_turn);
         Ok(QueuedMessage {
-            turns: turns.unwrap_or_default(),
+            rcpts: rcpts.unwrap_or_default(),
             not_before: not_before.map(|at| now + at.since(clock)),
             entry,
         })

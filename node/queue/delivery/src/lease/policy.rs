@@ -97,7 +97,7 @@ struct Watched {
     /// When to decide again.
     look_at: Instant,
     /// A flush was requested, and no node has taken the lease since.
-    is_requested: bool,
+    is_flush_requested: bool,
     /// The domain waits only because none of its mail was due.
     is_idle: bool,
 }
@@ -110,7 +110,7 @@ impl Watched {
             is_free: false,
             ask_from,
             look_at: ask_from,
-            is_requested: false,
+            is_flush_requested: false,
             is_idle: false,
         }
     }
@@ -144,7 +144,7 @@ impl Plan {
         // Another node has handed the lease over, or this node had it before a restart.
         let is_given = lease.is_some_and(|it| it.node == me && it.epoch > watched.own_epoch);
         if watched.seen.see(lease, now) {
-            watched.is_requested &= lease.is_none();
+            watched.is_flush_requested &= lease.is_none();
             if is_given {
                 watched.ask_from = now;
             }
@@ -168,13 +168,13 @@ impl Plan {
         }
     }
 
-    /// This node's lease with that epoch has ended. Its view may still show it.
+    /// Notes the end of this node's lease, which the view can still show, so that it is not mistaken for a hand-over.
     pub(crate) fn ended(&mut self, domain: Domain, epoch: u64, now: Instant) {
         let watched = self.domains.entry(domain);
         watched.or_insert_with(|| Watched::new(now, now)).own_epoch = epoch;
     }
 
-    /// The lease was not granted, or the answer was lost.
+    /// Delays the next request by [`ASK_AGAIN`], as after a refused or unanswered one.
     pub(crate) fn refused(&mut self, domain: &Domain, now: Instant) {
         if let Some(watched) = self.domains.get_mut(domain) {
             watched.ask_from = now + ASK_AGAIN;
@@ -182,7 +182,7 @@ impl Plan {
         }
     }
 
-    /// The domain's server blocks this node, and another one has the lease now.
+    /// Ranks this node last for the domain, because its server blocks this node.
     pub(crate) fn handed_over(&mut self, domain: Domain, now: Instant) {
         if self.handed_over.len() == self.handed_over.capacity() {
             self.handed_over.retain(|_, at| now < *at + LAST_RANK_TIME);
@@ -201,7 +201,7 @@ impl Plan {
         }
     }
 
-    /// Nothing is due before `until`, and another domain needs the delivery slot.
+    /// Postpones a domain that has freed its delivery slot, and has no mail due before `until`.
     pub(crate) fn idle(&mut self, domain: Domain, now: Instant, until: Instant) {
         let watched = Watched {
             is_idle: true,
@@ -261,16 +261,18 @@ impl Plan {
         if let Some(watched) = self.domains.get_mut(domain) {
             watched.ask_from = now;
             watched.look_at = now;
-            watched.is_requested = true;
+            watched.is_flush_requested = true;
         }
     }
 
     /// Whether the domain is to be tried, whatever the probes of other domains show.
-    pub(crate) fn is_requested(&self, domain: &Domain) -> bool {
-        self.domains.get(domain).is_some_and(|it| it.is_requested)
+    pub(crate) fn is_flush_requested(&self, domain: &Domain) -> bool {
+        self.domains
+            .get(domain)
+            .is_some_and(|it| it.is_flush_requested)
     }
 
-    /// The server of an external domain was reached, or there is no more mail for it.
+    /// Resets the back-off of an external domain: its server was reached, or its queue is empty.
     pub(crate) fn reached(&mut self, domain: &Domain) {
         self.failures.remove(domain);
     }
@@ -290,7 +292,6 @@ impl Plan {
         self.domains.values().any(is_free)
     }
 
-    /// The domains whose next decision is due.
     pub(crate) fn due(&self, now: Instant) -> Vec<Domain> {
         self.domains
             .iter()

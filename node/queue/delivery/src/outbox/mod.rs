@@ -20,7 +20,7 @@
 //!    so no node's clock decides.
 //! 3. **Pending.** A failed recipient joins the versioned row for its message and kind of notification
 //!    (`node/queue/ledger/src/mail/notification/pending_dsn.rs`). So does a recipient whose server accepts the mail and
-//!    lacks DSN. `node/queue/mail/src/dsn/mod.rs` decides whether a notification may be sent at all. The message is
+//!    lacks DSN. `node/queue/mail/src/dsn/mod.rs` decides whether a notification is allowed at all. The message is
 //!    kept until the notification is written. Its quota is free at once. `node/queue/ledger/src/mail/fate.rs` says who
 //!    gets no notification. A sender whose DNS failed is checked again first (`recheck.rs`). The notifications to an
 //!    unproven address are merged (`pending.rs`).
@@ -86,7 +86,6 @@ struct Settings {
     notifier: Option<Arc<dyn notices::Notifier>>,
 }
 
-/// What the tasks of the outbox share.
 pub(super) struct Context {
     cluster: Cluster,
     settings: Arc<Settings>,

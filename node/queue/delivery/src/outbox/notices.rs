@@ -43,15 +43,15 @@ const MAIL_TIME_MAX: Duration = Duration::from_secs(120);
 /// Events that go to one target in one mail or request.
 #[derive(Clone, Copy)]
 pub struct Notice<'a> {
-    /// The domain that has the target. `None`: the operators have it.
+    /// The domain that owns the target. `None`: the target is the operators'.
     pub owner: Option<&'a Domain>,
     pub target: &'a Target,
     /// Never empty.
     pub events: &'a [Event],
 }
 
-/// Gives notices their words and formats, which the queue does not know. The node passes an implementation in.
-/// It must not own a [`Cluster`]: the replica keeps it for requests of other nodes, and would never be dropped.
+/// Renders notices as mail, and posts them to webhooks. The node passes an implementation in. It must not own a
+/// [`Cluster`]: the replica keeps it for requests of other nodes, and would never be dropped.
 pub trait Notifier: Send + Sync {
     /// The name of the event's kind, for the log.
     fn event_type(&self, event: &Event) -> &'static str;
@@ -70,7 +70,7 @@ pub trait Notifier: Send + Sync {
 /// The owner of a target, and its id.
 pub(super) type Lane = (Option<Domain>, u32);
 
-/// The first notices of the targets that are due, and where the next search goes on.
+/// The first notices of the targets that are due, and where the next search resumes.
 #[derive(Debug, Default)]
 pub(super) struct Found {
     pub(super) due: Vec<QueuedNotice>,
@@ -178,7 +178,7 @@ async fn attempts(
     let mut outcomes = Vec::new();
     let began = Instant::now();
     while !rest.is_empty() && lease.is_live() && began.elapsed() < RECORD_AFTER {
-        let (part, later) = rest.split_at(together(target, rest));
+        let (part, later) = rest.split_at(batch_len(target, rest));
         let events: Vec<Event> = part.iter().map(|it| it.event.clone()).collect();
         let is_old =
             |it: &&QueuedNotice| Timestamp(it.event.at_ms).plus(NOTICE_KEPT) <= cluster.time();
@@ -296,10 +296,10 @@ fn for_owner(context: &Context, target: &Target, fate: ReportFate, reply: String
 }
 
 /// How many of the first notices go as one message. A JSON webhook gets each notice separately.
-fn together(target: &Target, queued: &[QueuedNotice]) -> usize {
-    let is_news =
+fn batch_len(target: &Target, queued: &[QueuedNotice]) -> usize {
+    let is_summarizable =
         |it: &&QueuedNotice| !matches!(it.event.kind(), EventKind::Test | EventKind::Confirm);
-    match queued.iter().take_while(is_news).count() {
+    match queued.iter().take_while(is_summarizable).count() {
         many if many > SEPARATE_MAX && target.kind() != TargetKind::Json => many,
         _ => 1,
     }

@@ -9,7 +9,6 @@ use holdfast_ledger::{KvError, KvRead, MERGED_MAX, level};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Address, Domain, MessageId, Proof, ReversePath, Timestamp};
 
-/// Rows read from the view at a time.
 const PAGE: usize = 256;
 
 /// Rows that one search reads.
@@ -24,7 +23,6 @@ const GROUPS_MAX: usize = 256;
 /// Merged notifications that one pass keeps back for a sender check. Further ones go out in parts.
 const AWAITING_CHECK_MAX: usize = 10_000;
 
-/// A notification to be written.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Notification {
     pub(super) kind: Kind,
@@ -74,7 +72,7 @@ impl Finder {
                 self.after = Some((pending.about, pending.kind));
                 if pending.not_before <= now {
                     self.has_found = true;
-                    self.sort(view, pending, checks_again, &mut found)?;
+                    self.classify(view, pending, checks_again, &mut found)?;
                 }
             }
             if page.len() < PAGE {
@@ -85,7 +83,7 @@ impl Finder {
         Ok(found)
     }
 
-    fn sort(
+    fn classify(
         &mut self,
         view: &dyn KvRead,
         pending: &PendingDsn,

@@ -86,7 +86,6 @@ impl Rechecker {
         }
     }
 
-    /// Takes the results of the tasks that have ended.
     fn collect(&mut self, now: Timestamp) {
         while let Some(ended) = self.tasks.try_join_next_with_id() {
             let (task, has_decided) = ended.unwrap_or_else(|error| {

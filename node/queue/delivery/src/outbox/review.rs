@@ -9,10 +9,10 @@ use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq, is_due_for_retr
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
 
-/// How often domains with mail are searched. A message may expire, or be tried again, so much later than its time.
+/// How often domains with mail are searched. An expiry or a retry can be late by this much.
 const REVIEW_INTERVAL: Duration = Duration::from_secs(5);
 
-/// Domains in one search. The next search goes on after them, so that a mass outage does not keep the node busy.
+/// Domains in one search. The next search resumes after them, so that a mass outage does not keep the node busy.
 const DOMAINS_MAX: usize = 1024;
 
 /// Rows of one domain that are read in one search.
@@ -99,8 +99,8 @@ fn of_domain(
         let received_at = envelope.transpose()?.flatten().map(|it| it.received_at);
         Ok(match received_at {
             Some(at) if policy.lifetime_ends_at(at).is_some_and(|end| end <= now) => {
-                let is_over = row.expires_at(&policy, at).is_some_and(|end| end <= now);
-                is_over.then_some(true)
+                let is_expired = row.expires_at(&policy, at).is_some_and(|end| end <= now);
+                is_expired.then_some(true)
             }
             _ => Some(false),
         })
@@ -131,10 +131,10 @@ fn of_domain(
         cursors.refused,
         |after, limit| query::refused_after(view, domain, after, limit),
         |row| {
-            let is_over = if may_expire { expiry(row)? } else { None };
-            may_expire &= is_over != Some(false);
+            let is_expired = if may_expire { expiry(row)? } else { None };
+            may_expire &= is_expired != Some(false);
             let again = is_due_for_retry(policy.probation, row.retry_at, level, now);
-            Ok((again || is_over == Some(true)).then_some(true))
+            Ok((again || is_expired == Some(true)).then_some(true))
         },
     )?;
     due.extend(refused);

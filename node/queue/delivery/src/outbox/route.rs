@@ -14,7 +14,6 @@ use holdfast_transport::smtp_io::client::Connection;
 
 use super::Context;
 
-/// Why there is no session with a server of the domain.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum NoServer {
     #[error(transparent)]
@@ -31,8 +30,8 @@ impl NoServer {
         match self {
             Self::External(why) if why.final_reply().is_some() => Outcome::Dropped,
             Self::External(why) | Self::Customer(why) => match why {
-                _ if why.is_same_for_all_nodes() || why.is_too_much() => Outcome::Deferred,
-                _ if why.is_about_us() => Outcome::RefusedNode,
+                _ if why.is_same_for_all_nodes() || why.is_rate_limit() => Outcome::Deferred,
+                _ if why.refuses_cluster() => Outcome::RefusedNode,
                 _ => Outcome::Unreached,
             },
             Self::State(_) => Outcome::Deferred,
@@ -55,7 +54,7 @@ pub(super) async fn open(
         cluster: context.cluster.clone(),
         resolver: Arc::clone(&context.settings.resolver),
         domain: customer.as_ref().unwrap_or(domain).clone(),
-        // The customer's own connections are for the queued mail.
+        // ATRN connections carry only queued mail.
         reversed: ReversedConnections::default(),
         relay: context.settings.via.clone(),
     };

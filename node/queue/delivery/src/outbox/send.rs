@@ -28,7 +28,6 @@ use crate::attempt::content::LeasedContent;
 use crate::attempt::is_for_all_nodes;
 use crate::lease::Lease;
 
-/// Notifications read from the view at a time.
 const PAGE: usize = 256;
 
 /// Domains that are served at a time. The limit is high, because a silent server occupies a task for minutes.
@@ -40,7 +39,7 @@ const PER_CONNECTION_MAX: usize = 20;
 /// Due notifications that one search looks at.
 const SEARCHED_MAX: usize = 4 * PAGE;
 
-/// Notifications that are to be sent now, and where the next search goes on.
+/// Notifications that are to be sent now, and where the next search resumes.
 #[derive(Default)]
 pub(super) struct Due {
     pub(super) by_domain: BTreeMap<Domain, Vec<OutgoingReport>>,
@@ -94,7 +93,7 @@ pub(super) fn due(
     })
 }
 
-/// A mail of the cluster's own, to one recipient.
+/// A message that the cluster has written, for one recipient.
 pub(super) struct Outgoing {
     pub(super) envelope: Arc<Envelope>,
     /// `None`: the content is in the body store.
@@ -192,11 +191,15 @@ pub(super) async fn send(
         }];
         let outcomes = concerned.iter();
         let outcomes = outcomes.map(|outgoing| {
-            let is_over = fate == ReportFate::Deferred && may_end && is_old(outgoing);
+            let is_expired = fate == ReportFate::Deferred && may_end && is_old(outgoing);
             outgoing.outcome(
                 context,
                 domain,
-                if is_over { ReportFate::Dropped } else { fate },
+                if is_expired {
+                    ReportFate::Dropped
+                } else {
+                    fate
+                },
                 &sent.reply,
             )
         });
@@ -325,7 +328,7 @@ async fn send_one(
             return None;
         }
         tried.push(connection.address());
-        let outcome = counting(deferral.take(), outcome);
+        let outcome = effective_outcome(deferral.take(), outcome);
         let is_deferred = outcome.results.iter().all(|it| it.fate == Fate::Deferred);
         let goes_on = is_deferred && !outcome.in_doubt && connection.has_others;
         if !goes_on || tried.len() == SESSIONS_MAX || !lease.is_live() {
@@ -355,7 +358,7 @@ async fn send_one(
 
 /// The outcome that counts. A deferral by the preferred host wins if the next host was not even asked, as when it lacks
 /// an extension.
-fn counting(deferral: Option<Outcome>, next: Outcome) -> Outcome {
+fn effective_outcome(deferral: Option<Outcome>, next: Outcome) -> Outcome {
     deferral.filter(|_| !next.asked).unwrap_or(next)
 }
 
@@ -425,8 +428,11 @@ mod tests {
         let deferred = outcome(Fate::Deferred, true);
         let unfit = outcome(Fate::Refused, false);
         let refused = outcome(Fate::Refused, true);
-        assert_eq!(counting(Some(deferred.clone()), unfit.clone()), deferred);
-        assert_eq!(counting(Some(deferred), refused.clone()), refused);
-        assert_eq!(counting(None, unfit.clone()), unfit);
+        assert_eq!(
+            effective_outcome(Some(deferred.clone()), unfit.clone()),
+            deferred
+        );
+        assert_eq!(effective_outcome(Some(deferred), refused.clone()), refused);
+        assert_eq!(effective_outcome(None, unfit.clone()), unfit);
     }
 }

@@ -55,10 +55,10 @@ struct Waiting {
 struct Deferred {
     node: NodeId,
     since: Timestamp,
-    has_come_back: bool,
+    has_retried: bool,
 }
 
-/// The nodes that have tried in one attempt, in their order.
+/// The nodes that have tried in one attempt, in order, with their results.
 pub(super) type Tries = [(NodeId, Sent)];
 
 #[derive(Debug, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Turns {
         let first = match (deferred, self.last_round(item, now)) {
             (Some(deferred), _) => {
                 let is_stuck =
-                    deferred.has_come_back && now.since(deferred.since) >= GREYLISTING_TIME;
+                    deferred.has_retried && now.since(deferred.since) >= GREYLISTING_TIME;
                 position(deferred.node) + usize::from(is_stuck)
             }
 
@@ -145,7 +145,7 @@ impl Turns {
                 let deferred = Deferred {
                     node: *node,
                     since: same.map_or(now, |same| same.since),
-                    has_come_back: same.is_some(),
+                    has_retried: same.is_some(),
                 };
                 self.keep(item).deferred = Some(deferred);
                 return Attempted {
@@ -171,12 +171,12 @@ impl Turns {
     ) -> Attempted {
         let all = || tries.iter().map(|(_, sent)| sent);
         // An answer says more than a connection that failed.
-        let telling = all().min_by_key(|sent| match sent.outcome {
+        let most_informative = all().min_by_key(|sent| match sent.outcome {
             Outcome::Deferred | Outcome::RefusedNode => 0,
             Outcome::Refused => 1,
             _ => 2,
         });
-        let mut sent = telling
+        let mut sent = most_informative
             .cloned()
             .unwrap_or_else(|| Sent::new(Outcome::NotTried, ""));
         let is_refused = sent.outcome == Outcome::Refused;
@@ -256,7 +256,7 @@ impl Turns {
         self.servers.insert(item.server.clone(), (round, now));
     }
 
-    /// Evicting an item is safe: it is only dropped later.
+    /// The item's entry. A full table evicts another item, which only delays the dropping of that item.
     fn keep(&mut self, item: &Item) -> &mut Waiting {
         if self.items.len() >= REMEMBERED_MAX {
             self.items.pop_first();

@@ -16,7 +16,7 @@ use super::pending::Notification;
 
 /// A notification whose body is durable.
 pub(super) struct Prepared {
-    /// `Report`, which accepts the notification, or `WithholdReports` if none may be written.
+    /// `Report`, which accepts the notification, or `WithholdReports` if the sender must not be notified.
     pub(super) command: Command,
     /// One event of the history for each original message.
     pub(super) events: Vec<TraceEvent>,

@@ -19,13 +19,13 @@ pub(crate) struct Window {
     /// The connection limit of the primary's provider, or of the domain's policy.
     published: Option<usize>,
     size: usize,
-    /// Messages accepted since the size last changed. It counts only if `cautious`.
-    taken: usize,
+    /// Messages answered since the size last changed. It counts only if `cautious`.
+    answered_since_resize: usize,
     /// The window has been halved since the primary came up.
     cautious: bool,
     deferrals_in_a_row: u32,
     /// One of the consecutive deferrals named a rate limit.
-    is_too_much: bool,
+    is_rate_limit: bool,
 }
 
 impl Window {
@@ -35,10 +35,10 @@ impl Window {
             configured: configured.max(1),
             published: None,
             size: 1,
-            taken: 0,
+            answered_since_resize: 0,
             cautious: false,
             deferrals_in_a_row: 0,
-            is_too_much: false,
+            is_rate_limit: false,
         }
     }
 
@@ -64,7 +64,7 @@ impl Window {
     /// Notes a delivery or a permanent refusal. Returns whether the window has grown.
     pub(crate) fn answered(&mut self) -> bool {
         self.deferrals_in_a_row = 0;
-        self.is_too_much = false;
+        self.is_rate_limit = false;
         self.grow()
     }
 
@@ -73,11 +73,11 @@ impl Window {
         if self.size >= self.max() {
             return false;
         }
-        self.taken += 1;
-        if self.cautious && self.taken < self.size {
+        self.answered_since_resize += 1;
+        if self.cautious && self.answered_since_resize < self.size {
             return false;
         }
-        self.taken = 0;
+        self.answered_since_resize = 0;
         self.size += 1;
         true
     }
@@ -94,14 +94,14 @@ impl Window {
 
     /// Like [`Self::deferred`], but backs off at once.
     pub(crate) fn on_rate_limit(&mut self, jitter: u32) -> Option<Duration> {
-        self.is_too_much = true;
+        self.is_rate_limit = true;
         self.deferrals_in_a_row = self.deferrals_in_a_row.max(DEFERRALS_IN_A_ROW_MAX - 1);
         self.deferred(jitter)
     }
 
     /// A flush forgets earlier deferrals, unless they named a rate limit: then one more deferral backs off again.
     pub(crate) fn flush(&mut self) {
-        if !self.is_too_much {
+        if !self.is_rate_limit {
             self.deferrals_in_a_row = 0;
         }
     }
@@ -121,7 +121,7 @@ impl Window {
 
     fn shrink(&mut self) {
         self.size = (self.size / 2).max(1);
-        self.taken = 0;
+        self.answered_since_resize = 0;
         self.cautious = true;
     }
 }

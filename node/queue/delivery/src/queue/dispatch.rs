@@ -12,13 +12,13 @@ use holdfast_smtp::client::Fate;
 use tokio::time::Instant;
 
 use super::concurrency::Window;
-use super::mailboxes::{Key, Limits, MailboxTurn, SLOW};
+use super::mailboxes::{Key, Limits, RecipientKeys, SLOW};
 use super::order::Progress;
 use super::unrecorded::Unrecorded;
 use crate::attempt::Attempt;
 use crate::queue::{After, Job, Look, Page, Queue, QueuedMessage};
 
-/// The work of one search for the next message. After that, other tasks run first.
+/// The most steps and rows of one search for the next message. After that, other tasks run first.
 const LOOKS_MAX: usize = 64;
 const READS_MAX: usize = 1024;
 const LOOK_AGAIN: Duration = Duration::from_millis(10);
@@ -63,7 +63,7 @@ pub(crate) struct QueueState {
     not_before: Option<Instant>,
     /// Messages whose sessions broke since the primary last answered about one.
     broken: Vec<Seq>,
-    /// The senders that got an answer about a rate since the primary last decided about a recipient.
+    /// The senders that got a rate-limit reply since the primary last decided about a recipient.
     throttled: Vec<Key>,
 }
 
@@ -80,7 +80,7 @@ pub(crate) enum Opening {
 impl QueueState {
     pub(crate) fn new(connections_max: usize) -> Self {
         let mut queue = Queue::default();
-        queue.mailboxes.share(connections_max);
+        queue.mailboxes.set_slow_max(connections_max);
         Self {
             queue,
             window: Window::new(connections_max),
@@ -161,7 +161,7 @@ impl QueueState {
     /// only seem to be about the whole server, so it delays untried mail only of the same sender and mailbox.
     pub(crate) fn answered(
         &mut self,
-        turns: &[MailboxTurn],
+        rcpts: &[RecipientKeys],
         attempt: &Attempt,
         jitter: u32,
         now: Instant,
@@ -169,20 +169,20 @@ impl QueueState {
         self.broken.clear();
         let results = &attempt.results;
         for result in results {
-            let Some(turn) = turns.iter().find(|t| t.recipient == result.recipient) else {
+            let Some(rcpt) = rcpts.iter().find(|t| t.recipient == result.recipient) else {
                 continue;
             };
             let mailboxes = &mut self.queue.mailboxes;
             match result.about {
-                _ if result.fate == Fate::Delivered => mailboxes.accepted(*turn),
+                _ if result.fate == Fate::Delivered => mailboxes.accepted(*rcpt),
                 _ if result.fate != Fate::Deferred => {}
-                Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*turn, now),
-                Some(Subject::Mailbox) => mailboxes.deferred(*turn, now),
+                Some(Subject::MailboxRate) => mailboxes.on_rate_limit(*rcpt, now),
+                Some(Subject::Mailbox) => mailboxes.deferred(*rcpt, now),
                 // The content may be the reason, so neither mailbox nor sender backs off.
                 _ if attempt.is_begun => {}
-                Some(Subject::Message) => mailboxes.deferred(*turn, now),
-                Some(Subject::Server | Subject::Us(_)) => mailboxes.back_off_sender(*turn, now),
-                Some(Subject::Rate) => mailboxes.throttle_sender(*turn, now),
+                Some(Subject::Message) => mailboxes.deferred(*rcpt, now),
+                Some(Subject::Server | Subject::Us(_)) => mailboxes.back_off_pair(*rcpt, now),
+                Some(Subject::Rate) => mailboxes.throttle_sender(*rcpt, now),
                 _ => {}
             }
         }
@@ -191,7 +191,7 @@ impl QueueState {
             self.queue.back_off_retries(None);
             self.throttled.clear();
             return self.window.answered();
-        } else if has(|about| about == Subject::Rate) && self.throttles_all(turns) {
+        } else if has(|about| about == Subject::Rate) && self.throttles_all(rcpts) {
             self.on_rate_limit(jitter, now);
         } else if has(Subject::concerns_all_mail)
             && let Some(backoff) = self.window.deferred(jitter)
@@ -206,9 +206,9 @@ impl QueueState {
         false
     }
 
-    /// Counts an answer about a rate. Returns whether it is known to apply to all senders.
-    fn throttles_all(&mut self, turns: &[MailboxTurn]) -> bool {
-        let sender = turns.first().map(|turn| turn.origin);
+    /// Counts a rate-limit reply. Returns whether it is known to apply to all senders.
+    fn throttles_all(&mut self, rcpts: &[RecipientKeys]) -> bool {
+        let sender = rcpts.first().map(|rcpt| rcpt.sender);
         let new = sender.filter(|it| !self.throttled.contains(it));
         if self.throttled.len() < THROTTLED_MAX {
             self.throttled.extend(new);
@@ -217,12 +217,12 @@ impl QueueState {
     }
 
     /// The connection broke in the middle of the message, which is for these mailboxes.
-    pub(crate) fn on_disconnect(&mut self, seq: Seq, turns: &[MailboxTurn], now: Instant) {
+    pub(crate) fn on_disconnect(&mut self, seq: Seq, rcpts: &[RecipientKeys], now: Instant) {
         if self.broken.len() < BROKEN_MAX && !self.broken.contains(&seq) {
             self.broken.push(seq);
         }
-        for turn in turns {
-            self.queue.mailboxes.back_off(*turn, now);
+        for rcpt in rcpts {
+            self.queue.mailboxes.back_off(*rcpt, now);
         }
     }
 
@@ -250,7 +250,7 @@ impl QueueState {
         self.unrecorded.remove(seq);
     }
 
-    /// An attempt is over, and the view shows what was recorded of it.
+    /// Schedules what follows an attempt. The view must already show its outcome.
     pub(crate) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
         self.unrecorded.remove(seq);
         self.queue.settle(seq, after, now);
@@ -262,7 +262,7 @@ impl QueueState {
         self.not_before = None;
     }
 
-    /// The domain's record has changed, so the primary may be another one.
+    /// Resets the window, because the domain might have a new primary.
     pub(crate) fn on_domain_change(&mut self) {
         self.window.reset();
     }

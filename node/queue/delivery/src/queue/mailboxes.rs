@@ -22,7 +22,7 @@ pub(crate) const SLOW: Duration = Duration::from_secs(3);
 /// Mail that waits behind slow transactions is looked at again after this time at most.
 const SLOW_WAIT_MAX: Duration = Duration::from_secs(20);
 
-/// The first and the longest back-off of a mailbox after an answer about its rate.
+/// The first and the longest back-off of a mailbox after a rate-limit reply.
 const BACKOFF_MIN: Duration = Duration::from_secs(60);
 const BACKOFF_MAX: Duration = Duration::from_secs(3600);
 
@@ -39,10 +39,10 @@ const DEFERRED_BACKOFF: Duration = Duration::from_secs(10);
 const SERVER_BACKOFF: Duration = Duration::from_secs(1);
 
 /// When a mailbox's retries back off, its new mail waits this long too, so that other mailboxes get a turn.
-const STEP_ASIDE: Duration = Duration::from_millis(200);
+const NEW_MAIL_DELAY: Duration = Duration::from_millis(200);
 
-/// The rate of a mailbox after an answer about its rate: 50 a minute.
-const CAREFUL: Pace = Pace {
+/// The rate of a mailbox after a rate-limit reply: 50 a minute.
+const THROTTLED_PACE: Pace = Pace {
     interval: Duration::from_millis(1200),
     burst: 5,
 };
@@ -52,7 +52,6 @@ const KNOWN_MAX: usize = 16_384;
 
 const RESERVATIONS_MAX: usize = 1 << 18;
 
-/// A rate of messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Pace {
     pub(crate) interval: Duration,
@@ -96,8 +95,8 @@ impl Provider {
 }
 
 impl Limits {
-    /// So many messages for each mailbox in a minute. A tenth of them may come at once.
-    pub(crate) fn a_minute(number: u32) -> Self {
+    /// A limit of `number` messages a minute for each mailbox. A tenth of them may come at once.
+    pub(crate) fn per_minute(number: u32) -> Self {
         Self {
             connections: None,
             mailbox: Some(Pace {
@@ -108,11 +107,11 @@ impl Limits {
         }
     }
 
-    /// The rate for one mailbox. `is_careful`: the primary has named a rate limit for it.
-    fn pace(self, is_careful: bool) -> Option<Pace> {
+    /// The rate for one mailbox. `is_throttled`: the primary has named a rate limit for it.
+    fn pace(self, is_throttled: bool) -> Option<Pace> {
         match self.mailbox {
-            Some(pace) if !is_careful || pace.interval > CAREFUL.interval => Some(pace),
-            _ => is_careful.then_some(CAREFUL),
+            Some(pace) if !is_throttled || pace.interval > THROTTLED_PACE.interval => Some(pace),
+            _ => is_throttled.then_some(THROTTLED_PACE),
         }
     }
 
@@ -150,13 +149,13 @@ impl Limits {
 
 /// One recipient of a message, with the hashes under which its rate limits are kept.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct MailboxTurn {
+pub(crate) struct RecipientKeys {
     /// Index in the envelope.
     pub(crate) recipient: u32,
     mailbox: Key,
-    /// The hash of sender and mailbox. `origin` is that of the sender alone.
-    sender: Key,
-    pub(crate) origin: Key,
+    /// The hash of sender and mailbox.
+    pair: Key,
+    pub(crate) sender: Key,
 }
 
 pub(crate) type Key = u64;
@@ -178,7 +177,7 @@ pub(crate) struct Mailboxes {
 #[derive(Clone, Copy, Debug)]
 struct Rate {
     /// GCRA's theoretical arrival time, with the sent messages and the reservations.
-    used_up: Instant,
+    reserved_until: Instant,
     /// The same time without the reservations.
     sent: Instant,
     /// The mailbox gets no mail before this.
@@ -187,27 +186,27 @@ struct Rate {
     /// The length of the last back-off. It doubles each time.
     backoff: Duration,
     /// The primary has named a rate limit, so mail goes more slowly than the provider's limit allows.
-    is_careful: bool,
+    is_throttled: bool,
     /// Messages deferred since the last accepted one.
     deferred: u32,
 }
 
 impl Rate {
-    /// Counts a deferral. Many in a row make a back-off.
+    /// Counts a deferral. Each [`DEFERRED_IN_A_ROW_MAX`] of them start a back-off.
     fn defer(&mut self, now: Instant, backoff: Duration) {
         self.deferred += 1;
         if self.deferred.is_multiple_of(DEFERRED_IN_A_ROW_MAX) {
-            self.not_before = self.not_before.max(now + STEP_ASIDE);
+            self.not_before = self.not_before.max(now + NEW_MAIL_DELAY);
             self.no_retries_until = now + backoff;
         }
     }
 
-    /// Several answers to messages that were under way at the same time count as one.
+    /// Starts a doubled back-off, unless one is running. So replies to concurrent messages count as one.
     fn back_off(&mut self, now: Instant, min: Duration, max: Duration) {
         if self.not_before <= now {
             self.backoff = (self.backoff * 2).clamp(min, max);
             self.not_before = now + self.backoff;
-            self.used_up = self.used_up.max(self.not_before);
+            self.reserved_until = self.reserved_until.max(self.not_before);
         }
     }
 }
@@ -215,30 +214,30 @@ impl Rate {
 /// The recipients that can get a message now.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Admitted {
-    pub(crate) now: Vec<MailboxTurn>,
+    pub(crate) now: Vec<RecipientKeys>,
     /// When the next of the other recipients can get it.
     pub(crate) later: Option<Instant>,
 }
 
-impl MailboxTurn {
+impl RecipientKeys {
     /// For the recipients in `pending`, which are indices in the envelope.
     pub(crate) fn of(envelope: &Envelope, pending: &[u32]) -> Vec<Self> {
         let from = envelope.reverse_path.as_str().to_lowercase();
-        let turn = |index: &u32| {
+        let rcpt = |index: &u32| {
             let to = envelope.recipients.get(*index as usize)?;
             let to = to.address.as_str().to_lowercase();
             Some(Self {
                 recipient: *index,
                 mailbox: key(&to),
-                sender: key(&(&from, &to)),
-                origin: key(&(&from, "")),
+                pair: key(&(&from, &to)),
+                sender: key(&(&from, "")),
             })
         };
-        pending.iter().filter_map(turn).collect()
+        pending.iter().filter_map(rcpt).collect()
     }
 
     pub(crate) fn line(self) -> Line {
-        Line(self.sender)
+        Line(self.pair)
     }
 
     /// From the sender with this number, for the mailbox with that one.
@@ -247,8 +246,8 @@ impl MailboxTurn {
         Self {
             recipient: mailbox,
             mailbox: mailbox.into(),
-            sender: Key::from(mailbox) + ((Key::from(sender) + 1) << 32),
-            origin: Key::MAX - Key::from(sender),
+            pair: Key::from(mailbox) + ((Key::from(sender) + 1) << 32),
+            sender: Key::MAX - Key::from(sender),
         }
     }
 }
@@ -261,7 +260,7 @@ fn key(of: &impl Hash) -> Key {
 }
 
 impl Mailboxes {
-    pub(crate) fn share(&mut self, slow_max: usize) {
+    pub(crate) fn set_slow_max(&mut self, slow_max: usize) {
         self.slow_max = slow_max;
     }
 
@@ -273,16 +272,16 @@ impl Mailboxes {
     pub(crate) fn admit(
         &mut self,
         seq: Seq,
-        turns: &[MailboxTurn],
+        rcpts: &[RecipientKeys],
         may_wait: bool,
         now: Instant,
     ) -> Admitted {
         let mut admitted = Admitted::default();
-        for turn in turns {
-            let at = self.slow_until(turn.mailbox, now);
-            let at = at.unwrap_or_else(|| self.reserve(seq, *turn, may_wait, now));
+        for rcpt in rcpts {
+            let at = self.slow_until(rcpt.mailbox, now);
+            let at = at.unwrap_or_else(|| self.reserve(seq, *rcpt, may_wait, now));
             if at <= now {
-                admitted.now.push(*turn);
+                admitted.now.push(*rcpt);
             } else {
                 admitted.later = Some(admitted.later.map_or(at, |known| known.min(at)));
             }
@@ -290,13 +289,13 @@ impl Mailboxes {
         admitted
     }
 
-    pub(crate) fn no_retries_until(&self, turn: MailboxTurn, now: Instant) -> Option<Instant> {
-        Some(self.rates.get(&turn.mailbox)?.no_retries_until).filter(|at| *at > now)
+    pub(crate) fn no_retries_until(&self, rcpt: RecipientKeys, now: Instant) -> Option<Instant> {
+        Some(self.rates.get(&rcpt.mailbox)?.no_retries_until).filter(|at| *at > now)
     }
 
     /// The primary was asked about the recipient. Another attempt needs a new reservation.
-    pub(crate) fn use_reservation(&mut self, seq: Seq, turn: MailboxTurn) {
-        self.reservations.remove(&(seq, turn.recipient));
+    pub(crate) fn use_reservation(&mut self, seq: Seq, rcpt: RecipientKeys) {
+        self.reservations.remove(&(seq, rcpt.recipient));
     }
 
     /// Cancels the message's reservations.
@@ -306,69 +305,68 @@ impl Mailboxes {
         }
     }
 
-    /// Notes the start of a transaction for these mailboxes.
-    pub(crate) fn begin(&mut self, turns: &[MailboxTurn], now: Instant) {
-        for turn in turns {
-            for (key, pace) in self.paces(*turn) {
+    pub(crate) fn begin(&mut self, rcpts: &[RecipientKeys], now: Instant) {
+        for rcpt in rcpts {
+            for (key, pace) in self.paces(*rcpt) {
                 let rate = self.rate(key, now);
                 rate.sent = rate.sent.max(now) + pace.interval;
             }
-            self.under_way.entry(turn.mailbox).or_default().push(now);
+            self.under_way.entry(rcpt.mailbox).or_default().push(now);
         }
     }
 
-    pub(crate) fn end(&mut self, turns: &[MailboxTurn], began: Instant, now: Instant) {
+    pub(crate) fn end(&mut self, rcpts: &[RecipientKeys], began: Instant, now: Instant) {
         let was_slow = now.saturating_duration_since(began) >= SLOW;
-        for turn in turns {
+        for rcpt in rcpts {
             if !was_slow {
-                self.slow.remove(&turn.mailbox);
+                self.slow.remove(&rcpt.mailbox);
             } else if self.slow.len() < KNOWN_MAX {
-                self.slow.insert(turn.mailbox);
+                self.slow.insert(rcpt.mailbox);
             }
-            let Some(sessions) = self.under_way.get_mut(&turn.mailbox) else {
+            let Some(sessions) = self.under_way.get_mut(&rcpt.mailbox) else {
                 continue;
             };
             if let Some(at) = sessions.iter().position(|at| *at == began) {
                 sessions.swap_remove(at);
             }
             if sessions.is_empty() {
-                self.under_way.remove(&turn.mailbox);
+                self.under_way.remove(&rcpt.mailbox);
             }
         }
     }
 
-    pub(crate) fn on_rate_limit(&mut self, turn: MailboxTurn, now: Instant) {
-        let rate = self.rate(turn.mailbox, now);
+    pub(crate) fn on_rate_limit(&mut self, rcpt: RecipientKeys, now: Instant) {
+        let rate = self.rate(rcpt.mailbox, now);
         rate.back_off(now, BACKOFF_MIN, BACKOFF_MAX);
-        rate.is_careful = true;
+        rate.is_throttled = true;
     }
 
-    pub(crate) fn back_off(&mut self, turn: MailboxTurn, now: Instant) {
-        let rate = self.rate(turn.mailbox, now);
+    pub(crate) fn back_off(&mut self, rcpt: RecipientKeys, now: Instant) {
+        let rate = self.rate(rcpt.mailbox, now);
         rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
     }
 
     /// The primary deferred a message before its content, for a reason of its own. It has seen only the sender and the
     /// mailbox, so other senders go on.
-    pub(crate) fn back_off_sender(&mut self, turn: MailboxTurn, now: Instant) {
-        let rate = self.rate(turn.sender, now);
+    pub(crate) fn back_off_pair(&mut self, rcpt: RecipientKeys, now: Instant) {
+        let rate = self.rate(rcpt.pair, now);
         rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
-        self.rate(turn.mailbox, now).defer(now, SERVER_BACKOFF);
+        self.rate(rcpt.mailbox, now).defer(now, SERVER_BACKOFF);
     }
 
     /// The primary named a rate limit before the content. It may be the sender's own.
-    pub(crate) fn throttle_sender(&mut self, turn: MailboxTurn, now: Instant) {
-        let rate = self.rate(turn.origin, now);
+    pub(crate) fn throttle_sender(&mut self, rcpt: RecipientKeys, now: Instant) {
+        let rate = self.rate(rcpt.sender, now);
         rate.back_off(now, SHORT_BACKOFF_MIN, SHORT_BACKOFF_MAX);
     }
 
     /// A message for the mailbox was deferred. The reason may be the message.
-    pub(crate) fn deferred(&mut self, turn: MailboxTurn, now: Instant) {
-        self.rate(turn.mailbox, now).defer(now, DEFERRED_BACKOFF);
+    pub(crate) fn deferred(&mut self, rcpt: RecipientKeys, now: Instant) {
+        self.rate(rcpt.mailbox, now).defer(now, DEFERRED_BACKOFF);
     }
 
-    pub(crate) fn accepted(&mut self, turn: MailboxTurn) {
-        for key in [turn.mailbox, turn.sender, turn.origin] {
+    pub(crate) fn accepted(&mut self, rcpt: RecipientKeys) {
+        for key in [rcpt.mailbox, rcpt.pair, rcpt.sender] {
             if let Some(rate) = self.rates.get_mut(&key) {
                 rate.backoff = Duration::ZERO;
                 rate.deferred = 0;
@@ -381,21 +379,21 @@ impl Mailboxes {
         self.reservations.clear();
         let limits = self.limits;
         for rate in self.rates.values_mut() {
-            rate.used_up = rate.sent;
+            rate.reserved_until = rate.sent;
             rate.no_retries_until = now;
             if rate.not_before > now {
                 rate.not_before = now;
                 // If that message is refused, the next back-off is as long as this one.
                 rate.backoff /= 2;
-                if let Some(pace) = limits.pace(rate.is_careful) {
-                    rate.used_up = now + pace.interval * pace.burst;
+                if let Some(pace) = limits.pace(rate.is_throttled) {
+                    rate.reserved_until = now + pace.interval * pace.burst;
                 }
             }
         }
     }
 
-    /// Until when a slow mailbox gets no further transaction. Only one session may be stuck, so a second starts after
-    /// twice [`SLOW`], a third after four times, and so on. All slow mailboxes share `slow_max` connections.
+    /// Until when a slow mailbox gets no further transaction. The first session might just be stuck, so a second starts
+    /// after twice [`SLOW`], a third after four times, and so on. All slow mailboxes share `slow_max` connections.
     fn slow_until(&self, mailbox: Key, now: Instant) -> Option<Instant> {
         if !self.is_slow(mailbox, now) {
             return None;
@@ -424,18 +422,18 @@ impl Mailboxes {
     }
 
     /// When the recipient may get the message, by its back-offs and rates.
-    fn reserve(&mut self, seq: Seq, turn: MailboxTurn, may_wait: bool, now: Instant) -> Instant {
-        let known = [turn.mailbox, turn.sender, turn.origin].map(|key| self.rates.get(&key));
+    fn reserve(&mut self, seq: Seq, rcpt: RecipientKeys, may_wait: bool, now: Instant) -> Instant {
+        let known = [rcpt.mailbox, rcpt.pair, rcpt.sender].map(|key| self.rates.get(&key));
         let backing_off = known.iter().flatten().map(|rate| rate.not_before).max();
         let backing_off = backing_off.filter(|at| *at > now);
-        let id = (seq, turn.recipient);
+        let id = (seq, rcpt.recipient);
         if let Some(at) = self.reservations.get(&id).filter(|_| backing_off.is_none()) {
             return *at;
         }
-        let paces = self.paces(turn);
+        let paces = self.paces(rcpt);
         let at = |rate: &Rate, pace: &Pace| {
             let ahead = pace.interval * pace.burst;
-            rate.used_up
+            rate.reserved_until
                 .checked_sub(ahead)
                 .unwrap_or(now)
                 .max(rate.not_before)
@@ -448,20 +446,19 @@ impl Mailboxes {
             for (key, pace) in paces {
                 self.reservations.insert(id, free);
                 let rate = self.rate(key, now);
-                rate.used_up = rate.used_up.max(now) + pace.interval;
+                rate.reserved_until = rate.reserved_until.max(now) + pace.interval;
             }
         }
         free
     }
 
     /// The rate of the mailbox, and that of the sender for it.
-    fn paces(&self, turn: MailboxTurn) -> Vec<(Key, Pace)> {
-        let known = self.rates.get(&turn.mailbox);
-        let of_mailbox = self.limits.pace(known.is_some_and(|rate| rate.is_careful));
-        let paces = [
-            (turn.mailbox, of_mailbox),
-            (turn.sender, self.limits.sender),
-        ];
+    fn paces(&self, rcpt: RecipientKeys) -> Vec<(Key, Pace)> {
+        let known = self.rates.get(&rcpt.mailbox);
+        let of_mailbox = self
+            .limits
+            .pace(known.is_some_and(|rate| rate.is_throttled));
+        let paces = [(rcpt.mailbox, of_mailbox), (rcpt.pair, self.limits.sender)];
         let paces = paces
             .into_iter()
             .filter_map(|(key, pace)| Some((key, pace?)));
@@ -471,15 +468,15 @@ impl Mailboxes {
     fn rate(&mut self, key: Key, now: Instant) -> &mut Rate {
         if self.rates.len() >= KNOWN_MAX && !self.rates.contains_key(&key) {
             self.rates
-                .retain(|_, rate| rate.used_up > now || rate.not_before > now);
+                .retain(|_, rate| rate.reserved_until > now || rate.not_before > now);
         }
         self.rates.entry(key).or_insert(Rate {
-            used_up: now,
+            reserved_until: now,
             sent: now,
             not_before: now,
             no_retries_until: now,
             backoff: Duration::ZERO,
-            is_careful: false,
+            is_throttled: false,
             deferred: 0,
         })
     }

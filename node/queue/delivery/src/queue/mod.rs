@@ -26,7 +26,7 @@ use holdfast_ledger::query::QueueEntry;
 use holdfast_mail::Timestamp;
 use tokio::time::Instant;
 
-use mailboxes::{MailboxTurn, Mailboxes, SLOW};
+use mailboxes::{Mailboxes, RecipientKeys, SLOW};
 use order::{INTERRUPTED_WAIT_MAX, Lines, Progress};
 
 /// Pages double in size, so that thousands of domains whose primary is down cost few reads and little memory.
@@ -57,7 +57,6 @@ pub(super) struct Queue {
     next: Option<Job>,
     /// The last row of the pages read so far.
     cursor: Option<Seq>,
-    /// The requested size of the last page.
     last_page_rows: usize,
     /// There were no rows after the cursor when it was last checked.
     at_end: bool,
@@ -70,7 +69,6 @@ pub(super) struct Queue {
     /// Messages that wait for their turn or for a connection. They go before retries.
     firsts: BTreeSet<(Instant, Seq)>,
     retries: BTreeSet<(Instant, Seq)>,
-    /// No retry is due before this.
     no_retries_until: Option<Instant>,
     /// First attempts since the last retry.
     fresh_in_a_row: u32,
@@ -86,7 +84,7 @@ pub(super) struct Queue {
 #[derive(Debug)]
 pub(super) struct QueuedMessage {
     pub(super) entry: QueueEntry,
-    pub(super) turns: Vec<MailboxTurn>,
+    pub(super) rcpts: Vec<RecipientKeys>,
     /// The ledger's time of the next attempt. It does not apply after a flush.
     pub(super) not_before: Option<Instant>,
 }
@@ -105,7 +103,7 @@ struct Known {
     /// When the recipients that have left their lines are tried again. The others do not wait for it.
     retry_at: Option<Instant>,
     /// While an attempt is under way: its beginning and its recipients.
-    attempt: Option<(Instant, Vec<MailboxTurn>)>,
+    attempt: Option<(Instant, Vec<RecipientKeys>)>,
     /// While the message is next or busy: when the recipients outside this attempt are due.
     later: Option<Instant>,
     /// Attempts by this node under this lease.
@@ -128,7 +126,7 @@ struct Known {
 pub(super) enum Look {
     /// Call `take`.
     Ready,
-    /// Read this many rows behind `after`, then call `add_page`.
+    /// Read this many rows that follow `after`, then call `add_page`.
     Page { after: Option<Seq>, rows: usize },
     /// Read this row, then call `add_row`.
     Row(Seq),
@@ -140,7 +138,7 @@ pub(super) enum Look {
 pub(super) struct Job {
     pub(super) entry: QueueEntry,
     /// The recipients of this attempt.
-    pub(super) turns: Vec<MailboxTurn>,
+    pub(super) rcpts: Vec<RecipientKeys>,
     /// Earlier attempts, by any node.
     pub(super) attempts: u32,
 }
@@ -230,24 +228,24 @@ impl Queue {
 
     /// Makes the message the next one if a recipient can get it now. Otherwise it waits.
     fn consider(&mut self, queued: QueuedMessage, now: Instant) {
-        let QueuedMessage { entry, turns, .. } = queued;
+        let QueuedMessage { entry, rcpts, .. } = queued;
         let seq = entry.seq;
         let retry_at = self.known.get(&seq).and_then(|known| known.retry_at);
-        self.line_up(seq, &turns, retry_at.is_some());
+        self.line_up(seq, &rcpts, retry_at.is_some());
         let mut free = Vec::new();
         let mut later = None;
-        for turn in turns {
-            if retry_at > Some(now) && !self.order.has(seq, turn.line()) {
+        for rcpt in rcpts {
+            if retry_at > Some(now) && !self.order.has(seq, rcpt.line()) {
                 later = retry_at;
-            } else if self.order.is_behind(seq, turn.line()) {
-                self.order.join(seq, turn.line());
+            } else if self.order.is_behind(seq, rcpt.line()) {
+                self.order.join(seq, rcpt.line());
             } else if let Some(at) = retry_at
-                .and(self.mailboxes.no_retries_until(turn, now))
-                .filter(|_| !self.order.has(seq, turn.line()))
+                .and(self.mailboxes.no_retries_until(rcpt, now))
+                .filter(|_| !self.order.has(seq, rcpt.line()))
             {
                 later = earliest([later, Some(at)]);
             } else {
-                free.push(turn);
+                free.push(rcpt);
             }
         }
         let may_wait = self.waits() < WAITS_MAX;
@@ -260,7 +258,7 @@ impl Queue {
             self.next = Some(Job {
                 attempts: entry.attempts.max(known.attempts),
                 entry,
-                turns: admitted.now,
+                rcpts: admitted.now,
             });
         } else if let Some(at) = known.later {
             self.wait(seq, at, now);
@@ -271,8 +269,8 @@ impl Queue {
 
     /// Puts the message into the lines of these recipients, and no others. A retry joins no new line, so that many
     /// deferred messages do not delay one that was never tried.
-    fn line_up(&mut self, seq: Seq, turns: &[MailboxTurn], is_retry: bool) {
-        let lines = turns.iter().map(|turn| turn.line());
+    fn line_up(&mut self, seq: Seq, rcpts: &[RecipientKeys], is_retry: bool) {
+        let lines = rcpts.iter().map(|rcpt| rcpt.line());
         self.order.leave_all_but(seq, lines.clone());
         if !is_retry {
             lines.for_each(|line| self.order.join(seq, line));
@@ -324,7 +322,7 @@ impl Queue {
             known.kept_until = queued.entry.kept_until;
             return self.wait(seq, at, now);
         }
-        self.line_up(seq, &queued.turns, false);
+        self.line_up(seq, &queued.rcpts, false);
         if self.order.is_first(seq) {
             self.page.push_back(queued);
         }
@@ -353,9 +351,9 @@ impl Queue {
         if known.retry_at.is_none() {
             self.fresh_in_a_row = self.fresh_in_a_row.saturating_add(1);
         }
-        known.attempt = Some((now, job.turns.clone()));
+        known.attempt = Some((now, job.rcpts.clone()));
         self.under_way.insert((now, seq));
-        self.mailboxes.begin(&job.turns, now);
+        self.mailboxes.begin(&job.rcpts, now);
         Some(job)
     }
 
@@ -367,34 +365,34 @@ impl Queue {
         }
     }
 
-    /// The attempt at a busy message is over. Its outcome is not recorded yet.
+    /// Updates lines and mailboxes after an attempt. The message stays busy, because its outcome is not recorded yet.
     pub(super) fn ended(&mut self, seq: Seq, progress: &Progress, now: Instant) {
         let Some(known) = self.known.get_mut(&seq) else {
             return;
         };
-        let Some((began, turns)) = known.attempt.take() else {
+        let Some((began, rcpts)) = known.attempt.take() else {
             return;
         };
         known.is_flushed = false;
         self.under_way.remove(&(began, seq));
-        self.mailboxes.end(&turns, began, now);
+        self.mailboxes.end(&rcpts, began, now);
         known.is_interrupted = progress.tries_max.is_some();
         known.interruptions += u32::from(known.is_interrupted);
-        for turn in turns {
-            let is_answered = progress.answered.contains(&turn.recipient);
+        for rcpt in rcpts {
+            let is_answered = progress.answered.contains(&rcpt.recipient);
             match progress.tries_max {
                 // The primary was not asked.
                 None if !is_answered => continue,
                 Some(max) if !is_answered && known.interruptions < max => {
-                    self.order.join(seq, turn.line());
+                    self.order.join(seq, rcpt.line());
                 }
-                _ => self.order.leave(seq, turn.line()),
+                _ => self.order.leave(seq, rcpt.line()),
             }
-            self.mailboxes.use_reservation(seq, turn);
+            self.mailboxes.use_reservation(seq, rcpt);
         }
     }
 
-    /// The attempt at a busy message has ended, and the view shows its outcome if there was one.
+    /// Schedules a busy message's next attempt, or forgets the message. The view must already show any outcome.
     pub(super) fn settle(&mut self, seq: Seq, after: After, now: Instant) {
         let Some(known) = self.known.get_mut(&seq) else {
             return;
@@ -425,7 +423,7 @@ impl Queue {
         }
     }
 
-    /// The message comes again at that time, or with the next pass if there is no memory for the time.
+    /// Sets the message's timer. Beyond [`WAITS_MAX`] timers, the next pass finds the message instead.
     fn wait(&mut self, seq: Seq, at: Instant, now: Instant) {
         self.end_wait(seq);
         if at > now && self.waits() >= WAITS_MAX {
@@ -450,7 +448,7 @@ impl Queue {
         at.is_some_and(|at| !self.firsts.remove(&(at, seq)) && self.retries.remove(&(at, seq)))
     }
 
-    /// Only the message's positions in its lines stay.
+    /// Drops the message's timer, state and reservations. Its positions in the lines stay.
     fn forget(&mut self, seq: Seq) {
         self.end_wait(seq);
         self.known.remove(&seq);
@@ -493,7 +491,7 @@ impl Queue {
         }
     }
 
-    /// There may be new rows before the cursor, and more recipients in a row that was read already.
+    /// Starts a new pass: a requeue can add rows before the cursor, and recipients to a row that was read already.
     pub(super) fn on_requeue(&mut self) {
         for known in self.known.values_mut() {
             known.is_outdated = known.at.is_none();

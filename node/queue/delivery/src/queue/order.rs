@@ -113,7 +113,7 @@ impl Lines {
         positions.map(|(seq, _)| *seq)
     }
 
-    /// Whether the rows behind `after` may be read. Messages that are in a line already need no more memory.
+    /// Whether the rows that follow `after` may be read. Messages that are in a line already need no more memory.
     pub(crate) fn has_room(&self, after: Option<Seq>) -> bool {
         self.by_line.len() < POSITIONS_MAX || self.messages(after).next().is_some()
     }

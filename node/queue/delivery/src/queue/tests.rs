@@ -49,9 +49,9 @@ fn over(queue: &mut Queue, job: &Job, after: After, now: Instant) {
 
 /// The primary has answered about all recipients of the attempt, and that is recorded.
 fn settle(queue: &mut Queue, seq: Seq, after: After, now: Instant) {
-    let (_, turns) = queue.known[&seq].attempt.as_ref().expect("it is under way");
+    let (_, rcpts) = queue.known[&seq].attempt.as_ref().expect("it is under way");
     let progress = Progress {
-        answered: turns.iter().map(|turn| turn.recipient).collect(),
+        answered: rcpts.iter().map(|rcpt| rcpt.recipient).collect(),
         tries_max: None,
     };
     queue.ended(seq, &progress, now);
@@ -256,14 +256,14 @@ fn a_session_that_hangs_costs_only_mail_for_the_same_mailbox() {
     let rows = [row(1, &[7]), row(2, &[7]), row(3, &[8]), row(4, &[7, 9])];
     let mut queue = Queue::default();
     let start = Instant::now();
-    queue.mailboxes.share(8);
+    queue.mailboxes.set_slow_max(8);
     let hangs = next(&mut queue, &rows, start).unwrap();
     assert_eq!(queue.slow(start), (0, Some(start + SLOW)));
     let later = start + SLOW;
     assert_eq!(queue.slow(later), (1, None));
     assert_eq!(next(&mut queue, &rows, later).unwrap().entry.seq, Seq(3));
     let partly = next(&mut queue, &rows, later).unwrap();
-    let to: Vec<_> = partly.turns.iter().map(|turn| turn.recipient).collect();
+    let to: Vec<_> = partly.rcpts.iter().map(|rcpt| rcpt.recipient).collect();
     assert_eq!((partly.entry.seq, to), (Seq(4), vec![9]));
     let until = next(&mut queue, &rows, later).unwrap_err().unwrap();
     over(&mut queue, &hangs, After::Done, until);
@@ -275,7 +275,7 @@ fn once_its_sessions_no_longer_hang_a_mailbox_gets_its_mail() {
     let rows: Vec<_> = (1..=9).map(|seq| row(seq, &[7])).collect();
     let mut queue = Queue::default();
     let start = Instant::now();
-    queue.mailboxes.share(10);
+    queue.mailboxes.set_slow_max(10);
     let hang: Vec<_> = (1..=8)
         .map(|_| next(&mut queue, &rows, start).unwrap())
         .collect();
@@ -293,7 +293,7 @@ fn however_many_sessions_hang_others_wait_for_a_few_seconds() {
     let rows: Vec<_> = (1..=8).map(|seq| row(seq, &[seq as u32])).collect();
     let mut queue = Queue::default();
     let start = Instant::now();
-    queue.mailboxes.share(8);
+    queue.mailboxes.set_slow_max(8);
     let mut now = start;
     for hung in 0..8 {
         next(&mut queue, &rows, now).unwrap();
@@ -338,7 +338,7 @@ fn a_mailbox_that_gets_too_much_is_left_alone_and_then_served_slowly() {
     let mut queue = Queue::default();
     let start = Instant::now();
     let job = next(&mut queue, &rows, start).unwrap();
-    queue.mailboxes.on_rate_limit(job.turns[0], start);
+    queue.mailboxes.on_rate_limit(job.rcpts[0], start);
     over(&mut queue, &job, After::GoOn, start);
     assert!(next(&mut queue, &rows, start + seconds(59)).is_err());
     let after_the_backoff = seqs(&mut queue, &rows, start + seconds(60)).len();
@@ -357,7 +357,7 @@ fn all_that_is_to_be_tried_now_goes_at_the_pace_that_was_learnt() {
     let start = Instant::now();
     let refuse = |queue: &mut Queue, rows: &[QueueEntry], now| {
         let job = next(queue, rows, now).unwrap();
-        queue.mailboxes.on_rate_limit(job.turns[0], now);
+        queue.mailboxes.on_rate_limit(job.rcpts[0], now);
         over(queue, &job, After::Retry(Duration::ZERO), now);
         assert_eq!(next(queue, rows, now).unwrap().entry.seq, Seq(301));
         settle(queue, Seq(301), wait(1), now);

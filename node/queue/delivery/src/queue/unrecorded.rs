@@ -29,7 +29,6 @@ pub(crate) struct Unrecorded {
 }
 
 impl Unrecorded {
-    /// Whether another message may be begun.
     pub(crate) fn has_room(&self, connections: usize, now: Instant) -> bool {
         let is_late = |end: &Instant| now.saturating_duration_since(*end) >= RECORD_TIME;
         self.ends.len() < messages_max(connections) && !self.ends.values().flatten().any(is_late)

@@ -1,12 +1,12 @@
 //! When this node hands a domain's lease over to a node that has not tried yet.
 //!
-//! Pure. A move has a price: the connections begin anew, all deferred mail is tried at once, and a server that
+//! Pure. A hand-over is costly: the connections are reopened, all deferred mail is tried at once, and a server that
 //! greylists sees another address. So a node that gets nothing through hands the domain over at once. A node that gets
 //! other mail through finishes that first, and one with newly deferred mail stays until the server had time to accept
 //! it.
 //!
-//! No message begins during a move, and the move waits for each one whose content has begun. So a node does not move
-//! while the server is slow with a content, unless the last slow content was not accepted.
+//! No message begins during a hand-over, which waits for each message whose content has begun. So a node keeps the
+//! lease while the server is slow to answer content, unless the last slow message was not accepted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -39,7 +39,6 @@ const THROTTLED_MAX: Duration = Duration::from_secs(10);
 const ASK_AGAIN_MIN: Duration = Duration::from_secs(2);
 const ASK_AGAIN_MAX: Duration = Duration::from_secs(300);
 
-/// How an attempt has ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tried {
     Delivered {
@@ -154,7 +153,7 @@ impl HandOver {
         self.in_content.insert(seq, now);
     }
 
-    /// Notes an answer about a rate. Returns whether nothing has got through for long.
+    /// Notes a rate-limit reply. Returns whether nothing has got through for long.
     pub(super) fn throttled(&mut self, now: Instant) -> bool {
         now >= *self.throttled_since.get_or_insert(now) + THROTTLED_MAX
     }
@@ -176,14 +175,14 @@ impl HandOver {
             self.awaited_since = clock;
             self.quiet_since = Some(now);
         }
-        let is_news = |asked: &mut Asked| {
+        let has_unasked_node = |asked: &mut Asked| {
             asked.again_at.is_some() && awaited.nodes.iter().any(|node| !asked.nodes.contains(node))
         };
-        self.asked.take_if(is_news);
+        self.asked.take_if(has_unasked_node);
         self.awaited.insert(seq, awaited);
     }
 
-    /// The server does not answer the commands of an attempt, and one of `nodes` may fare better.
+    /// The server does not answer the commands of an attempt, and one of `nodes` might get an answer.
     pub(super) fn hangs(&mut self, seq: Seq, nodes: Vec<NodeId>, begun: Instant, clock: Timestamp) {
         if self.delivered_at <= Some(begun) && !nodes.is_empty() {
             self.hanging.insert(seq);
@@ -263,10 +262,10 @@ impl HandOver {
         if let Some(asked) = &mut self.asked {
             asked.again_at = Some(now + asked.backoff);
         }
-        let over = self.awaited.iter_mut().filter_map(|(seq, awaited)| {
+        let timed_out = self.awaited.iter_mut().filter_map(|(seq, awaited)| {
             awaited.until.take_if(|until| *until <= clock).map(|_| *seq)
         });
-        over.collect()
+        timed_out.collect()
     }
 }
 

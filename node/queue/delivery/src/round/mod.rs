@@ -1,7 +1,7 @@
 //! This node's part in a *round*: after one node has failed at a server, the others try before the mail may end.
 //!
-//! A node is *welcome* at a server that has recently accepted its mail. Similar replies have the same `likeness`. The
-//! ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node tells it how attempts have
+//! A node is *welcome* at a server that has recently accepted its mail. A reply's `likeness` is its fingerprint. The
+//! ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node reports how attempts have
 //! failed, decides when the lease moves (`hand_over.rs`), and which messages of a round it tries (`samples.rs`).
 
 mod hand_over;
@@ -30,7 +30,7 @@ use crate::domain_delivery::state::DeliveryState;
 use crate::queue::order::HANG_TIME;
 use crate::queue::{After, Job};
 
-/// The name of the relay where reports of blocked nodes have a domain. No domain has this name.
+/// Replaces the domain in reports of nodes that the relay blocks. No domain has this name.
 pub(super) const RELAY: &str = "the relay";
 
 /// What a connection does with a message that it has taken.
@@ -40,7 +40,6 @@ pub(super) enum Step {
     Spare(Vec<Outcome>),
 }
 
-/// A sample that is under way.
 pub(super) struct Sampling {
     sample: Sample,
     earlier: OwnedMutexGuard<FailedSamples>,
@@ -80,9 +79,9 @@ impl DeliveryState {
     pub(super) async fn step(&self, job: &Job) -> Step {
         let round = &job.entry.round;
         let spare = |reply: &str| {
-            let outcomes = job.turns.iter().map(|turn| Outcome {
+            let outcomes = job.rcpts.iter().map(|rcpt| Outcome {
                 message: job.entry.message,
-                recipient: turn.recipient,
+                recipient: rcpt.recipient,
                 verdict: Verdict::Spared,
                 reply: reply.to_owned(),
             });
@@ -131,7 +130,7 @@ impl DeliveryState {
             !needs_own_answer && self.server_record(domain).is_common(sample.likeness, now)
         };
         let nodes = on_duty.len();
-        if is_common(self.domain()) || earlier.show(&sample, nodes, is_common) {
+        if is_common(self.domain()) || earlier.predict_failure(&sample, nodes, is_common) {
             spare(&job.entry.last_reply)
         } else if earlier.are_enough(&sample, nodes) {
             spare("")
@@ -152,7 +151,7 @@ impl DeliveryState {
             }
             None => {
                 verdict != Verdict::Deferred
-                    && (attempt.is_throttled() || attempt.is_cut() && !attempt.is_begun)
+                    && (attempt.is_throttled() || attempt.is_disconnected() && !attempt.is_begun)
             }
         };
         let results = || attempt.results.iter();
@@ -190,13 +189,15 @@ impl DeliveryState {
     /// `Deferred` may be greylisting, so the ledger gives this node time. `Blocked` and `Stalled` count as its failure
     /// at once. One broken connection is no failure yet.
     fn verdict_of_deferral(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
-        let has_failed = attempt.has_deferred() || attempt.is_cut_off || attempt.is_throttled();
+        let has_failed = attempt.has_deferred() || attempt.is_aborted || attempt.is_throttled();
         if !has_failed || attempt.in_doubt || !self.has_rounds(level::BLOCKS) {
             return Verdict::Deferred;
         }
-        let is_cut_again = attempt.is_cut() && job.attempts > 0;
+        let is_disconnected_again = attempt.is_disconnected() && job.attempts > 0;
         let is_finalized = self.has_rounds(level::ROUNDS);
-        if attempt.about_us().is_some() || !is_finalized && is_cut_again && !attempt.is_begun {
+        if attempt.about_us().is_some()
+            || !is_finalized && is_disconnected_again && !attempt.is_begun
+        {
             return Verdict::Blocked;
         }
         if !is_finalized {
@@ -212,7 +213,7 @@ impl DeliveryState {
             if let Some(reply) = attempt.on_rate_limit.clone() {
                 attempt.defer_rest(job, &reply);
             }
-        } else if !is_cut_again && !attempt.has_permanent_fault() {
+        } else if !is_disconnected_again && !attempt.has_permanent_fault() {
             return Verdict::Deferred;
         }
         Verdict::Stalled

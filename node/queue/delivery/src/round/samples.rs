@@ -46,7 +46,7 @@ pub(super) struct FailedSamples(Vec<Sample>);
 
 impl FailedSamples {
     /// Whether the samples show that `next` would fail too. `is_common`: all nodes got the reply for that domain.
-    pub(super) fn show(
+    pub(super) fn predict_failure(
         &self,
         next: &Sample,
         nodes: usize,

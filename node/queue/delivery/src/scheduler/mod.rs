@@ -66,7 +66,6 @@ pub(super) struct Scheduler {
     resolver: Arc<Resolver>,
     plan: Plan,
     deliveries: BTreeMap<Domain, Arc<DeliveryState>>,
-    /// The external domains in `deliveries`.
     external: BTreeSet<Domain>,
     /// An external domain has found no delivery slot since slots were last freed.
     is_external_crowded: bool,
@@ -106,7 +105,7 @@ impl Scheduler {
         let [mut scan, mut plan] = [SCAN_INTERVAL, PLAN_INTERVAL].map(ticks);
         let mut drained = self.cluster.drained();
         let is_drained = *drained.borrow_and_update();
-        self.follow(is_drained).await;
+        self.on_drain_change(is_drained).await;
         let mut ticker = Ticker::of("leases");
         loop {
             let is_busy = ticker.is_awaited()
@@ -115,12 +114,12 @@ impl Scheduler {
                 () = stop.cancelled() => break,
                 Ok(()) = drained.changed() => {
                     let is_drained = *drained.borrow_and_update();
-                    self.follow(is_drained).await;
+                    self.on_drain_change(is_drained).await;
                 }
                 effect = effects.recv(), if effects_open => {
                     effects_open = !matches!(effect, Err(RecvError::Closed));
                     let pending = PendingWork::gather(effect, &mut effects);
-                    self.read(pending).await;
+                    self.on_effects(pending).await;
                 }
                 _ = scan.tick() => {
                     let began = Instant::now();
@@ -146,7 +145,7 @@ impl Scheduler {
     }
 
     /// A node in maintenance lets its deliveries end, releases their leases, and begins none.
-    async fn follow(&mut self, drained: bool) {
+    async fn on_drain_change(&mut self, drained: bool) {
         if drained {
             self.stop.cancel();
         } else if self.stop.is_cancelled() {
@@ -179,7 +178,7 @@ impl Scheduler {
         self.options.counters.leases.set(0);
     }
 
-    async fn read(&mut self, mut pending: PendingWork) {
+    async fn on_effects(&mut self, mut pending: PendingWork) {
         for state in pending
             .new_mail
             .iter()
@@ -187,7 +186,7 @@ impl Scheduler {
         {
             state.on_arrival();
         }
-        for domain in pending.new_mail.iter().chain(&pending.again) {
+        for domain in pending.new_mail.iter().chain(&pending.requeued) {
             self.plan.wake(Some(domain), Instant::now());
         }
         if pending.all {
@@ -204,7 +203,7 @@ impl Scheduler {
                 None => self.plan.ask_now(domain, Instant::now()),
             }
         }
-        for domain in &pending.again {
+        for domain in &pending.requeued {
             if let Some(state) = self.deliveries.get(domain) {
                 state.on_requeue();
             }
@@ -213,7 +212,7 @@ impl Scheduler {
         let is_wanted = |domain: &Domain| !self.plan.is_postponed(domain, now);
         (pending.look).extend(pending.new_mail.into_iter().filter(is_wanted));
         let look = pending.look.union(&pending.flush);
-        let domains: Vec<Domain> = look.chain(&pending.again).cloned().collect();
+        let domains: Vec<Domain> = look.chain(&pending.requeued).cloned().collect();
         self.consider_all(&domains).await;
     }
 
@@ -335,12 +334,12 @@ impl Scheduler {
             _ => rank,
         };
         let queued = query::pending(&view, domain)? > 0;
-        // Over a connection that a customer made, only the node with that connection can deliver.
+        // During ATRN, only the node with the customer's connection can deliver.
         let session = query::receive_session(&view, domain)?;
-        let over = session
+        let atrn_node = session
             .filter(|a| self.cluster.time() < a.until)
             .and_then(|a| a.over);
-        let rank = match over {
+        let rank = match atrn_node {
             Some(node) if node == me => rank.map(|_| 0),
             Some(_) => None,
             None => rank,
@@ -377,8 +376,8 @@ impl Scheduler {
             return Ok(false);
         }
         // A domain relies on the probes of others only after its own attempt has recorded the outage.
-        let may_follow =
-            !self.plan.is_requested(domain) && health::is_recorded_down(&self.cluster, domain);
+        let may_follow = !self.plan.is_flush_requested(domain)
+            && health::is_recorded_down(&self.cluster, domain);
         if may_follow && self.follow_probes(domain) {
             self.postpone(domain);
             return Ok(false);

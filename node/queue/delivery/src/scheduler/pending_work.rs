@@ -7,7 +7,6 @@ use holdfast_mail::Domain;
 use tokio::sync::broadcast;
 use tokio::sync::broadcast::error::{RecvError, TryRecvError};
 
-/// The most effects in one batch.
 const EFFECTS_MAX: usize = 1024;
 
 #[derive(Default)]
@@ -20,11 +19,10 @@ pub(crate) struct PendingWork {
     /// Domains in `flush` whose record has changed.
     pub(crate) changed: BTreeSet<Domain>,
     /// Domains with mail that was requeued at its old position.
-    pub(crate) again: BTreeSet<Domain>,
+    pub(crate) requeued: BTreeSet<Domain>,
 }
 
 impl PendingWork {
-    /// Collects the effect just received and those after it.
     pub(crate) fn gather(
         first: Result<Effect, RecvError>,
         effects: &mut broadcast::Receiver<Effect>,
@@ -63,7 +61,7 @@ impl PendingWork {
                 self.flush.insert(domain);
             }
             Effect::Requeued { domain } => {
-                self.again.insert(domain);
+                self.requeued.insert(domain);
             }
             Effect::MembersChanged => self.all = true,
             Effect::BodyReleased { .. }

@@ -18,7 +18,6 @@ use crate::lease::{Lease, requests};
 /// External servers that the other nodes are asked about at a time. A few show that this node's port 25 is closed.
 const COMPARING_MAX: usize = 2;
 
-/// The result of a task of the scheduler.
 pub(super) enum Done {
     Acquired {
         domain: Domain,

@@ -1,7 +1,7 @@
 //! Nodes tell each other how many connections they have, and want, to each server.
 //!
-//! This does not go through the log, because it decides nothing about queued mail. A node that does not answer counts
-//! as one without connections: it has no leases either.
+//! This does not go through the Raft log, because it decides nothing about queued mail. A node that does not answer
+//! counts as one without connections: it has no leases either.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,11 +84,11 @@ impl Servers {
             let Some(server) = all.get_mut(&heard.server) else {
                 return to_wire(heard.server, Use::default());
             };
-            let used = Use {
+            let usage = Use {
                 connections: heard.connections as usize,
                 claims: heard.claims as usize,
             };
-            server.share.hear(from, used, now);
+            server.share.hear(from, usage, now);
             server.crowded.notify_waiters();
             server.wake_next();
             to_wire(heard.server, server.share.own_use(now))
@@ -97,10 +97,10 @@ impl Servers {
     }
 }
 
-fn to_wire(server: String, used: Use) -> ServerUse {
+fn to_wire(server: String, usage: Use) -> ServerUse {
     ServerUse {
         server,
-        connections: u32::try_from(used.connections).unwrap_or(u32::MAX),
-        claims: u32::try_from(used.claims).unwrap_or(u32::MAX),
+        connections: u32::try_from(usage.connections).unwrap_or(u32::MAX),
+        claims: u32::try_from(usage.claims).unwrap_or(u32::MAX),
     }
 }

@@ -51,12 +51,12 @@ impl ServerName {
 
     /// The lowest address of the preferred hosts, so that a host with several addresses is one server.
     pub(super) async fn of(destination: &Destination) -> Option<Self> {
-        let way = timeout(LOOK_UP_TIME_MAX, destination.hosts())
+        let target = timeout(LOOK_UP_TIME_MAX, destination.hosts())
             .await
             .ok()?
             .ok()?;
-        let provider = Provider::of(&way.hosts.first()?.name, "");
-        let addresses = way.hosts.iter().flat_map(|host| {
+        let provider = Provider::of(&target.hosts.first()?.name, "");
+        let addresses = target.hosts.iter().flat_map(|host| {
             let known = host.addresses.known.iter();
             known.map(|ip| (host.rank, *ip))
         });
@@ -64,14 +64,13 @@ impl ServerName {
         Some(Self {
             text: match provider {
                 Some(provider) => format!("{provider:?}"),
-                None => SocketAddr::new(lowest, way.port).to_string(),
+                None => SocketAddr::new(lowest, target.port).to_string(),
             },
             is_provider: provider.is_some(),
         })
     }
 }
 
-/// The servers that this node delivers to.
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     all: Mutex<BTreeMap<String, Server>>,
@@ -82,7 +81,7 @@ pub(super) struct Servers {
 #[derive(Debug)]
 struct Server {
     share: Share<Arc<Notify>>,
-    /// Wakes the sessions without work: another domain or node may want their slots.
+    /// Wakes idle sessions: another domain or node may want their slots.
     crowded: Arc<Notify>,
 }
 
@@ -218,7 +217,7 @@ impl ConnectionSlot {
         self.servers.change(&self.server, Share::refused)?
     }
 
-    /// Whether the session is to end now, between two messages.
+    /// Whether the session must close now, between two messages.
     pub(super) fn should_close(&self, is_idle: bool) -> bool {
         let should_close = |share: &mut Share<_>, now| share.should_close(self.id, is_idle, now);
         self.servers
@@ -226,7 +225,7 @@ impl ConnectionSlot {
             .unwrap_or(false)
     }
 
-    /// Returns when a session without work is to end.
+    /// Returns when this idle session must close, to free its slot.
     pub(super) async fn wanted(&self) {
         loop {
             let crowded = self.crowded.notified();

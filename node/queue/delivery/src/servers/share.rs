@@ -16,10 +16,10 @@ use tokio::time::Instant;
 use crate::queue::mailboxes::SLOW;
 
 /// How long a domain keeps a connection while another domain has none.
-const TURN: Duration = Duration::from_secs(2);
+const TIME_SLICE: Duration = Duration::from_secs(2);
 
 /// How long another node's report is valid.
-const FRESH: Duration = Duration::from_secs(5);
+const USAGE_TTL: Duration = Duration::from_secs(5);
 
 /// The limit of hanging sessions, in multiples of the ceiling. It is higher for a domain's first connection.
 const HANGING_MAX: usize = 2;
@@ -70,7 +70,7 @@ pub(super) struct Share<W> {
 struct Taken {
     domain: Domain,
     since: Instant,
-    moved_at: Instant,
+    progressed_at: Instant,
     is_open: bool,
     is_leaving: bool,
 }
@@ -97,8 +97,11 @@ impl<W: Clone> Share<W> {
             }
             self.waiting.push_back((domain.clone(), wake.clone()));
         }
-        if self.turn(now).is_none_or(|(next, _)| next != domain) {
-            let hangs_at = self.counted(now).map(|slot| slot.moved_at + SLOW);
+        if self
+            .next_waiting(now)
+            .is_none_or(|(next, _)| next != domain)
+        {
+            let hangs_at = self.counted(now).map(|slot| slot.progressed_at + SLOW);
             let retry_at = self.learned.map(|it| it.retry_at).filter(|at| *at > now);
             return Err(Wait::Until(hangs_at.chain(retry_at).min()));
         }
@@ -107,7 +110,7 @@ impl<W: Clone> Share<W> {
         let taken = Taken {
             domain: domain.clone(),
             since: now,
-            moved_at: now,
+            progressed_at: now,
             is_open: false,
             is_leaving: false,
         };
@@ -125,19 +128,19 @@ impl<W: Clone> Share<W> {
 
     /// The handle of the domain that can take a slot now.
     pub(super) fn next(&self, now: Instant) -> Option<&W> {
-        self.turn(now).map(|(_, wake)| wake)
+        self.next_waiting(now).map(|(_, wake)| wake)
     }
 
     pub(super) fn progressed(&mut self, id: SlotId, now: Instant) {
         if let Some(slot) = self.slots.get_mut(&id) {
-            slot.moved_at = now;
+            slot.progressed_at = now;
         }
     }
 
     pub(super) fn opened(&mut self, id: SlotId, now: Instant) {
         if let Some(slot) = self.slots.get_mut(&id) {
             slot.is_open = true;
-            slot.moved_at = now;
+            slot.progressed_at = now;
         }
         let open = self.open();
         if let Some(learned) = self.learned.as_mut().filter(|it| open > it.connections) {
@@ -179,14 +182,14 @@ impl<W: Clone> Share<W> {
         let has_claim = |domain: &&Domain| {
             let theirs = self.slots_of(domain);
             **domain != slot.domain
-                && (is_idle || theirs + 1 < own || theirs == 0 && now >= slot.since + TURN)
+                && (is_idle || theirs + 1 < own || theirs == 0 && now >= slot.since + TIME_SLICE)
         };
         let mut claims = self
             .waiting
             .iter()
             .map(|(domain, _)| domain)
             .filter(has_claim);
-        let is_full = counted >= limit || self.slots.len() >= self.enforced(now);
+        let is_full = counted >= limit || self.slots.len() >= self.learned_limit(now);
         let should_close = slot.is_leaving
             || counted - leaving > limit
             || is_full && claims.nth(leaving).is_some();
@@ -196,8 +199,8 @@ impl<W: Clone> Share<W> {
         should_close
     }
 
-    pub(super) fn hear(&mut self, node: NodeId, used: Use, now: Instant) {
-        self.others.insert(node, (used, now));
+    pub(super) fn hear(&mut self, node: NodeId, usage: Use, now: Instant) {
+        self.others.insert(node, (usage, now));
     }
 
     pub(super) fn compared(&mut self, now: Instant) {
@@ -205,7 +208,7 @@ impl<W: Clone> Share<W> {
     }
 
     pub(super) fn is_compared(&self, now: Instant) -> bool {
-        self.compared_at.is_some_and(|at| now < at + FRESH)
+        self.compared_at.is_some_and(|at| now < at + USAGE_TTL)
     }
 
     pub(super) fn own_use(&self, now: Instant) -> Use {
@@ -223,14 +226,14 @@ impl<W: Clone> Share<W> {
         self.slots.len() > 1 || !self.waiting.is_empty()
     }
 
-    /// Nothing is lost if the server is forgotten.
+    /// Whether this state can be dropped without loss.
     pub(super) fn is_unused(&self, now: Instant) -> bool {
         let is_known = self.learned.is_some_and(|it| now < it.retry_at + RETRY_MAX);
         self.slots.is_empty() && self.waiting.is_empty() && !is_known && !self.is_compared(now)
     }
 
     /// The waiting domain that goes first, if there is room for it.
-    fn turn(&self, now: Instant) -> Option<&(Domain, W)> {
+    fn next_waiting(&self, now: Instant) -> Option<&(Domain, W)> {
         let slots_of = |(domain, _): &&(Domain, W)| self.slots_of(domain);
         let without = self.waiting.iter().find(|it| slots_of(it) == 0);
         let next = without.or_else(|| self.waiting.iter().min_by_key(slots_of))?;
@@ -240,7 +243,7 @@ impl<W: Clone> Share<W> {
             HANGING_MAX
         };
         let limit = self.limit(now);
-        let all_max = (limit + self.ceiling * hanging_max).min(self.enforced(now));
+        let all_max = (limit + self.ceiling * hanging_max).min(self.learned_limit(now));
         (self.counted(now).count() < limit && self.slots.len() < all_max).then_some(next)
     }
 
@@ -249,8 +252,8 @@ impl<W: Clone> Share<W> {
         if !self.is_compared(now) {
             return 1;
         }
-        let others = self.others.values().filter(|(_, at)| now < *at + FRESH);
-        let sum = |(a, b), (used, _): &(Use, _)| (a + used.connections, b + used.claims);
+        let others = self.others.values().filter(|(_, at)| now < *at + USAGE_TTL);
+        let sum = |(a, b), (usage, _): &(Use, _)| (a + usage.connections, b + usage.claims);
         let (connections, claims) = others.fold((0, 0), sum);
         let free = self.ceiling.saturating_sub(connections);
         let share = match claims {
@@ -260,8 +263,8 @@ impl<W: Clone> Share<W> {
         share.min(free).max(1)
     }
 
-    /// The connections that the server may accept.
-    fn enforced(&self, now: Instant) -> usize {
+    /// The server's learned connection limit, plus one when it is time to try for more.
+    fn learned_limit(&self, now: Instant) -> usize {
         self.learned.map_or(usize::MAX, |limit| {
             limit.connections + usize::from(now >= limit.retry_at)
         })
@@ -271,7 +274,7 @@ impl<W: Clone> Share<W> {
     fn counted(&self, now: Instant) -> impl Iterator<Item = &Taken> {
         self.slots
             .values()
-            .filter(move |it| now < it.moved_at + SLOW)
+            .filter(move |it| now < it.progressed_at + SLOW)
     }
 
     fn open(&self) -> usize {
@@ -362,7 +365,7 @@ mod tests {
         let mut first = server.fill("a.example");
         assert!(server.fill("b.example").is_empty());
         assert_eq!(server.finish(&mut first), 0);
-        server.pass(TURN);
+        server.pass(TIME_SLICE);
         server.share.withdraw(&Domain::parse("a.example").unwrap());
         assert_eq!(server.finish(&mut first), 1);
         assert!(server.fill("a.example").is_empty());
@@ -386,11 +389,11 @@ mod tests {
         let mut server = Server::new();
         let mut slots = server.fill("a.example");
         let mut hear = |connections, claims| {
-            let used = Use {
+            let usage = Use {
                 connections,
                 claims,
             };
-            server.share.hear(NodeId(2), used, server.now);
+            server.share.hear(NodeId(2), usage, server.now);
             server.finish(&mut slots);
             slots.extend(server.fill("a.example"));
             slots.len()
@@ -398,7 +401,7 @@ mod tests {
         assert_eq!(hear(1, 2), 2);
         assert_eq!(hear(6, 100), 1);
         assert_eq!(hear(1, 0), 5, "the other node has what it needs");
-        server.pass(FRESH);
+        server.pass(USAGE_TTL);
         server.finish(&mut slots);
         assert_eq!(server.fill("a.example").len(), 1, "the other node is gone");
     }

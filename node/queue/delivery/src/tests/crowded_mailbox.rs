@@ -152,7 +152,7 @@ impl Play {
     fn answer(&mut self, job: Job) -> bool {
         let now = self.now;
         let seq = job.entry.seq;
-        let mailbox = job.turns[0].recipient;
+        let mailbox = job.rcpts[0].recipient;
         while self.taken.front().is_some_and(|at| now - *at >= MINUTE) {
             self.taken.pop_front();
         }
@@ -192,13 +192,13 @@ impl Play {
             self.ledger.record(seq, &[]);
         }
         if attempt.connection_failed {
-            self.queue_state.on_disconnect(seq, &job.turns, now);
+            self.queue_state.on_disconnect(seq, &job.rcpts, now);
             match self.sessions.len() {
                 0 => self.away_until = Some(now + PROBE_AFTER),
                 _ => self.queue_state.failed(None, now),
             }
         } else {
-            self.queue_state.answered(&job.turns, &attempt, 0, now);
+            self.queue_state.answered(&job.rcpts, &attempt, 0, now);
         }
         let delay = retry::delay(job.attempts + 1, 0);
         self.queue_state

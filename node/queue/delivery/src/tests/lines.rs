@@ -100,7 +100,7 @@ impl Delivery {
 }
 
 fn mailboxes(job: &Job) -> Vec<u32> {
-    job.turns.iter().map(|turn| turn.recipient).collect()
+    job.rcpts.iter().map(|rcpt| rcpt.recipient).collect()
 }
 
 #[test]
@@ -210,7 +210,7 @@ fn one_connection_is_shared_by_a_long_run_and_the_mail_behind_it() {
 #[test]
 fn a_line_whose_wait_is_not_remembered_stays_in_order_and_survives_a_deletion() {
     let mut delivery = Delivery::of(&[]);
-    delivery.state.limit(Limits::a_minute(1));
+    delivery.state.limit(Limits::per_minute(1));
     for sender in 0..=WAITS_MAX as u32 {
         delivery.ledger.accept(sender, &[BOB]);
     }
@@ -234,7 +234,7 @@ fn a_line_whose_wait_is_not_remembered_stays_in_order_and_survives_a_deletion() 
 fn a_message_for_two_mailboxes_keeps_the_rate_of_each() {
     let mail = [(BANK, &[ANN, BOB][..]), (7, &[BOB]), (SHOP, &[ANN, BOB])];
     let mut delivery = Delivery::of(&mail);
-    delivery.state.limit(Limits::a_minute(1));
+    delivery.state.limit(Limits::per_minute(1));
     assert_eq!(delivery.drain(), [1]);
     for minute in [&[2, 3][..], &[3]] {
         delivery.now += Duration::from_secs(60);

@@ -134,8 +134,8 @@ impl Play {
         // The session may end before the primary is asked.
         let is_asked = self.below(100) >= trouble;
         attempt.connection_failed &= is_asked;
-        for turn in job.turns.iter().filter(|_| is_asked) {
-            let recipient = turn.recipient;
+        for rcpt in job.rcpts.iter().filter(|_| is_asked) {
+            let recipient = rcpt.recipient;
             let draw = self.below(100);
             let (fate, about) = if attempt.connection_failed {
                 (Fate::Deferred, None)
@@ -157,17 +157,17 @@ impl Play {
             });
         }
         if attempt.connection_failed {
-            self.state.on_disconnect(seq, &job.turns, self.now);
+            self.state.on_disconnect(seq, &job.rcpts, self.now);
         } else {
-            self.state.answered(&job.turns, &attempt, 0, self.now);
+            self.state.answered(&job.rcpts, &attempt, 0, self.now);
         }
         let progress = attempt.progress(&job, false);
         let interruptions = self.interruptions.entry(seq).or_default();
         *interruptions += u32::from(progress.tries_max.is_some());
         if *interruptions >= TRIES_IF_SUSPECT {
-            job.turns
+            job.rcpts
                 .iter()
-                .for_each(|turn| self.excuse((seq, turn.recipient)));
+                .for_each(|rcpt| self.excuse((seq, rcpt.recipient)));
         }
         self.state.finished(seq, &progress, self.now);
         let after = after(&job, &attempt, retry::delay(job.attempts + 1, 0));
@@ -214,7 +214,7 @@ impl Play {
         }
         self.state = QueueState::new(CONNECTIONS);
         if self.seed % 3 == 1 {
-            self.state.limit(Limits::a_minute(600));
+            self.state.limit(Limits::per_minute(600));
         }
     }
 

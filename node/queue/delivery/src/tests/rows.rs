@@ -9,7 +9,7 @@ use holdfast_mail::MessageId;
 use tokio::time::Instant;
 
 use crate::queue::dispatch::{Rows, Unreadable};
-use crate::queue::mailboxes::MailboxTurn;
+use crate::queue::mailboxes::RecipientKeys;
 use crate::queue::{Job, Page, QueuedMessage};
 
 /// Message `seq` for the mailboxes in `to`.
@@ -31,9 +31,9 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
 }
 
 pub(crate) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
-    let turn = |to: &u32| MailboxTurn::test(sender, *to);
+    let rcpt = |to: &u32| RecipientKeys::test(sender, *to);
     QueuedMessage {
-        turns: entry.pending.iter().map(turn).collect(),
+        rcpts: entry.pending.iter().map(rcpt).collect(),
         entry: entry.clone(),
         not_before: None,
     }
@@ -42,10 +42,10 @@ pub(crate) fn queued(sender: u32, entry: &QueueEntry) -> QueuedMessage {
 /// The first attempt at a message with this many recipients.
 pub(crate) fn job(recipients: u32) -> Job {
     let to: Vec<u32> = (0..recipients).collect();
-    let QueuedMessage { entry, turns, .. } = queued(0, &row(1, &to));
+    let QueuedMessage { entry, rcpts, .. } = queued(0, &row(1, &to));
     Job {
         entry,
-        turns,
+        rcpts,
         attempts: 0,
     }
 }

@@ -1,7 +1,7 @@
 //! Nodes tell each other how often a deferred sender has tried.
 //!
-//! This does not go through the log, because it decides nothing about queued mail. If a message is lost, the number is
-//! sent again with the sender's next try.
+//! This does not go through the Raft log, because it decides nothing about queued mail. If a report is lost, the count
+//! is sent again with the sender's next try.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use holdfast_mail::Domain;
 
 use super::Sender;
 
-/// The senders in one message, about 100 octets each. Others follow in a later one.
+/// The most senders in one report, about 100 octets each.
 pub(crate) const SHARED_MAX: usize = 2_000;
 
 /// The tries of one sender for one domain.
@@ -28,7 +28,6 @@ pub(crate) struct DeferredTry {
     pub(crate) span: Duration,
 }
 
-/// Tells another node which senders were deferred.
 pub(crate) struct ShareDeferred;
 
 impl PeerRequest for ShareDeferred {
@@ -43,7 +42,6 @@ impl PeerRequest for ShareDeferred {
     }
 }
 
-/// Registers `hear` for the reports of other nodes.
 pub(crate) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync + 'static) {
     let hear = Arc::new(hear);
     cluster.answer::<ShareDeferred, _>(move |_, _, shared| {
@@ -57,10 +55,10 @@ pub(crate) fn listen(cluster: &Cluster, hear: impl Fn(DeferredTry) + Send + Sync
 }
 
 /// Tells every other member that can be reached.
-pub(crate) async fn share(cluster: &Cluster, news: &[DeferredTry]) {
+pub(crate) async fn share(cluster: &Cluster, unreported: &[DeferredTry]) {
     let shared = KnocksRequest {
         envelope: None,
-        knocks: news.iter().take(SHARED_MAX).map(to_wire).collect(),
+        knocks: unreported.iter().take(SHARED_MAX).map(to_wire).collect(),
     };
     let members = cluster.members().into_iter();
     let others = members.filter(|member| member.id != cluster.me().id);

@@ -25,18 +25,18 @@ use gossip::{DeferredTry, SHARED_MAX};
 
 /// After this many tries, over at least this time, a sender's mail is accepted. A mail server tries that often within a
 /// quarter of an hour. A program that sends spam seldom does.
-const TRIES: u32 = 3;
-const SPAN: Duration = Duration::from_secs(5 * 60);
+const TRIES_MIN: u32 = 3;
+const SPAN_MIN: Duration = Duration::from_secs(5 * 60);
 
 /// Tries within this time count as one, because a sender tries all nodes, and all its messages, at once.
-const APART: Duration = Duration::from_secs(30);
+const TRY_GAP_MIN: Duration = Duration::from_secs(30);
 
 /// How long a sender is remembered after its last try. It may soon have more mail for the same domain.
 const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 
 /// The number of senders in one table, about 150 bytes each. If there are more, the oldest senders with a single try
 /// are dropped, so that a client with addresses in many networks does not displace honest senders. If every sender has
-/// come back, a new one is not remembered, and is deferred as long as the primary is up.
+/// retried, a new one is not remembered, and is deferred as long as the primary is up.
 const SENDERS_MAX: usize = 20_000;
 
 const REPORT_EVERY: Duration = Duration::from_secs(1);
@@ -60,7 +60,7 @@ pub(super) struct DeferredSenders {
 struct Table {
     senders: HashMap<(Sender, Domain), Tries>,
     /// The senders to report next, at most [`SHARED_MAX`]. Others are reported after their next try.
-    news: Vec<(Sender, Domain)>,
+    unreported: Vec<(Sender, Domain)>,
 }
 
 #[derive(Debug)]
@@ -101,14 +101,14 @@ impl Table {
             tries.first = now;
             tries.count = 0;
         }
-        let is_new = tries.count == 0 || now.since(tries.last) >= APART;
+        let is_new = tries.count == 0 || now.since(tries.last) >= TRY_GAP_MIN;
         if is_new {
             tries.last = now;
             tries.count = tries.count.saturating_add(1);
         }
-        let accepts = tries.count >= TRIES && now.since(tries.first) >= SPAN;
-        if is_new && self.news.len() < SHARED_MAX {
-            self.news.push(key);
+        let accepts = tries.count >= TRIES_MIN && now.since(tries.first) >= SPAN_MIN;
+        if is_new && self.unreported.len() < SHARED_MAX {
+            self.unreported.push(key);
         }
         accepts
     }
@@ -135,7 +135,6 @@ impl Table {
         known.count = known.count.max(shared.tries);
     }
 
-    /// Whether the sender is known, or there is room for it.
     fn has_room(&mut self, key: &(Sender, Domain), now: Timestamp) -> bool {
         if !self.senders.contains_key(key) && self.senders.len() >= SENDERS_MAX {
             self.senders
@@ -161,8 +160,8 @@ impl Table {
             .retain(|_, tries| tries.count > 1 || tries.last > middle);
     }
 
-    fn take_news(&mut self, now: Timestamp) -> Vec<DeferredTry> {
-        let news = std::mem::take(&mut self.news);
+    fn take_unreported(&mut self, now: Timestamp) -> Vec<DeferredTry> {
+        let unreported = std::mem::take(&mut self.unreported);
         let shared = |key: (Sender, Domain)| {
             let known = self.senders.get(&key)?;
             let (sender, domain) = key;
@@ -173,7 +172,7 @@ impl Table {
                 span: now.since(known.first),
             })
         };
-        news.into_iter().filter_map(shared).collect()
+        unreported.into_iter().filter_map(shared).collect()
     }
 }
 
@@ -181,7 +180,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Tells other nodes, and hears from them, until the task is aborted.
+/// Exchanges the counts of tries with the other nodes, until the task is aborted.
 pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster) {
     let heard = senders.clone();
     gossip::listen(&cluster, move |shared| {
@@ -196,21 +195,24 @@ pub(super) async fn share(senders: Arc<Mutex<DeferredSenders>>, cluster: Cluster
     let mut ticker = Ticker::of("deferred senders");
     loop {
         ticker.after(ticks.tick()).await;
-        let news = {
+        let unreported = {
             let mut senders = senders.lock();
             [
-                senders.networks.take_news(now()),
-                senders.envelopes.take_news(now()),
+                senders.networks.take_unreported(now()),
+                senders.envelopes.take_unreported(now()),
             ]
         };
-        for news in news.iter().filter(|news| !news.is_empty()) {
-            gossip::share(&cluster, news).await;
+        for unreported in unreported
+            .iter()
+            .filter(|unreported| !unreported.is_empty())
+        {
+            gossip::share(&cluster, unreported).await;
         }
     }
 }
 
 impl Sender {
-    /// Many senders come back from another address of the same network.
+    /// The client's /24 or /64, because many senders retry from another address of the same network.
     fn at(client: IpAddr) -> Self {
         Self::Network(match client.to_canonical() {
             IpAddr::V4(ip) => Ipv4Addr::from(u32::from(ip) & 0xffff_ff00).into(),
@@ -286,7 +288,7 @@ mod tests {
         let mut nodes = [Table::default(), Table::default(), Table::default()];
         let share = |nodes: &mut [Table; 3], seconds| {
             for from in 0..3 {
-                for shared in nodes[from].take_news(at(seconds)) {
+                for shared in nodes[from].take_unreported(at(seconds)) {
                     for to in (0..3).filter(|to| *to != from) {
                         nodes[to].hear(shared.clone(), at(seconds));
                     }
@@ -347,6 +349,6 @@ mod tests {
             senders.count_try(Sender::at(client), &domain, Timestamp(u64::from(number)));
         }
         assert!(senders.senders.len() <= SENDERS_MAX);
-        assert_eq!(senders.news.len(), SHARED_MAX);
+        assert_eq!(senders.unreported.len(), SHARED_MAX);
     }
 }

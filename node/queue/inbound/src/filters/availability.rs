@@ -27,7 +27,7 @@ impl Availability {
         backoff_until.is_some_and(|end| Instant::now() < end)
     }
 
-    /// Notes how a question to `filter` ended. Returns its answer, if there is one.
+    /// Counts the success or failure of a request to `filter`. Returns the filter's answer, if there is one.
     pub(super) fn note<T>(&self, filter: &str, answer: Result<T, String>) -> Option<T> {
         let mut state = self.0.lock();
         match answer {

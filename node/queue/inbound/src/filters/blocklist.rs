@@ -23,7 +23,7 @@ impl AskedList {
         Self { list, availability }
     }
 
-    /// Whether the list has the client. `None`: it does not answer.
+    /// Whether the client is listed. `None`: the list does not answer, or is in its back-off.
     pub(super) async fn has(&self, resolver: &Resolver, client: IpAddr) -> Option<bool> {
         if self.availability.is_backing_off() {
             return None;

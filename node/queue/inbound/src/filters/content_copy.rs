@@ -8,28 +8,27 @@ const OCTETS_MAX: usize = 512 << 10;
 pub(crate) struct ContentCopy {
     /// `None`: rspamd is not configured.
     content: Option<Vec<u8>>,
-    is_cut: bool,
+    is_truncated: bool,
 }
 
 impl ContentCopy {
     pub(super) fn new(is_needed: bool) -> Self {
         Self {
             content: is_needed.then(Vec::new),
-            is_cut: false,
+            is_truncated: false,
         }
     }
 
     pub(crate) fn read(&mut self, piece: &[u8]) {
         if let Some(copy) = &mut self.content {
             let room = OCTETS_MAX - copy.len();
-            self.is_cut |= piece.len() > room;
+            self.is_truncated |= piece.len() > room;
             copy.extend_from_slice(&piece[..piece.len().min(room)]);
         }
     }
 
-    /// Whether the copy lacks the end of the message.
-    pub(super) fn is_cut(&self) -> bool {
-        self.is_cut
+    pub(super) fn is_truncated(&self) -> bool {
+        self.is_truncated
     }
 
     pub(super) fn content(self) -> Option<Vec<u8>> {
@@ -47,9 +46,9 @@ mod tests {
         let mut copy = ContentCopy::new(true);
         copy.read(&piece);
         copy.read(&piece);
-        assert!(!copy.is_cut());
+        assert!(!copy.is_truncated());
         copy.read(b"b");
-        assert!(copy.is_cut());
+        assert!(copy.is_truncated());
         assert!(copy.content() == Some(piece.repeat(2)));
     }
 

@@ -9,7 +9,7 @@
 //!
 //! With `--while-up pass`, no filter is asked while the primary is up: it judges in the sender's own session.
 //!
-//! A sender that comes back again and again cannot reach the primary (`deferred/mod.rs`). Its mail is marked.
+//! A sender that keeps retrying probably cannot reach the primary (`deferred/mod.rs`). Its mail is marked.
 //!
 //! A filter that does not answer within a few seconds is ignored (`availability.rs`), and the mail is accepted.
 
@@ -22,7 +22,6 @@ pub mod session;
 use blocklist::AskedList;
 use rspamd::Rspamd;
 
-/// The filters in this node's configuration.
 #[derive(Default)]
 pub struct Filters {
     blocklists: Vec<AskedList>,

@@ -1,6 +1,6 @@
 //! Asks rspamd about a message (<https://rspamd.com/doc/developers/protocol.html>).
 //!
-//! rspamd closes the connection after each answer, so each question has its own.
+//! rspamd closes the connection after each answer, so each request opens a new one.
 
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -24,13 +24,13 @@ use super::availability::Availability;
 use super::session::Message;
 
 /// Requests at a time. The wait for a free slot counts towards a request's timeout.
-const QUESTIONS_MAX: usize = 64;
+const REQUESTS_MAX: usize = 64;
 
 /// The timeout for the client's confirmed host name: two queries in a row, and a retry at another name server.
 const HOST_NAME_TIME_MAX: Duration = Duration::from_millis(1500);
 
 /// rspamd's tests for a client without a host name. They are ignored if our look-up failed, which rspamd cannot know.
-const TESTS_OF_THE_NAME: [&str; 4] = [
+const HOST_NAME_TESTS: [&str; 4] = [
     "HFILTER_HOSTNAME_UNKNOWN",
     "RDNS_NONE",
     "ONCE_RECEIVED_STRICT",
@@ -59,7 +59,7 @@ const ACTIONS: [(&str, Suspicion); 8] = [
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Suspicion {
     None,
-    /// The sender should try again later. This is no reason to reject the message for good.
+    /// The sender should try again later. This is no reason to reject the message permanently.
     Greylisted,
     /// The message should be delivered with a spam header.
     Marked,
@@ -72,7 +72,7 @@ pub(super) struct Answer {
     pub(super) action: &'static str,
     pub(super) suspicion: Suspicion,
     pub(super) score: f64,
-    /// The tests that speak against the message, the gravest first.
+    /// The symbols with a positive score, the highest first.
     pub(super) tests: Vec<String>,
 }
 
@@ -83,7 +83,7 @@ pub(super) struct Rspamd {
     address: String,
     password_file: Option<PathBuf>,
     answer_time_max: Duration,
-    questions: Semaphore,
+    request_slots: Semaphore,
     availability: Availability,
 }
 
@@ -93,7 +93,7 @@ impl Rspamd {
             address: address.to_owned(),
             password_file: settings.rspamd_password_file.clone(),
             answer_time_max: Duration::from_secs(settings.rspamd_seconds_max.into()),
-            questions: Semaphore::new(QUESTIONS_MAX),
+            request_slots: Semaphore::new(REQUESTS_MAX),
             availability: Availability::default(),
         }
     }
@@ -120,7 +120,7 @@ impl Rspamd {
         message: &Message<'_>,
         content: Vec<u8>,
     ) -> Result<Answer, Failed> {
-        let _turn = self.questions.acquire().await?;
+        let _slot = self.request_slots.acquire().await?;
         let names = original_client::names(resolver, message.client, HOST_NAME_TIME_MAX).await;
         let request = self.request(&names.confirmed, message, content).await?;
         let answer = exchange(self.connect().await?, request, ANSWER_OCTETS_MAX).await?;
@@ -183,9 +183,9 @@ struct Fields {
 }
 
 impl Fields {
-    /// Subtracts [`TESTS_OF_THE_NAME`] from the score, and lowers the action to match.
+    /// Subtracts [`HOST_NAME_TESTS`] from the score, and lowers the action to match.
     fn ignore_name_tests(&mut self) {
-        let tests = TESTS_OF_THE_NAME
+        let tests = HOST_NAME_TESTS
             .iter()
             .filter_map(|it| self.symbols.remove(*it));
         let ignored: f64 = tests.map(|test| test.score.max(0.0)).sum();

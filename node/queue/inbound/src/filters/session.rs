@@ -1,4 +1,4 @@
-//! The filters in one SMTP session: what they are asked, and what becomes of doubtful mail.
+//! The filters in one SMTP session: what they are asked, and what becomes of suspected spam.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -34,7 +34,7 @@ pub struct Message<'a> {
     pub header: &'a [u8],
 }
 
-/// What becomes of doubtful mail for a domain, the mildest first. A message for several domains gets the mildest.
+/// What becomes of suspected spam for a domain, the mildest first. A message for several domains gets the mildest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Treatment {
     /// No filter is asked.
@@ -122,7 +122,7 @@ impl<'a> SessionFilters<'a> {
     ) -> Result<Option<Authentication>, Reply> {
         let listed_on = self.listed_on().await.iter();
         let mut tests: Vec<String> = listed_on.map(|list| list.name().to_owned()).collect();
-        let is_cut = copy.is_cut();
+        let is_truncated = copy.is_truncated();
         let answer = self.ask_rspamd(message, copy).await;
         if tests.is_empty() && answer.is_none() {
             return Ok(authentication);
@@ -141,9 +141,9 @@ impl<'a> SessionFilters<'a> {
             text: format!("X-Spam-Status: {status}"),
             ..history::about("checked", message.id)
         });
-        // A message without its end has broken signatures and parts. So its score is no reason for a 5xx.
+        // A truncated message has broken signatures and parts. So its score is no reason for a 5xx.
         let suspicion = match suspicion {
-            Suspicion::Spam if is_cut => Suspicion::Marked,
+            Suspicion::Spam if is_truncated => Suspicion::Marked,
             other => other,
         };
         // Blocklists were applied at RCPT, so only rspamd's result can reject here.
@@ -215,7 +215,7 @@ impl<'a> SessionFilters<'a> {
         senders.count_try(self.client, from, to, domain, now())
     }
 
-    /// What becomes of doubtful mail for a domain now. A state that cannot be read rejects no mail.
+    /// What becomes of suspected spam for a domain now. A state that cannot be read rejects no mail.
     fn treatment(&self, domain: &Domain) -> Treatment {
         if self.filters.is_empty() {
             return Treatment::Unfiltered;
@@ -250,7 +250,7 @@ impl<'a> SessionFilters<'a> {
     }
 
     async fn ask_blocklists(&self) -> Vec<&'a Blocklist> {
-        // Private addresses are on no list. 127.0.0.2 is on every list, to try it (RFC 5782 section 5).
+        // Private addresses are on no list. 127.0.0.2 is every list's test entry (RFC 5782 section 5).
         if !is_public(self.client) && !self.client.is_loopback() {
             return Vec::new();
         }

@@ -79,7 +79,7 @@ impl PassLimits {
         })
     }
 
-    /// The primary did not answer, or broke the connection.
+    /// Starts the back-off, because the primary did not answer, or broke the connection.
     pub(crate) fn failed(&self, domain: &Domain) {
         let mut primaries = self.primaries.lock();
         primaries.entry(domain.clone()).or_default().failed_at = Some(Instant::now());
@@ -95,7 +95,7 @@ impl PassSlot {
         self.limits.delivery_time_max
     }
 
-    /// The primary did not answer, or broke the connection.
+    /// Starts the back-off, because the primary did not answer, or broke the connection.
     pub(crate) fn failed(&self) {
         self.limits.failed(&self.domain);
     }

@@ -26,22 +26,22 @@ use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request;
 use holdfast_transport::primary::original_client;
 use holdfast_transport::primary::reversed::ReversedConnections;
-use holdfast_transport::primary::target::{CurrentWay, Destination, Purpose};
+use holdfast_transport::primary::target::{Destination, NextHop, Purpose};
 use holdfast_transport::smtp_io::client::{Connection, Content};
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::Shared;
-use super::recipient_verification::question;
+use super::recipient_verification::callout_envelope;
 use limits::PassSlot;
 use refusals::PassedRefusals;
 
 /// How long one step of the session's opening may take.
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(30);
 
-/// Recipients that the primary is asked about in one session. Each question needs RSET, and Postfix counts more than a
+/// Recipients that the primary is asked about in one session. Each callout needs RSET, and Postfix counts more than a
 /// hundred of them as errors (`smtpd_junk_command_limit`).
-const QUESTIONS_MAX: usize = 50;
+const CALLOUTS_MAX: usize = 50;
 
 /// Recipients that the primary refuses in one session. Postfix answers slowly after ten errors, and ends the session
 /// after twenty (`smtpd_soft_error_limit`, `smtpd_hard_error_limit`).
@@ -54,17 +54,16 @@ const TEXT_CHARS_MAX: usize = 480;
 pub(super) struct PrimarySession {
     slot: PassSlot,
     destination: Destination,
-    /// The domain's route when the session was opened.
-    way: Option<CurrentWay>,
+    /// The next hop when the session was opened.
+    next_hop: Option<NextHop>,
     /// Only one task uses the connection. The mutex makes this struct `Sync`.
     connection: Mutex<Connection>,
-    questions: usize,
+    callouts: usize,
     refusals: usize,
     /// The 5xx replies that reach the sender. After any other 5xx the message is queued, and the ledger decides.
     passed_refusals: PassedRefusals,
 }
 
-/// What became of a message at the primary.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Passed {
     /// The primary has decided. The sender gets this answer.
@@ -77,7 +76,7 @@ pub(super) struct Undelivered {
     /// The recipients that the message is queued for, as indices in its envelope. The primary has accepted it for the
     /// others.
     pub(super) recipients: Vec<u32>,
-    /// Whether the primary may have the message for these recipients too.
+    /// Whether the outcome for these recipients is in doubt: the primary might have accepted the message.
     pub(super) primary_may_have_it: bool,
     pub(super) why: String,
 }
@@ -104,14 +103,14 @@ impl PrimarySession {
             client: Some(client),
             ..Purpose::own(OPENING_WAIT_MAX)
         };
-        let way = destination.way();
+        let next_hop = destination.next_hop();
         match destination.open_for(purpose).await {
             Ok(connection) => Ok(Self {
                 slot,
                 destination,
-                way,
+                next_hop,
                 connection: Mutex::new(connection),
-                questions: 0,
+                callouts: 0,
                 refusals: 0,
                 passed_refusals,
             }),
@@ -130,11 +129,11 @@ impl PrimarySession {
         self.connection.get_mut().address().to_string()
     }
 
-    /// Whether mail still goes to this server. A sender can take minutes for its content, and a node that is behind
-    /// does not know of a pause or of a new primary.
+    /// Whether the next hop is unchanged, and delivery is not paused. A sender can take minutes for its content, so the
+    /// node first catches up with the Raft log.
     pub(super) async fn is_still_wanted(&self) -> bool {
         self.destination.cluster.catch_up().await
-            && self.destination.is_way(&self.way)
+            && self.destination.is_next_hop(&self.next_hop)
             && self.clearance().is_some()
     }
 
@@ -146,9 +145,9 @@ impl PrimarySession {
             .clearance()
     }
 
-    /// Whether the next question needs another session.
+    /// Whether the next callout needs a new session.
     pub(super) fn is_used_up(&self) -> bool {
-        self.questions >= QUESTIONS_MAX || self.refusals >= REFUSALS_MAX
+        self.callouts >= CALLOUTS_MAX || self.refusals >= REFUSALS_MAX
     }
 
     /// Asks whether the primary accepts mail for the recipient. Returns its refusal, if there is one.
@@ -165,10 +164,10 @@ impl PrimarySession {
         if recipient.notify.is_some_and(|notify| notify.success) && !connection.has_dsn() {
             return Err("the primary does not support DSN, and the sender asks for it".to_owned());
         }
-        self.questions += 1;
-        let mut question = question(mail.reverse_path.clone(), vec![recipient.clone()]);
-        question.body.len = mail.size.unwrap_or(0);
-        let mut outcome = connection.ask(question).await;
+        self.callouts += 1;
+        let mut callout = callout_envelope(mail.reverse_path.clone(), vec![recipient.clone()]);
+        callout.body.len = mail.size.unwrap_or(0);
+        let mut outcome = connection.ask(callout).await;
         if let Some(outcome) = outcome.as_mut().filter(|_| connection.has_named_client()) {
             original_client::judge(outcome);
         }
@@ -229,7 +228,7 @@ impl PrimarySession {
             Ok(None) => unanswered(false, "the primary ended the session"),
             Err(_) => {
                 self.slot.failed();
-                // The last piece may have left with the end of the message.
+                // If the last piece was sent, the primary might have the whole message.
                 unanswered(content.left == 0, "the primary did not answer in time")
             }
         }
@@ -247,7 +246,6 @@ impl PrimarySession {
     }
 }
 
-/// A message in the body store.
 struct StoredMessage {
     /// The header fields that precede the content: results of checks, and the signature.
     fields: Bytes,
@@ -291,7 +289,6 @@ fn is_failure(outcome: &Outcome) -> bool {
     outcome.connection_failed && !outcome.is_untried && outcome.results.iter().any(is_unanswered)
 }
 
-/// What the sender is told after the primary's answers for all recipients.
 fn decide(outcome: &Outcome, passed_refusals: &PassedRefusals) -> Passed {
     let results = &outcome.results;
     let left = results

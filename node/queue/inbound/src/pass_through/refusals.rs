@@ -19,7 +19,6 @@ use tokio::time::Instant;
 const NOTE_INTERVAL: Duration = Duration::from_secs(10 * 60);
 const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// Domains in memory.
 const DOMAINS_MAX: usize = 10_000;
 
 #[derive(Debug)]
@@ -76,7 +75,7 @@ impl Welcomes {
             .is_some_and(|at| now.since(*at) < NOTE_TIME_MAX)
     }
 
-    /// The primary has accepted a whole message from this node.
+    /// Proposes `NotePassed` after the primary has accepted a message, unless the ledger has a recent record.
     pub(crate) fn accepted(&self, cluster: &Cluster, domain: &Domain) {
         let now = cluster.time();
         let me = cluster.me().id;

@@ -1,7 +1,7 @@
 //! The rules for all mail that customers write, by SMTP submission (`transaction/`) or in the portal.
 //!
 //! [`Authorized::new`] checks the sender, [`no_room`] each recipient, and [`Authorized::header`] the header. The ledger
-//! checks sender, quotas and the hourly limit once more, in the order of the log
+//! checks sender, quotas and the hourly limit once more, in the order of the Raft log
 //! (`ledger/src/customers/submission/apply.rs`).
 
 pub mod signer;
@@ -157,8 +157,8 @@ impl Authorized {
         })
     }
 
-    /// `content` begins with the whole header section. Returns the content as it is stored and signed: without blind
-    /// copies (RFC 5322 section 3.6.3), and without a line that another server would break.
+    /// `content` begins with the whole header section. Returns the content as it is stored and signed: without Bcc
+    /// fields (RFC 5322 section 3.6.3), and with overlong header lines folded.
     pub fn header(
         &self,
         view: &dyn KvRead,
@@ -208,7 +208,7 @@ impl Authorized {
     }
 }
 
-/// A name without the comments, blanks and final dot that old forms allow in it (RFC 5322 section 4.4).
+/// A name without the comments, blanks and final dot that the obsolete syntax allows in it (RFC 5322 section 4.4).
 fn plain_name(written: &str) -> String {
     let mut depth = 0usize;
     let is_kept = |character: &char| {
@@ -230,7 +230,7 @@ pub enum NoRoom {
     Quota {
         for_good: bool,
     },
-    /// The disks are tight, and the domain stores more than its share.
+    /// The disks are nearly full, and the domain stores more than its share.
     LargeUser,
 }
 

@@ -40,7 +40,7 @@ const FIELDS: [&str; 15] = [
     "List-Unsubscribe-Post",
 ];
 
-/// A field that a message has more often is not signed. The signature names each one, and is a part of the envelope.
+/// A field that occurs more often is not signed: `h=` names each occurrence, and the envelope stores the signature.
 const REPEATS_MAX: usize = 3;
 
 /// A message should have a signature, and has none. Another attempt may succeed.
@@ -76,8 +76,8 @@ pub async fn sign(
 
 /// Reads a message in pieces. Only the signed fields stay in memory.
 ///
-/// The signer of `mail-auth` hashes lines of blanks at the end of a body, which section 3.4.4 ignores. Other servers
-/// would reject such a message, so the body goes through [`CanonicalBody`].
+/// The signer of `mail-auth` hashes whitespace-only lines at the end of a body, which section 3.4.4 ignores. Other
+/// servers would reject such a message, so the body goes through [`CanonicalBody`].
 pub struct Signer {
     domain: Domain,
     key: PrivateKey,
@@ -135,7 +135,7 @@ impl Signer {
 
     fn field(mut self) -> Result<String, NotSigned> {
         self.body.finish(|part| self.hash.update(part));
-        // With From named once more than the message has it, another From field breaks the signature (section 8.15).
+        // From is oversigned, so an added From field breaks the signature (section 8.15).
         let names = self.fields.iter().map(|(name, _)| *name).chain(["From"]);
         let mut signature = Signature {
             v: 1,

@@ -59,7 +59,7 @@ impl Transaction<'_> {
     }
 
     async fn checked_message(&mut self, session: &Session) -> Result<Message, Reply> {
-        if let Some(rejection) = self.unusable() {
+        if let Some(rejection) = self.content_rejection() {
             return Err(rejection);
         }
         let authentication = self.authenticate(session).await?;
@@ -67,8 +67,7 @@ impl Transaction<'_> {
         self.complete(session, authentication).await
     }
 
-    /// The rejection if the content cannot be accepted.
-    fn unusable(&mut self) -> Option<Reply> {
+    fn content_rejection(&mut self) -> Option<Reply> {
         let content = self.content.as_mut()?;
         if let Some(error) = content.failed.take() {
             if error.kind() == io::ErrorKind::StorageFull {
@@ -143,7 +142,7 @@ impl Transaction<'_> {
         };
         let sender = Sender {
             content_hash: has_message_id.then(|| hash.finalize().into()),
-            may_be_gone: self.is_silent.clone(),
+            may_be_gone: self.is_half_closed.clone(),
         };
         let finished = draft.finish(sender, envelope).await;
         let message = finished.map_err(|error| self.not_stored(&error))?;

@@ -50,7 +50,7 @@ impl Transaction<'_> {
     }
 
     /// The signature of a complete message. If it cannot be made, the client keeps the message: without the signature,
-    /// the recipient's server might reject it for good.
+    /// the recipient's server might reject it permanently.
     pub(super) async fn signature(
         &mut self,
         signer: Result<Option<Signer>, NotSigned>,

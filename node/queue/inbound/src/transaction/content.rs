@@ -1,4 +1,4 @@
-//! DATA and BDAT: stores the content of a message while it arrives, behind this node's `Received` line.
+//! DATA and BDAT: stores the content of a message while it arrives, after this node's `Received` line.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -25,7 +25,6 @@ use crate::submission::{self, Author, HEADER_BYTES_MAX, Rejected};
 /// How much of a Message-ID field the history keeps, characters. A line of RFC 5322 is not longer.
 const MESSAGE_ID_CHARS_MAX: usize = 998;
 
-/// The content of a message that is arriving.
 pub(super) struct Content {
     pub(super) draft: Draft,
     /// Content that is not written yet, until the header section is complete. Then fields are added and removed.
@@ -123,7 +122,7 @@ impl Transaction<'_> {
             bytes.splice(..0, opening::guard(&bytes).bytes());
         }
         content.read(&bytes);
-        // A message without end would use the space that is kept for the log, and stop every node at once.
+        // An endless message would use the space that is reserved for the Raft log, and stop every node at once.
         if !has_room {
             content.failed = Some(io::ErrorKind::StorageFull.into());
             return;

@@ -61,7 +61,6 @@ const QUORUM_POLL: Duration = Duration::from_millis(50);
 /// In a larger cluster, the first answer about the size comes at RCPT.
 const CHECKED_DOMAINS_MAX: usize = 64;
 
-/// The handler of one session.
 pub(super) struct Transaction<'a> {
     shared: &'a Shared,
     options: &'a Options,
@@ -88,12 +87,12 @@ pub(super) struct Transaction<'a> {
     /// The metric label for the last rejection by this handler. `None` for rejections by the SMTP session itself.
     reason: Option<&'static str>,
     rejections: u64,
-    /// The last MAIL, if it was rejected. Its recipients may be on their way already (RFC 2920).
+    /// The last MAIL, if it was rejected. Pipelined RCPT commands can still follow (RFC 2920).
     rejected_mail: Option<RejectedMail>,
     /// The complete message, for the history, until it is accepted or rejected.
     received: Option<TraceEvent>,
-    /// Set while the client sends nothing more and waits for the result of its message. It may have disconnected.
-    is_silent: Arc<AtomicBool>,
+    /// Set if the client closes its side while it waits for the reply to its message. It might have disconnected.
+    is_half_closed: Arc<AtomicBool>,
     /// The receipt of an accepted message, until its `250` is written.
     answer: Option<Receipt>,
 }
@@ -125,7 +124,7 @@ impl<'a> Transaction<'a> {
             rejections: 0,
             rejected_mail: None,
             received: None,
-            is_silent: Arc::default(),
+            is_half_closed: Arc::default(),
             answer: None,
         }
     }
@@ -151,7 +150,7 @@ impl<'a> Transaction<'a> {
     }
 
     async fn mail(&mut self, mail: Mail) -> Reply {
-        self.forget();
+        self.reset_transaction();
         if let Some(rejection) = self.no_quorum(QUORUM_WAIT_AT_MAIL).await {
             return rejection;
         }
@@ -186,14 +185,14 @@ impl<'a> Transaction<'a> {
         (1..=CHECKED_DOMAINS_MAX).contains(&domains.len()) && domains.iter().all(is_beyond_quota)
     }
 
-    fn forget(&mut self) {
+    fn reset_transaction(&mut self) {
         self.rejected_mail = None;
         self.received = None;
         self.mail = None;
         self.authorized = None;
         self.recipients.clear();
         self.recipient_octets = 0;
-        self.leave_primary();
+        self.close_primary_session();
         self.waited_for_primary = Duration::ZERO;
         self.message = None;
         self.content = None;
@@ -236,7 +235,7 @@ impl SessionHandler for Transaction<'_> {
     }
 
     fn silence(&self) -> Arc<AtomicBool> {
-        self.is_silent.clone()
+        self.is_half_closed.clone()
     }
 
     async fn answered(&mut self, heard: bool) {
@@ -248,7 +247,7 @@ impl SessionHandler for Transaction<'_> {
     }
 
     fn reset(&mut self) {
-        self.forget();
+        self.reset_transaction();
     }
 }
 

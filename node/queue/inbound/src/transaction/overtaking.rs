@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::{Domain, Envelope, Recipient, mutant};
 
-/// The reads for one message. If the queue is longer, the message is queued too.
+/// The most rows and envelopes that one check reads. If the queue is longer, the message is queued too.
 const ROWS_MAX: usize = 1024;
 const ENVELOPES_MAX: usize = 128;
 

@@ -1,5 +1,5 @@
 //! Passes the transaction through to the primary, if its domain and the state of the primary allow that
-//! (`../pass_through.rs`).
+//! (`../pass_through/mod.rs`).
 
 use std::ops::ControlFlow;
 
@@ -34,7 +34,7 @@ impl Transaction<'_> {
         domain: &Domain,
         session: &Session,
     ) -> Option<Reply> {
-        // A client that sends its recipients in a group gets the replies only after the last one (RFC 2920).
+        // A client that pipelines its RCPT commands gets the replies only after the last one (RFC 2920).
         let time_max = self.shared.pass_limits.ask_time_max;
         let time_max = time_max.saturating_sub(self.waited_for_primary);
         let begin = Instant::now();
@@ -49,7 +49,7 @@ impl Transaction<'_> {
                 return refusal;
             }
             Ok(Err(why)) => {
-                self.leave_primary();
+                self.close_primary_session();
                 why
             }
             Err(_) => {
@@ -76,7 +76,7 @@ impl Transaction<'_> {
             _ => self.recipients.is_empty(),
         };
         if needs_session {
-            self.leave_primary();
+            self.close_primary_session();
             self.open_primary(record, domain, session).await?;
         }
         match (&mut self.primary, &self.mail) {
@@ -87,7 +87,6 @@ impl Transaction<'_> {
         }
     }
 
-    /// Whether the message for this domain will be passed through.
     pub(super) fn is_passed_to(&self, domain: &Domain) -> bool {
         let primary = self.primary.as_ref();
         primary.is_some_and(|primary| primary.domain() == domain)
@@ -175,7 +174,7 @@ impl Transaction<'_> {
     }
 
     /// Ends the session with the primary, if there is one. The message is queued.
-    pub(super) fn leave_primary(&mut self) {
+    pub(super) fn close_primary_session(&mut self) {
         if let Some(primary) = self.primary.take() {
             primary.close();
         }
@@ -188,11 +187,11 @@ impl Transaction<'_> {
         mut message: Message,
     ) -> ControlFlow<Reply, Message> {
         if let Some(answer) = self.answer_for_earlier_pass(&message).await {
-            self.leave_primary();
+            self.close_primary_session();
             return ControlFlow::Break(answer);
         }
         if !self.may_pass(&mut message).await {
-            self.leave_primary();
+            self.close_primary_session();
         }
         let Some(mut primary) = self.primary.take() else {
             return ControlFlow::Continue(message);
@@ -318,7 +317,7 @@ impl Transaction<'_> {
         reply
     }
 
-    /// Leaves in the message the recipients that the primary has not accepted it for.
+    /// Records the attempt, and removes the delivered recipients from the message, so that only the rest is queued.
     fn queue_rest(
         &mut self,
         undelivered: Undelivered,

@@ -98,7 +98,7 @@ impl Transaction<'_> {
                 return self.reject(reason, rejection);
             }
             // A message for several domains is queued.
-            self.leave_primary();
+            self.close_primary_session();
         }
         self.add(recipient)
     }
@@ -135,7 +135,6 @@ impl Transaction<'_> {
         self.reject("state", Reply::new(451, 3, 0, text))
     }
 
-    /// Adds the recipient, if the envelope has room for it.
     fn add(&mut self, recipient: Recipient) -> Reply {
         let orcpt = recipient.orcpt.as_ref().map_or(0, String::len);
         let octets = self.recipient_octets + recipient.address.as_str().len() + orcpt;
@@ -172,7 +171,7 @@ impl Transaction<'_> {
             .is_ok_and(|policy| policy.suspended.is_some())
     }
 
-    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is rejected for good.
+    /// Whether the cluster has no domains, or the domains cannot be read. Then no mail is rejected permanently.
     fn has_no_domains(&self) -> bool {
         let first = query::domains(&self.shared.cluster.view(), None, 1);
         first.map_or(true, |first| first.is_empty())
@@ -180,7 +179,7 @@ impl Transaction<'_> {
 
     /// The rejection if the domain verifies recipients, and the primary lacks this one or does not answer.
     async fn verify(&self, address: &Address, domain: &Domain) -> Option<(&'static str, Reply)> {
-        // A primary that is asked may verify the sender of the question, which is this node's postmaster.
+        // A primary might verify the sender of our callout, which is this node's postmaster.
         if self.options.postmaster.as_ref() == Some(address) {
             return None;
         }

@@ -19,7 +19,7 @@ impl Transaction<'_> {
     /// must want it. A customer's message is checked only if its From domain is not the account's (`submission/`).
     pub(super) fn wanted_sender_check(&self) -> SenderCheck {
         let cluster = &self.shared.cluster;
-        // A client with a private address is a proxy or a neighbour, so SPF would judge the wrong host.
+        // A client with a private address is a proxy or in the local network, so SPF would judge the wrong host.
         if self.account.is_none() && !is_public(self.client)
             || cluster.level() < level::SENDER_CHECKS
         {

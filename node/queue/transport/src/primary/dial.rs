@@ -38,14 +38,14 @@ const ADDRESSES_MAX: usize = 8;
 /// Sessions that one message gets in one attempt, each with another host or address.
 pub const SESSIONS_MAX: usize = 3;
 
-/// Where the mail of a domain may go.
+/// The hosts to try for a domain's mail.
 #[derive(Debug)]
-pub struct Way<'a> {
+pub struct Target<'a> {
     pub(crate) domain: &'a Domain,
     /// Sorted from the best to the worst.
     pub hosts: Vec<Host>,
     pub port: u16,
-    /// Whether the hosts may have private addresses.
+    /// Whether private addresses are allowed.
     pub(crate) private: bool,
     /// The hosts are the domain's mail exchangers.
     pub(crate) is_by_mx: bool,
@@ -110,7 +110,7 @@ impl NoSession {
     }
 
     /// The attempt has kept a session of the host busy: no answer came in time, or it broke after the greeting.
-    pub fn is_costly(&self) -> bool {
+    pub fn is_session_lost(&self) -> bool {
         let Self::Unavailable(Unavailable::Session { why, .. }) = self else {
             return false;
         };
@@ -118,7 +118,7 @@ impl NoSession {
     }
 
     /// The host is up, and limits the rate of this cluster's mail.
-    pub fn is_too_much(&self) -> bool {
+    pub fn is_rate_limit(&self) -> bool {
         self.subject() == Some(Subject::Rate)
     }
 
@@ -129,14 +129,14 @@ impl NoSession {
                 matches!(why.kind(), ConnectionRefused | ConnectionReset)
             }
             Self::Unavailable(Unavailable::Session { why, .. }) => match why {
-                Closed::Busy(reply) => reply.starts_with('4') || self.is_too_much(),
+                Closed::Busy(reply) => reply.starts_with('4') || self.is_rate_limit(),
                 _ => why.is_before_greeting() && !why.is_silence(),
             },
             _ => false,
         }
     }
 
-    /// The host has answered, and not only closed the connection.
+    /// The host has sent an SMTP reply, instead of only closing the connection.
     pub fn is_answer(&self) -> bool {
         self.subject().is_some()
     }
@@ -151,7 +151,7 @@ impl NoSession {
 
     /// The host refuses this cluster: its login, its address or its rate. Many hosts count such attempts, and ban an
     /// address that makes too many.
-    pub fn is_about_us(&self) -> bool {
+    pub fn refuses_cluster(&self) -> bool {
         matches!(self.subject(), Some(Subject::Rate | Subject::Us(_)))
     }
 
@@ -174,25 +174,27 @@ pub async fn dial(
     cluster: &Cluster,
     resolver: &Resolver,
     dialing: &Dialing,
-    way: &Way<'_>,
+    target: &Target<'_>,
     tried: &[SocketAddr],
 ) -> Result<Connection, NoSession> {
     let failed = cluster.cache::<FailedHosts>();
-    let all = way.addresses();
+    let all = target.addresses();
     let has_choice = all.len() > 1;
     let untried = all.into_iter().filter(|(_, it)| !tried.contains(it));
     let (mut addresses, last): (Vec<_>, Vec<_>) =
-        untried.partition(|(_, it)| !has_choice || !failed.has(way.domain, *it));
+        untried.partition(|(_, it)| !has_choice || !failed.has(target.domain, *it));
     let promising = addresses.len();
     addresses.extend(last.into_iter().filter(|_| tried.is_empty()));
     if addresses.is_empty() {
-        return Err(way.without_address());
+        return Err(target.without_address());
     }
-    let ours = OwnNodes::at(cluster, resolver, way.port).await;
+    let ours = OwnNodes::at(cluster, resolver, target.port).await;
     // With a pinned key, the operator has said which server is the right one.
     let policy = match dialing.security {
         Security::Required(Trust::Key(_)) => None,
-        _ if way.is_by_mx => Some(TlsPolicy::of(cluster, resolver, way.domain, way.private).await),
+        _ if target.is_by_mx => {
+            Some(TlsPolicy::of(cluster, resolver, target.domain, target.private).await)
+        }
         _ => None,
     };
     let mut reason = None;
@@ -201,7 +203,7 @@ pub async fn dial(
         if host.rank >= own_rank {
             continue;
         }
-        match dial_one(&ours, policy.as_ref(), dialing, way, &host.name, address).await {
+        match dial_one(&ours, policy.as_ref(), dialing, target, &host.name, address).await {
             Ok(mut connection) => {
                 connection.has_others = index + 1 < promising;
                 connection.chunking_failures = cluster.cache();
@@ -209,13 +211,13 @@ pub async fn dial(
             }
             // This MX host turns out to be a node, so hosts of equal or worse preference are skipped. An earlier error
             // is kept, because other nodes may reach that better host.
-            Err(why) if why.is_loop() && way.is_by_mx => {
+            Err(why) if why.is_loop() && target.is_by_mx => {
                 own_rank = host.rank;
                 reason.get_or_insert(why);
             }
             Err(why) => {
                 if has_choice {
-                    failed.remember(way.domain, address);
+                    failed.remember(target.domain, address);
                 }
                 if reason.is_none() || !why.is_without_route() {
                     reason = Some(why);
@@ -223,16 +225,16 @@ pub async fn dial(
             }
         }
     }
-    Err(reason.unwrap_or_else(|| way.without_address()))
+    Err(reason.unwrap_or_else(|| target.without_address()))
 }
 
-impl Way<'_> {
+impl Target<'_> {
     fn addresses(&self) -> Vec<(&Host, SocketAddr)> {
         let mut all: Vec<(&Host, SocketAddr)> = Vec::new();
         for host in &self.hosts {
             let known = host.addresses.known.clone();
             let draw = if known.len() > 1 { random_id() } else { 0 };
-            for address in drawn(known, draw)
+            for address in rotated(known, draw)
                 .into_iter()
                 .map(|ip| (ip, self.port).into())
             {
@@ -261,9 +263,9 @@ impl Way<'_> {
     }
 }
 
-/// The addresses, beginning with the first or the second. The address families alternate, so a session may begin with
-/// either, as in Postfix: a server may refuse the IPv6 address of this node and accept the IPv4 address.
-fn drawn(mut addresses: Vec<IpAddr>, draw: u128) -> Vec<IpAddr> {
+/// Rotates the addresses by one if `draw` is odd. The address families alternate, so either can come first, as in
+/// Postfix: a server might refuse the IPv6 address of this node and accept the IPv4 address.
+fn rotated(mut addresses: Vec<IpAddr>, draw: u128) -> Vec<IpAddr> {
     if draw % 2 == 1 && addresses.len() > 1 {
         addresses.rotate_left(1);
     }
@@ -275,7 +277,7 @@ async fn dial_one(
     ours: &OwnNodes,
     policy: Option<&TlsPolicy<'_>>,
     dialing: &Dialing,
-    way: &Way<'_>,
+    target: &Target<'_>,
     host: &str,
     address: SocketAddr,
 ) -> Result<Connection, NoSession> {
@@ -284,7 +286,7 @@ async fn dial_one(
     if ours.has_address(ip, &host) {
         return Err(NoSession::Ourselves { host, address });
     }
-    if !way.private && !is_public(ip) {
+    if !target.private && !is_public(ip) {
         return Err(NoSession::Private { host, address: ip });
     }
     let demand = match policy {
@@ -368,7 +370,7 @@ mod tests {
         };
         let busy = |reply: &str| Closed::Busy(reply.to_owned());
         let login_refused = Closed::LoginRefused("535 5.7.8 no".to_owned());
-        for (why, is_too_much, is_about_us) in [
+        for (why, is_rate_limit, refuses_cluster) in [
             (busy("421 4.7.28 unusual rate of mail"), true, true),
             (busy("421 4.7.0 too many connections from us"), true, true),
             (busy("554 5.7.1 your IP is blocked"), false, true),
@@ -377,8 +379,8 @@ mod tests {
             (lost, false, false),
         ] {
             let why = NoSession::Unavailable(Unavailable::Session { address, why });
-            assert_eq!(why.is_too_much(), is_too_much, "{why}");
-            assert_eq!(why.is_about_us(), is_about_us, "{why}");
+            assert_eq!(why.is_rate_limit(), is_rate_limit, "{why}");
+            assert_eq!(why.refuses_cluster(), refuses_cluster, "{why}");
         }
     }
 
@@ -394,14 +396,15 @@ mod tests {
             ("mail.a.example ESMTP Holdfast", false),
         ] {
             let (address, _serving) = server(greeting).await;
-            let way = Way {
+            let target = Target {
                 domain: &Domain::parse("a.example").unwrap(),
                 hosts: Vec::new(),
                 port: address.port(),
                 private: true,
                 is_by_mx: false,
             };
-            let dialed = dial_one(&ours, None, &dialing, &way, "backup.a.example", address).await;
+            let dialed =
+                dial_one(&ours, None, &dialing, &target, "backup.a.example", address).await;
             match dialed {
                 Ok(connection) => assert!(!is_ours, "{}", connection.greeting()),
                 Err(why) => assert!(
@@ -415,9 +418,9 @@ mod tests {
     #[test]
     fn a_session_may_begin_with_either_address_family() {
         let [v6, v4]: [IpAddr; 2] = ["2001:db8::1", "192.0.2.1"].map(|ip| ip.parse().unwrap());
-        assert_eq!(drawn(vec![v6, v4], 6), [v6, v4]);
-        assert_eq!(drawn(vec![v6, v4], 7), [v4, v6]);
-        assert_eq!(drawn(vec![v4], 7), [v4]);
+        assert_eq!(rotated(vec![v6, v4], 6), [v6, v4]);
+        assert_eq!(rotated(vec![v6, v4], 7), [v4, v6]);
+        assert_eq!(rotated(vec![v4], 7), [v4]);
     }
 
     #[test]

@@ -15,7 +15,6 @@ use holdfast_context::rank::rank;
 /// Each node waits this much longer than the one before it in rank. That is enough for a check by all nodes.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
-/// Domains read from the view at a time.
 const PAGE: usize = 256;
 
 /// One session with a server, for all its domains that are due.

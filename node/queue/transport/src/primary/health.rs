@@ -1,9 +1,8 @@
 //! Whether a domain's primary can be reached: from one node, and as the cluster records it (`Observe`).
 //!
 //! A node that does not reach a primary asks the other nodes before it reports that. If another node reaches the
-//! primary, this node gives it the domain's lease, so that a fault in its own network delays no mail. The record
-//! decides whether senders are asked to deliver to the primary, or passed through to it (`--while-up`). Delivery does
-//! not depend on it.
+//! primary, that node gets the domain's lease, so that a local network fault delays no mail. The record decides whether
+//! senders are asked to deliver to the primary, or passed through to it (`--while-up`). Delivery does not depend on it.
 
 use std::net::IpAddr;
 use std::time::Duration;
@@ -19,13 +18,13 @@ use crate::primary::other_nodes;
 use crate::primary::target::{Destination, Purpose, Unreachable};
 use holdfast_context::Cluster;
 
-/// How long a primary may take for each step until it has answered EHLO. Senders should not be sent to a slower one.
+/// The timeout for each step of a probe, up to the reply to EHLO. Senders should not be sent to a slower primary.
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long the cluster may take to record a result. After that the next check has a newer one.
-const NOTE_TIME_MAX: Duration = Duration::from_secs(5);
+const RECORD_TIME_MAX: Duration = Duration::from_secs(5);
 
-/// How long a primary must have been up before senders are sent there. A primary that comes and goes is not reliable.
+/// How long a primary must have been up before senders are sent there. This keeps them from a flapping primary.
 const UP_AT_LEAST: Duration = Duration::from_secs(60);
 
 /// Whether senders get a `4xx`, so that they deliver directly to the primary.
@@ -38,8 +37,8 @@ pub fn passes_through(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     policy.while_up == WhileUp::Pass && is_surely_up(policy, reach, now)
 }
 
-/// Whether the primary has been up for a while, and was checked lately. The result is false if delivery is stopped, or
-/// needs the customer to sign in first.
+/// Whether the primary has been up for a while, and was checked lately. The result is false if delivery is paused, or
+/// needs a `ReceiveSession` of the customer.
 fn is_surely_up(policy: &Policy, reach: &Reach, now: Timestamp) -> bool {
     !policy.signed_in_only
         && policy.stop.is_none()
@@ -61,7 +60,6 @@ pub fn leaves(policy: &Policy) -> Leaves {
     }
 }
 
-/// A failed attempt to open a session.
 pub struct Failed {
     pub why: DownReason,
     /// The host that was tried last.
@@ -102,7 +100,7 @@ pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> 
     Ok(Reached { client_refusal })
 }
 
-/// How other nodes fare with a server that this node has not reached.
+/// Whether other nodes reach a server that this node has not reached.
 pub enum Compared {
     Down,
     /// The server is up again for this node too.
@@ -124,9 +122,14 @@ pub async fn compare(destination: &Destination) -> Compared {
     let Err(why) = reached(destination).await else {
         return Compared::Up;
     };
-    if !why.is_too_much() {
+    if !why.is_rate_limit() {
         let blocked = cluster.activity().blocked();
-        blocked.note(me, domain.as_str(), &why.reason().cause, why.is_about_us());
+        blocked.note(
+            me,
+            domain.as_str(),
+            &why.reason().cause,
+            why.refuses_cluster(),
+        );
     }
     Compared::UpFor(other)
 }
@@ -142,7 +145,7 @@ pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, 
             let policy = query::policy(&cluster.view(), &domain);
             let mut why = failed.why;
             if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
-                why = DownReason::kept(format!("{}; {}", why.cause, hint(host).await));
+                why = DownReason::kept(format!("{}; {}", why.cause, ping_hint(host).await));
             }
             let down = Some(why.to_string());
             return (Observation { domain, down }, None);
@@ -153,7 +156,7 @@ pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, 
 
 /// What a ping says about a host without an SMTP session. This is only a hint: firewalls answer for other hosts, or
 /// drop pings.
-async fn hint(host: IpAddr) -> String {
+async fn ping_hint(host: IpAddr) -> String {
     match ping::answers(host).await {
         Ok(true) => {
             format!("{host} answers ping, so its mail server may be down, and not its network")
@@ -167,13 +170,12 @@ async fn hint(host: IpAddr) -> String {
     }
 }
 
-/// Records results in the cluster.
 pub async fn note(cluster: &Cluster, seen: Vec<Observation>) {
     let command = Command::Observe {
         node: cluster.me().id,
         seen,
     };
-    let noted = cluster.propose(command, Instant::now() + NOTE_TIME_MAX);
+    let noted = cluster.propose(command, Instant::now() + RECORD_TIME_MAX);
     if let Err(error) = noted.await {
         tracing::debug!(%error, "the state of primaries was not recorded");
     }

@@ -1,4 +1,4 @@
-//! The hosts that mail may go to: one with a name, or those that a domain's MX records name before this cluster.
+//! Resolves the hosts for a delivery: a configured host, or the MX hosts that rank before this cluster.
 //!
 //! Names are looked up each time, so that a changed address is used at once.
 
@@ -134,9 +134,9 @@ async fn look_up(resolver: &Resolver, name: &str, rank: usize, wait_max: Duratio
     }
 }
 
-/// The hosts that accept mail for a machine with this name: its mail exchangers before ours, or the machine itself if
-/// there are none. Customers' machines name this cluster as their mail exchanger.
-pub(crate) async fn machine(
+/// The hosts that accept mail for a subdomain: its MX hosts that rank before ours, or else the host with its name.
+/// Customers' hosts name this cluster as their mail exchanger.
+pub(crate) async fn of_subdomain(
     cluster: &Cluster,
     resolver: &Resolver,
     host: &Domain,

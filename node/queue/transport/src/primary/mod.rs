@@ -1,11 +1,11 @@
 //! The customer's own mail server, the *primary*: how to connect to it, and whether it is up.
 //!
-//! `target.rs` finds the way from a domain's route to an SMTP session. `hosts.rs` finds the hosts for a name or for MX
+//! `target.rs` opens an SMTP session as the domain's route says. `hosts.rs` finds the hosts for a name or for MX
 //! records, and `dial.rs` opens a session with one of them, those in `failed_hosts.rs` last. `own_nodes.rs` makes sure
 //! that queued mail never goes to a node of this cluster. `tls_policy.rs` says which TLS a mail exchanger asks for.
 //! `health.rs` and `monitor.rs` find out whether a primary can be reached, and `due.rs` says which one is next.
-//! `server.rs` says which domains share its probes. `original_client.rs` is for primaries that are to know the original
-//! client of a message. `relay.rs` is the smarthost for external domains. `other_nodes.rs` asks peers to try a server,
+//! `server.rs` says which domains share its probes. `original_client.rs` is for primaries that get a message's client
+//! by XCLIENT or PROXY. `relay.rs` is the smarthost for external domains. `other_nodes.rs` asks peers to try a server,
 //! `mta_sts/` fetches policies, and `reversed.rs` has the connections of ATRN.
 
 pub mod dial;

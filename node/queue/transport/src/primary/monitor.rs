@@ -187,7 +187,7 @@ async fn why_down(destination: &Destination, check: &Check) -> Option<String> {
             None
         }
         // A primary that limits the rate of this cluster is up.
-        Err(why) if why.is_too_much() => None,
+        Err(why) if why.is_rate_limit() => None,
         Err(why) => health::judged(destination, why.into()).await.0.down,
     }
 }

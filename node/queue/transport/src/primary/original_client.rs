@@ -22,7 +22,7 @@ pub fn may_be_named(client: &OriginalClient) -> bool {
     is_public(client.address)
 }
 
-/// The names that a mail server would find if the client had connected to it.
+/// The client's reverse DNS name and its forward-confirmed name. A failed look-up leaves a name `Unknown`.
 pub async fn names(resolver: &Resolver, address: IpAddr, wait_max: Duration) -> ClientNames {
     let mut names = ClientNames::both(HostName::Unknown);
     let _is_late = timeout(wait_max, look_up(resolver, address, &mut names)).await;
@@ -60,7 +60,7 @@ fn is_host_name(name: &str) -> bool {
 }
 
 /// A primary that knows the original client checks that client instead of this cluster. So its answers about an
-/// address, a host name or a rate are about this message only.
+/// address, a host name or a rate are reclassified as being about this message only.
 pub fn judge(outcome: &mut Outcome) {
     let is_answered =
         |result: &RecipientResult| result.about.is_some() || result.fate != Fate::Deferred;

@@ -35,12 +35,10 @@ struct NodeListener {
     node: NodeId,
     names: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// The node listens on every address of its machine.
-    is_everywhere: bool,
+    is_wildcard: bool,
 }
 
 impl OwnNodes {
-    /// The listeners on `port`.
     pub async fn at(cluster: &Cluster, resolver: &Resolver, port: u16) -> Self {
         let nodes = cluster.members();
         let known = nodes
@@ -71,7 +69,7 @@ impl OwnNodes {
             listener.addresses.contains(&address)
                 || has_name(&listener.names, host)
                 // Programs on its machine reach it on loopback.
-                || listener.is_everywhere && listener.node == self.me && address.is_loopback()
+                || listener.is_wildcard && listener.node == self.me && address.is_loopback()
         })
     }
 
@@ -110,9 +108,8 @@ fn is_name(host: &str) -> bool {
 struct KnownListener {
     names: Vec<String>,
     addresses: Vec<IpAddr>,
-    /// The names whose addresses are the listener's.
-    asked: Vec<String>,
-    is_everywhere: bool,
+    names_to_resolve: Vec<String>,
+    is_wildcard: bool,
 }
 
 /// The node's listener on `port`, if it may have one there. Senders use port 25 of the node's name, whatever the node
@@ -121,10 +118,10 @@ fn listener(member: &Member, port: u16) -> Option<KnownListener> {
     let outside = Some(ascii(&member.smtp_name)).filter(|name| is_name(name));
     let (listens, its_port) = split(&member.smtp_address).unwrap_or_default();
     if its_port != port {
-        let asked: Vec<String> = outside.filter(|_| port == PORT).into_iter().collect();
-        return (!asked.is_empty()).then(|| KnownListener {
-            names: asked.clone(),
-            asked,
+        let names_to_resolve: Vec<String> = outside.filter(|_| port == PORT).into_iter().collect();
+        return (!names_to_resolve.is_empty()).then(|| KnownListener {
+            names: names_to_resolve.clone(),
+            names_to_resolve,
             ..KnownListener::default()
         });
     }
@@ -137,14 +134,14 @@ fn listener(member: &Member, port: u16) -> Option<KnownListener> {
     let leads = |name: &&String| is_known_outside || outside.as_ref() == Some(*name);
     Some(KnownListener {
         addresses: literals.filter(|ip| !ip.is_unspecified()).collect(),
-        asked: names.iter().filter(leads).cloned().collect(),
+        names_to_resolve: names.iter().filter(leads).cloned().collect(),
         names,
-        is_everywhere: listens.is_some_and(|ip| ip.is_unspecified()),
+        is_wildcard: listens.is_some_and(|ip| ip.is_unspecified()),
     })
 }
 
 async fn look_up(node: NodeId, known: KnownListener, resolver: &Resolver) -> NodeListener {
-    let names = known.asked.iter();
+    let names = known.names_to_resolve.iter();
     let looking = names.map(|name| resolver.landmark(name, LOOK_UP_TIME_MAX));
     let found = join_all(looking).await.concat();
     let addresses = known.addresses.iter().chain(&found);
@@ -152,7 +149,7 @@ async fn look_up(node: NodeId, known: KnownListener, resolver: &Resolver) -> Nod
         node,
         names: known.names,
         addresses: addresses.map(IpAddr::to_canonical).collect(),
-        is_everywhere: known.is_everywhere,
+        is_wildcard: known.is_wildcard,
     }
 }
 
@@ -197,7 +194,7 @@ mod tests {
         let at = |smtp: &str, port| listener(&member(smtp, inside), port);
         let by_name = Some(KnownListener {
             names: vec![outside.clone()],
-            asked: vec![outside.clone()],
+            names_to_resolve: vec![outside.clone()],
             ..KnownListener::default()
         });
         for smtp in ["10.0.0.1:2525", "0.0.0.0:2525", "192.0.2.1:2525", ""] {
@@ -206,13 +203,13 @@ mod tests {
         }
         for (smtp, port) in [("10.0.0.1:25", 25), ("10.0.0.1:2525", 2525)] {
             let known = at(smtp, port).unwrap();
-            assert_eq!(known.asked, [&*outside], "{smtp}");
+            assert_eq!(known.names_to_resolve, [&*outside], "{smtp}");
             assert_eq!(known.names, [&*outside, "oslo.ours.example"], "{smtp}");
             assert_eq!(known.addresses, ["10.0.0.1".parse::<IpAddr>().unwrap()]);
         }
         for smtp in ["0.0.0.0:25", "192.0.2.1:25", "smtp.ours.example:25"] {
             let known = at(smtp, 25).unwrap();
-            assert_eq!(known.asked, known.names, "{smtp}");
+            assert_eq!(known.names_to_resolve, known.names, "{smtp}");
         }
     }
 
@@ -223,7 +220,7 @@ mod tests {
                 node: NodeId(1),
                 names: vec!["mx1.ours.example".to_owned()],
                 addresses: vec!["192.0.2.1".parse().unwrap()],
-                is_everywhere: true,
+                is_wildcard: true,
             }],
             greetings: vec![greeting("mx1.ours.example")],
         }

@@ -1,4 +1,4 @@
-//! The server that takes all mail for external domains, if the operator names one (`courier.relay_via`).
+//! The smarthost for all mail to external domains, if the operator configures one (`courier.relay_via`).
 
 use std::path::PathBuf;
 
@@ -17,7 +17,6 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// The relay of `courier.relay_via`.
     #[must_use]
     pub fn of(courier: &Courier) -> Option<Self> {
         let (host, port) = courier.relay_via.as_ref()?.rsplit_once(':')?;
@@ -37,7 +36,6 @@ impl Relay {
         })
     }
 
-    /// A relay without a login, and with opportunistic TLS.
     #[must_use]
     pub fn at(host: &str, port: u16) -> Self {
         Self {

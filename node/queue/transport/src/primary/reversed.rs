@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::smtp_io::client::Connection;
 
-/// A node has one. Cheap to clone.
+/// This node's ATRN connections that wait for mail, by domain. Cheap to clone.
 #[derive(Clone, Default)]
 pub struct ReversedConnections(Arc<Mutex<HashMap<Domain, Connection>>>);
 

@@ -13,7 +13,7 @@ pub struct Server {
     primary: Primary,
     route: Route,
     ping: bool,
-    /// The domain, if it cannot share a probe: its MX records or its customer's sign-in decide where mail goes.
+    /// The domain, if it cannot share a probe: its MX records or a `ReceiveSession` decide where mail goes.
     only_for: Option<Domain>,
 }
 
@@ -22,13 +22,13 @@ impl Server {
         let domain = &record.name;
         let route = query::route(view, domain)?;
         let policy = query::policy(view, domain)?;
-        let is_own =
+        let needs_own_probe =
             route.by_mx || policy.signed_in_only || query::receive_session(view, domain)?.is_some();
         Ok(Self {
             primary: record.primary.clone(),
             route,
             ping: policy.ping,
-            only_for: is_own.then(|| domain.clone()),
+            only_for: needs_own_probe.then(|| domain.clone()),
         })
     }
 

@@ -17,13 +17,13 @@ use holdfast_smtp::login::Login;
 use super::hosts::{self, Host};
 use super::relay::Relay;
 use super::{dial, original_client};
-use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Way, literal};
+use crate::primary::dial::{CONNECT_TIMEOUT, NoSession, Target, literal};
 use crate::primary::reversed::ReversedConnections;
 use crate::smtp_io::client::{ClientInfo, Connection, Dialing, Security};
 use holdfast_context::Cluster;
 
-/// How long the DNS may take for the names of a client. Postfix defers the mail of a client whose name is unknown for
-/// now.
+/// The timeout for the reverse DNS of the original client. After it, XCLIENT sends `[TEMPUNAVAIL]` as the name, and
+/// Postfix defers the mail.
 const NAMES_TIME_MAX: Duration = Duration::from_secs(5);
 
 pub struct Destination {
@@ -32,11 +32,9 @@ pub struct Destination {
     pub domain: Domain,
     /// Connections that customers have reversed with ATRN, and that wait for mail.
     pub reversed: ReversedConnections,
-    /// A relay for mail to external domains.
     pub relay: Option<Arc<Relay>>,
 }
 
-/// What a session with the primary is for.
 #[derive(Clone, Copy, Debug)]
 pub struct Purpose<'a> {
     /// Caps each wait until the session is ready for mail.
@@ -119,9 +117,8 @@ impl Unreachable {
         }
     }
 
-    /// The attempt has kept a session of the primary busy: no answer came in time, or it broke after the greeting.
-    pub fn is_costly(&self) -> bool {
-        matches!(self, Self::NoSession(why) if why.is_costly())
+    pub fn is_session_lost(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_session_lost())
     }
 
     /// The error, if it suggests that the host is at its connection limit.
@@ -132,46 +129,51 @@ impl Unreachable {
         }
     }
 
-    /// The primary is up, and limits the rate of this cluster's mail.
-    pub fn is_too_much(&self) -> bool {
-        matches!(self, Self::NoSession(why) if why.is_too_much())
+    pub fn is_rate_limit(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.is_rate_limit())
     }
 
     /// The primary refuses this cluster, and may ban an address that tries too often.
-    pub fn is_about_us(&self) -> bool {
-        matches!(self, Self::NoSession(why) if why.is_about_us())
+    pub fn refuses_cluster(&self) -> bool {
+        matches!(self, Self::NoSession(why) if why.refuses_cluster())
     }
 }
 
-/// Where mail goes now, and how.
+/// Where a domain's mail goes and with which settings, read from one snapshot.
 #[derive(PartialEq)]
-pub struct CurrentWay(Endpoint, Route);
+pub struct NextHop {
+    endpoint: Endpoint,
+    route: Route,
+}
 
-impl CurrentWay {
-    /// Whether the primary is to know the client of each message.
+impl NextHop {
+    /// Whether the primary gets the original client of each message, by XCLIENT or PROXY.
     pub fn names_clients(&self) -> bool {
-        let is_reversed = matches!(self.0, Endpoint::Reversed | Endpoint::ReversedElsewhere);
-        self.1.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
+        let is_reversed = matches!(
+            self.endpoint,
+            Endpoint::Reversed | Endpoint::ReversedElsewhere
+        );
+        self.route.client_info != holdfast_ledger::ClientInfo::None && !is_reversed
     }
 
     pub fn is_tls_optional(&self) -> bool {
-        self.1.tls == RouteTls::Opportunistic
+        self.route.tls == RouteTls::Opportunistic
     }
 }
 
 #[derive(PartialEq)]
 enum Endpoint {
     Host(String, u16),
-    /// The address from which the customer is signed in.
-    SignedIn(SocketAddr),
+    /// The address in the customer's `ReceiveSession`.
+    ReceiveSession(SocketAddr),
     /// The hosts in the domain's MX records.
     Exchangers,
-    /// The machine that has the domain's name.
-    Machine,
+    /// A host below a customer's domain: its MX hosts that rank before ours, or else the host itself.
+    Subdomain,
     Relay(Arc<Relay>),
     /// A connection that the customer made to this node (ATRN).
     Reversed,
-    /// A connection that the customer made to another node.
+    /// An ATRN connection to another node.
     ReversedElsewhere,
     /// This node's substitute for a primary, in a drill.
     Sink(SocketAddr),
@@ -184,7 +186,7 @@ impl Destination {
     }
 
     pub async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        let CurrentWay(endpoint, route) = self.current_way()?;
+        let NextHop { endpoint, route } = self.read_next_hop()?;
         match endpoint {
             Endpoint::Reversed => self
                 .reversed
@@ -201,26 +203,30 @@ impl Destination {
     }
 
     /// The hosts that mail goes to now. There are none if the customer makes the connection.
-    pub async fn hosts(&self) -> Result<Way<'_>, Unreachable> {
-        let CurrentWay(endpoint, route) = self.current_way()?;
+    pub async fn hosts(&self) -> Result<Target<'_>, Unreachable> {
+        let NextHop { endpoint, route } = self.read_next_hop()?;
         self.hosts_at(&endpoint, &route).await
     }
 
-    async fn hosts_at(&self, endpoint: &Endpoint, route: &Route) -> Result<Way<'_>, Unreachable> {
+    async fn hosts_at(
+        &self,
+        endpoint: &Endpoint,
+        route: &Route,
+    ) -> Result<Target<'_>, Unreachable> {
         let cluster = &self.cluster;
         let resolver = &*self.resolver;
         let domain = &self.domain;
-        let by_mx = |hosts| Way {
+        let by_mx = |hosts| Target {
             domain,
             hosts,
             port: PORT,
             private: route.private,
             is_by_mx: true,
         };
-        // A configured address is allowed, private or not. The address from which a customer signed in may be a proxy
-        // in front of this node, or a machine in the same network.
+        // A configured address is allowed, private or not. The address of a `ReceiveSession` might be a proxy in front
+        // of this node, or a machine in the same network.
         let (host, port, private) = match endpoint {
-            Endpoint::SignedIn(to) => (to.ip().to_string(), to.port(), route.private),
+            Endpoint::ReceiveSession(to) => (to.ip().to_string(), to.port(), route.private),
             Endpoint::Host(host, port) => (
                 host.clone(),
                 *port,
@@ -231,9 +237,9 @@ impl Destination {
             Endpoint::Reversed | Endpoint::ReversedElsewhere => {
                 return Err(Unreachable::NotSignedIn);
             }
-            Endpoint::Machine => {
+            Endpoint::Subdomain => {
                 return Ok(by_mx(
-                    hosts::machine(cluster, resolver, domain, random_id() as u32).await?,
+                    hosts::of_subdomain(cluster, resolver, domain, random_id() as u32).await?,
                 ));
             }
             Endpoint::Exchangers => {
@@ -242,7 +248,7 @@ impl Destination {
                 ));
             }
         };
-        Ok(Way {
+        Ok(Target {
             domain,
             hosts: vec![Host::named(resolver, &host).await],
             port,
@@ -262,7 +268,7 @@ impl Destination {
             _ => route,
         };
         let cluster = &self.cluster;
-        let way = self.hosts_at(&endpoint, &route).await?;
+        let target = self.hosts_at(&endpoint, &route).await?;
         let client_info = self.client_info(&route, purpose.client).await;
         let identity = cluster.certificate().filter(|_| route.certificate);
         let dialing = Dialing {
@@ -281,10 +287,9 @@ impl Destination {
                 purpose.opening_wait_max,
             )
         };
-        Ok(dial::dial(cluster, &self.resolver, &dialing, &way, purpose.tried).await?)
+        Ok(dial::dial(cluster, &self.resolver, &dialing, &target, purpose.tried).await?)
     }
 
-    /// What the primary is told of the client, as the route says.
     async fn client_info(&self, route: &Route, client: Option<&OriginalClient>) -> ClientInfo {
         use holdfast_ledger::ClientInfo as Wanted;
         let client = client.filter(|client| original_client::may_be_named(client));
@@ -300,13 +305,16 @@ impl Destination {
     }
 
     /// Reads endpoint and route from one snapshot, so that no server gets the login that is meant for another one.
-    fn current_way(&self) -> Result<CurrentWay, Unreachable> {
+    fn read_next_hop(&self) -> Result<NextHop, Unreachable> {
         let view = self.cluster.view();
-        Ok(CurrentWay(self.endpoint(&view)?, self.route(&view)?))
+        Ok(NextHop {
+            endpoint: self.endpoint(&view)?,
+            route: self.route(&view)?,
+        })
     }
 
-    /// The route of the domain. A host below a domain has the domain's route, but not its login. It also has no
-    /// protocol that is only configured on the domain's own server (RFC 2033 section 5).
+    /// The route of the domain. A subdomain inherits its parent's route, except for the login, LMTP (RFC 2033 section
+    /// 5), XCLIENT and PROXY: those are set up only on the parent's own server.
     fn route(&self, view: &dyn KvRead) -> Result<Route, Unreachable> {
         Ok(match query::parent_domain(view, &self.domain)? {
             Some(parent) => Route {
@@ -332,18 +340,18 @@ impl Destination {
                 return if signed_in_only {
                     Err(Unreachable::NotSignedIn)
                 } else {
-                    Ok(Endpoint::Machine)
+                    Ok(Endpoint::Subdomain)
                 };
             }
-            // Mail that a customer sends to an external domain.
-            let is_passing = query::counts(view, &self.domain)?.messages > 0;
-            return is_passing
+            let has_outgoing_mail = query::counts(view, &self.domain)?.messages > 0;
+            return has_outgoing_mail
                 .then(|| self.external())
                 .ok_or(Unreachable::NoPrimary);
         };
         let session = query::receive_session(view, &self.domain)?;
         let session = session.filter(|session| self.cluster.time() < session.until);
-        match session.as_ref().and_then(|session| session.over) {
+        let atrn_node = session.as_ref().and_then(|session| session.over);
+        match atrn_node {
             Some(node) if node == self.cluster.me().id => return Ok(Endpoint::Reversed),
             Some(_) => return Ok(Endpoint::ReversedElsewhere),
             None => {}
@@ -352,7 +360,7 @@ impl Destination {
         if policy.signed_in_only {
             let to = session.ok_or(Unreachable::NotSignedIn)?.to;
             if !policy.at_host {
-                return Ok(Endpoint::SignedIn(to));
+                return Ok(Endpoint::ReceiveSession(to));
             }
         }
         if query::route(view, &self.domain)?.by_mx {
@@ -378,19 +386,19 @@ impl Destination {
         Ok(self.domain.as_str() != DRILL_DOMAIN && query::is_external(&view, &self.domain)?)
     }
 
-    /// How mail goes now, as the cluster's state says. `None`: it cannot go.
-    pub fn way(&self) -> Option<CurrentWay> {
-        self.current_way().ok()
+    /// `None`: the mail has no next hop now, or the state cannot be read.
+    pub fn next_hop(&self) -> Option<NextHop> {
+        self.read_next_hop().ok()
     }
 
-    /// Whether mail still goes that way, so that a connection that was opened then may carry another message. The
-    /// customer may have signed out since, or the route may require TLS now.
-    pub fn is_way(&self, way: &Option<CurrentWay>) -> bool {
-        way.is_some() && self.way() == *way
+    /// Whether `next_hop` is still current, so that a connection to it can carry another message. The `ReceiveSession`
+    /// might have ended, or the route might require TLS now.
+    pub fn is_next_hop(&self, next_hop: &Option<NextHop>) -> bool {
+        next_hop.is_some() && self.next_hop() == *next_hop
     }
 
-    /// Whether mail goes over a connection to another node now. Only that node can deliver.
-    pub fn is_elsewhere(&self) -> bool {
+    /// Whether the customer has an ATRN connection to another node. Only that node can deliver.
+    pub fn is_atrn_elsewhere(&self) -> bool {
         let endpoint = self.endpoint(&self.cluster.view());
         matches!(endpoint, Ok(Endpoint::ReversedElsewhere))
     }

@@ -24,7 +24,6 @@ pub(super) struct TlsPolicy<'a> {
     sts: Option<Arc<sts::Policy>>,
 }
 
-/// What the policies demand of one host.
 pub(super) struct Demand {
     pub(super) security: Security,
     /// The names of the policies, for the error message.
@@ -50,7 +49,7 @@ impl<'a> TlsPolicy<'a> {
     /// `own` is what the route demands. `None`: no policy adds to that.
     ///
     /// # Errors
-    /// No mail may go to the host.
+    /// The policy excludes the host, or its TLSA look-up failed. Mail must not go there.
     pub(super) async fn demand(
         &self,
         host: &str,
@@ -78,7 +77,7 @@ impl<'a> TlsPolicy<'a> {
             ))
         })?;
         if let Some(mut dane) = dane {
-            // RFC 7672 section 3.2.2: the certificate may be for any name on the way to the records.
+            // RFC 7672 section 3.2.2: the certificate may be for any name that led to the TLSA records.
             dane.names.extend([host.to_owned(), domain.to_string()]);
             trusts.push(Trust::Dane(dane));
             by.push(format!("the TLSA records of {host} (DANE)"));

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 use super::signatures::{Signature, WEAK};
 use super::{Rejection, TIME_MAX, name};
 
-/// Domains whose policies are looked up. Further ones are undecided, as if they asked to reject.
+/// Domains whose policies are looked up. Further ones are undecided, and are treated as `p=reject`.
 const AUTHORS_MAX: usize = 8;
 
 pub(super) struct Authors {

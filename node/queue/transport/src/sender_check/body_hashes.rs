@@ -8,7 +8,7 @@ use mail_auth::dkim::{Canonicalization, Signature};
 
 use super::signatures::Signatures;
 
-/// What a signature says about its hash: the form, the algorithm, and `l=`, which is 0 for the whole body.
+/// What a signature says about its body hash: canonicalization, the algorithm, and `l=`, which is 0 for the whole body.
 pub(super) type Kind = (Canonicalization, HashAlgorithm, u64);
 
 pub(super) fn kind(signature: &Signature) -> Kind {
@@ -28,7 +28,7 @@ struct Hashing {
 pub(super) struct BodyHash {
     pub(super) kind: Kind,
     pub(super) hash: Vec<u8>,
-    /// The body goes on behind what was signed.
+    /// The body is longer than the signed length (`l=`).
     pub(super) is_partial: bool,
 }
 

@@ -10,7 +10,6 @@ use super::name;
 /// The result for signatures that may be of the sender's domain, and that this node does not verify.
 pub(super) const NOT_VERIFIED: &str = "dkim=policy";
 
-/// What one method says about the sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum MethodResult {
     Yes,
@@ -93,8 +92,8 @@ fn signature(results: &[Outcome<'_>], sender: &Domain) -> MethodResult {
         all.any(|it| (it.method, it.word) == (method, word) && fits(it.domain.as_ref()))
     };
     let any = |_: Option<&Domain>| true;
-    let own = |signer: Option<&Domain>| signer.is_some_and(|it| answers_for(it, sender));
-    let below = |signer: Option<&Domain>| signer.is_some_and(|it| answers_for(sender, it));
+    let own = |signer: Option<&Domain>| signer.is_some_and(|it| is_same_or_parent(it, sender));
+    let below = |signer: Option<&Domain>| signer.is_some_and(|it| is_same_or_parent(sender, it));
     // The domain's DMARC record says whether signatures of related domains count.
     if has("dkim", "pass", &own) || has("dmarc", "pass", &|from| from == Some(sender)) {
         MethodResult::Yes
@@ -111,7 +110,7 @@ fn signature(results: &[Outcome<'_>], sender: &Domain) -> MethodResult {
 }
 
 /// Whether a signature of `signer` proves that mail comes from `domain`: for the domain itself and those below it.
-pub(super) fn answers_for(signer: &Domain, domain: &Domain) -> bool {
+pub(super) fn is_same_or_parent(signer: &Domain, domain: &Domain) -> bool {
     let below = domain.as_str().strip_suffix(signer.as_str());
     signer.as_str().contains('.') && below.is_some_and(|it| it.is_empty() || it.ends_with('.'))
 }

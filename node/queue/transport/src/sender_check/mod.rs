@@ -4,7 +4,7 @@
 //! proof (`evidence.rs`) decides who is notified (`node/queue/ledger/src/mail/fate.rs`), and the primary gets the
 //! results as an `Authentication-Results` field.
 //!
-//! Nothing is refused because of a DNS that does not answer. Such a sender is checked again before it is notified.
+//! A DNS failure rejects no mail. Such a sender is checked again before it is notified.
 
 mod authors;
 mod body_hashes;
@@ -24,17 +24,17 @@ use tokio::time::{Instant, timeout};
 
 use authors::{Authors, Proofs};
 pub use body_hashes::BodyHashes;
-use evidence::{Evidence, MethodResult, NOT_VERIFIED, answers_for};
+use evidence::{Evidence, MethodResult, NOT_VERIFIED, is_same_or_parent};
 use signatures::{Signature, Signatures};
 
 /// How long the DNS may take for SPF, for the key of one signature, and for one DMARC policy. All are asked at once.
 const TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The look-up of the domain's own servers comes last. It gets this much time even if [`TIME_MAX`] is used up.
-const LAST_TIME_MAX: Duration = Duration::from_secs(1);
+const OWN_SERVER_TIME_MIN: Duration = Duration::from_secs(1);
 
 /// A header up to this length is checked by the session's own task, octets. Nearly all mail has such a header, and its
-/// check costs less than the change to another thread and back.
+/// check costs less than a switch to another thread.
 const SHORT_HEADER_OCTETS_MAX: usize = 32 << 10;
 
 /// Checks longer headers. The queue is short, because the wait in it counts for [`TIME_MAX`].
@@ -61,7 +61,7 @@ pub struct Checked {
     pub results: [(&'static str, &'static str); 3],
 }
 
-/// The owner of the domain in the From field asks to reject mail that is not proven, and this message is not.
+/// The From domain's DMARC policy is `reject`, and the message does not pass.
 pub enum Rejection {
     Forged(Domain),
     /// A signature that this node could not verify may prove it.
@@ -90,7 +90,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
     let deadline = Instant::now() + TIME_MAX;
     let signatures = Signatures::of(header);
     let helo = name(helo);
-    // Notifications have no sender, so the host that sends them counts (RFC 7208 section 2.4).
+    // With the null sender, SPF checks the HELO name (RFC 7208 section 2.4).
     let (property, sender) = match reverse_path {
         ReversePath::Null => ("smtp.helo", helo.as_ref()),
         ReversePath::Mailbox(address) => ("smtp.mailfrom", address.domain()),
@@ -109,7 +109,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
         signatures: &dkim,
         unverified: &unverified,
     });
-    let is_own = |signer| sender.is_some_and(|sender| answers_for(signer, sender));
+    let is_own = |signer| sender.is_some_and(|sender| is_same_or_parent(signer, sender));
     let is_incomplete = dmarc.is_undecided() || unverified.iter().any(is_own);
     let results = [
         host.to_owned(),
@@ -119,10 +119,10 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
     ]
     .join("; ");
     let mut evidence = Evidence::in_results(&results, sender);
-    // The null sender is never notified, so its proof is not worth more questions.
+    // The null sender is never notified, so its proof is not worth more DNS queries.
     let domain = sender.filter(|_| *reverse_path != ReversePath::Null);
     if let Some(domain) = domain.filter(|_| evidence.proof() != Proof::Proven) {
-        let deadline = deadline.max(Instant::now() + LAST_TIME_MAX);
+        let deadline = deadline.max(Instant::now() + OWN_SERVER_TIME_MIN);
         evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
     }
     let words = dkim.iter().map(|signature| signature.word);
@@ -141,7 +141,7 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
 
 /// Checks the sender of an accepted message again. The DNS failed when the message came.
 ///
-/// Signatures are not verified again. One whose key did not come proves nothing either way.
+/// Signatures are not verified again. A signature whose key look-up failed counts neither for nor against.
 pub async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Proof {
     let domain = match &envelope.reverse_path {
         ReversePath::Null => None,

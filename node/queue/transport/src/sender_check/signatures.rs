@@ -14,7 +14,7 @@ use super::body_hashes::{BodyHash, BodyHashes, Kind, kind};
 use super::key::Key;
 use super::name;
 
-/// Signatures of one message that are verified, the newest ones. Each costs questions to the DNS and computing time.
+/// Signatures of one message that are verified, the newest ones. Each costs DNS queries and CPU time.
 const SIGNATURES_MAX: usize = 8;
 
 /// The names in `h=` with their colons, octets. Exim's long default has about 450.
@@ -33,7 +33,6 @@ pub(super) struct Signature {
     pub(super) word: &'static str,
 }
 
-/// A header section and its signatures.
 pub(super) struct Signatures<'a> {
     /// The parsed header. Its signatures are moved to `chosen` and `left_out`.
     message: AuthenticatedMessage<'a>,
@@ -75,7 +74,6 @@ impl<'a> Signatures<'a> {
         }
     }
 
-    /// The hashes of the body that are needed.
     pub(super) fn hashes(&self) -> impl Iterator<Item = Kind> {
         self.chosen.iter().map(|field| kind(&field.header))
     }

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 const DOMAINS_MAX: usize = 4096;
 
-/// How long the DNS may take for the record. Without it, the known policy counts.
+/// The timeout for the TXT record. After a timeout, the cached policy applies.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Section 3.3: the delay after a fetch that failed, and the age at which a policy is fetched again.

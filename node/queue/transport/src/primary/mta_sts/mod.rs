@@ -22,7 +22,7 @@ pub(crate) use cache::Policies;
 /// How long the fetch may take. Section 3.3 suggests a minute, but a check or a delivery has other parts too.
 const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
 
-/// What a sender would find. `private`: the policy's host may have a private address.
+/// Fetches the policy as a sender would, without the cache. `private` allows a private address for its host.
 pub async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
     match current_id(resolver, domain).await {
         Ok(Some(_)) => {}

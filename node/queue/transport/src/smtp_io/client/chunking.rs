@@ -16,7 +16,7 @@ const REMEMBERED: Duration = Duration::from_secs(24 * 3600);
 /// If there are more, the oldest is forgotten. That costs one attempt there.
 const KNOWN_MAX: usize = 16_384;
 
-/// A node has one, for all its connections.
+/// When BDAT last failed at each server. All connections of a node share this.
 #[derive(Debug, Default)]
 pub struct ChunkingFailures(Mutex<HashMap<SocketAddr, Timestamp>>);
 

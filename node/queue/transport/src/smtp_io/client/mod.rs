@@ -1,7 +1,7 @@
 //! Drives a [`holdfast_smtp::client::Session`] over a connection to a primary: bytes, timeouts, TLS.
 //!
-//! This code only decides how long to wait. A [`Connection`] that is dropped is closed: if the end of a message was
-//! not written yet, the message is not delivered.
+//! This code only decides how long to wait. Dropping a [`Connection`] closes it. If the end of a message was not
+//! written yet, the message is not delivered.
 
 mod chunking;
 mod opening;
@@ -50,12 +50,12 @@ pub struct Connection {
     driver: Driver,
     stream: Box<dyn Duplex>,
     address: SocketAddr,
-    /// The server's host name. Empty if the customer made the connection.
+    /// The server's host name. Empty for an ATRN connection.
     host: String,
     /// The session is for mail of this client.
     client: Option<OriginalClient>,
     client_known: ClientKnown,
-    /// The mail could also go to another host or address.
+    /// Another host or address is left to try.
     pub has_others: bool,
     /// The node's shared list of the servers at which BDAT has failed.
     pub(crate) chunking_failures: Arc<ChunkingFailures>,
@@ -147,13 +147,13 @@ impl Connection {
         self.driver.session.is_encrypted()
     }
 
-    /// Whether the primary sends the notifications that senders asked for.
+    /// Whether the primary offers the DSN extension (RFC 3461).
     #[must_use]
     pub fn has_dsn(&self) -> bool {
         self.driver.session.has_dsn()
     }
 
-    /// How many recipients one message may be sent to.
+    /// The limit of recipients in one transaction.
     #[must_use]
     pub fn recipients_max(&self) -> usize {
         self.driver.session.recipients_max()
@@ -179,7 +179,7 @@ impl Connection {
         if let ClientKnown::Denied(reply) = &self.client_known {
             return Some(Outcome::of_denied_client(&mail, reply));
         }
-        // A customer who makes the connection comes from another port each time.
+        // An ATRN client has a different source port each time.
         let port = if self.host.is_empty() {
             0
         } else {
@@ -194,8 +194,7 @@ impl Connection {
         }
     }
 
-    /// Asks whether the recipients would be taken; nothing is sent. `None`: the session was not
-    /// ready.
+    /// A callout: sends MAIL and RCPT, but no content. `None`: the session was not ready.
     pub async fn ask(&mut self, envelope: Envelope) -> Option<Outcome> {
         let recipients = (0..).take(envelope.recipients.len()).collect();
         let mail = Mail {
@@ -206,8 +205,7 @@ impl Connection {
         self.send(mail, &mut NoContent).await
     }
 
-    /// Listens to a session without work until the primary ends it. May be dropped at any
-    /// time.
+    /// Reads from an idle session until the primary closes it. Cancel-safe.
     pub async fn until_closed(&mut self) -> Closed {
         loop {
             if let Step::Closed(why) = self.driver.session.next() {
@@ -217,7 +215,7 @@ impl Connection {
         }
     }
 
-    /// Says QUIT and waits a moment for the answer (RFC 5321 section 4.1.1.10).
+    /// Sends QUIT and waits briefly for the reply (RFC 5321 section 4.1.1.10), unless [`Self::returns_to`] applies.
     pub async fn quit(mut self) {
         if let Some(return_to) = self.return_to.take() {
             // If the receiver is gone, the connection is closed.
@@ -236,14 +234,13 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 struct Driver {
     session: Session,
     input: Box<[u8]>,
-    /// The number of the wait under way, and when it is over.
+    /// The number of the session's current wait, and its deadline.
     deadline: Option<(u64, Instant)>,
     wait_max: Duration,
 }
 
 enum Progress {
     Wrote(usize),
-    /// All that was written is on its way.
     Flushed,
     Read(usize),
 }
@@ -362,8 +359,7 @@ impl Driver {
         }
     }
 
-    /// When the wait under way is over. Set once for each wait: a primary that sends a byte a
-    /// minute does not get more time by it.
+    /// The deadline of the current wait. It is set once, so a primary that sends a byte a minute gains no time.
     fn deadline(&mut self) -> Option<Instant> {
         let wait = self.session.wait()?;
         match self.deadline {

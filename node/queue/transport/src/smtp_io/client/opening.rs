@@ -1,5 +1,5 @@
-//! Opens an SMTP session with one address. If TLS or the naming of the original client fails, it connects again without
-//! that, unless TLS is required or the primary has refused the client.
+//! Opens an SMTP session with one address. If TLS, XCLIENT or PROXY fails, the node reconnects without that feature.
+//! Mail never bypasses required TLS, or the primary's refusal of the original client.
 
 use std::io;
 use std::net::SocketAddr;
@@ -19,11 +19,10 @@ use tokio::time::timeout;
 use super::prompt_acks::PromptAcks;
 use super::{Connection, Driver, NoContent};
 
-/// How long the handshake may take that STARTTLS agreed on. RFC 3207 names no time; a minute
-/// covers a slow host, and what fails is tried again without TLS.
+/// RFC 3207 names no timeout. A minute covers a slow host.
 const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// The port on which TLS begins at once (RFC 8314 section 3.3).
+/// The port with implicit TLS (RFC 8314 section 3.3).
 const TLS_PORT: u16 = 465;
 
 #[derive(Clone, Debug)]
@@ -67,7 +66,7 @@ pub(super) enum ClientKnown {
     /// The primary knows the client, or the route does not ask for that.
     #[default]
     AsWanted,
-    /// The session failed when it named this client, so the mail goes without.
+    /// XCLIENT or PROXY failed for this client, so the mail goes without client information.
     Unnamed,
     /// The primary refuses this client with this answer. The mail must not bypass that by hiding the client.
     Denied(String),
@@ -92,7 +91,6 @@ impl Dialing {
     }
 }
 
-/// Why there is no session to deliver through.
 #[derive(Debug, thiserror::Error)]
 #[error("{}", DownReason::kept(self.cause()))]
 pub enum Unavailable {
@@ -222,9 +220,9 @@ fn client_known(
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Start {
-    AtOnce,
-    ByCommand(Tls),
+enum TlsMode {
+    Implicit,
+    StartTls(Tls),
 }
 
 /// Where security is opportunistic, a handshake that fails, or a session that breaks right after it, is followed by
@@ -241,17 +239,17 @@ async fn open_with(
         Security::Required(_) => Tls::Required,
     };
     if address.port() == TLS_PORT {
-        match open_as(dialing, client_info, address, host, Start::AtOnce).await {
+        match open_as(dialing, client_info, address, host, TlsMode::Implicit).await {
             // The server greets in clear text, as on any other port.
             Err(Unavailable::Handshake { why, .. }) if tls::is_other_protocol(&why) => {}
             other => return other,
         }
     }
-    match open_as(dialing, client_info, address, host, Start::ByCommand(tls)).await {
+    match open_as(dialing, client_info, address, host, TlsMode::StartTls(tls)).await {
         Err(Unavailable::Handshake { why, .. }) if tls == Tls::Opportunistic => {
             tracing::info!(%address, host, %why, "TLS handshake failed, going on in clear text");
-            let start = Start::ByCommand(Tls::Never);
-            attempt(dialing, client_info, address, host, start, None).await
+            let tls_mode = TlsMode::StartTls(Tls::Never);
+            attempt(dialing, client_info, address, host, tls_mode, None).await
         }
         other => other,
     }
@@ -263,14 +261,14 @@ async fn open_as(
     client_info: &ClientInfo,
     address: SocketAddr,
     host: &str,
-    start: Start,
+    tls_mode: TlsMode,
 ) -> Result<Connection, Unavailable> {
     let identity = dialing.identity.as_deref();
-    match attempt(dialing, client_info, address, host, start, identity).await {
-        // Public authorities issue certificates for servers only, and a primary may insist on the difference.
+    match attempt(dialing, client_info, address, host, tls_mode, identity).await {
+        // Public CAs issue certificates without the clientAuth key usage, and a primary might refuse those.
         Err(Unavailable::Handshake { why, .. }) if identity.is_some() => {
             tracing::info!(%address, host, %why, "TLS handshake failed, trying without our certificate");
-            attempt(dialing, client_info, address, host, start, None).await
+            attempt(dialing, client_info, address, host, tls_mode, None).await
         }
         other => other,
     }
@@ -281,7 +279,7 @@ async fn attempt(
     client_info: &ClientInfo,
     address: SocketAddr,
     host: &str,
-    start: Start,
+    tls_mode: TlsMode,
     identity: Option<&Identity>,
 ) -> Result<Connection, Unavailable> {
     #[cfg(feature = "simulation")]
@@ -294,9 +292,9 @@ async fn attempt(
     let mut stream = connect::tcp(address, dialing.connect_timeout)
         .await
         .map_err(|why| Unavailable::Connect { address, why })?;
-    let tls = match start {
-        Start::AtOnce => Tls::Required,
-        Start::ByCommand(tls) => tls,
+    let tls = match tls_mode {
+        TlsMode::Implicit => Tls::Required,
+        TlsMode::StartTls(tls) => tls,
     };
     let mut options = Options {
         login: dialing.login.clone(),
@@ -313,7 +311,7 @@ async fn attempt(
         }
     }
     let mut driver = Driver::new(Session::new(options), dialing.opening_wait_max);
-    if start == Start::AtOnce {
+    if tls_mode == TlsMode::Implicit {
         // Only the PROXY header comes before the handshake.
         if let Step::Write(header) = driver.session.next() {
             let written = stream.write_all(&header).await;
@@ -339,10 +337,10 @@ async fn attempt(
     driver.session.tls_started();
     let step = driver.drive(&mut stream, &mut NoContent).await;
     let stream = PromptAcks::new(stream, |tls| tls.get_ref().0);
-    let has_other_way = tls == Tls::Opportunistic || identity.is_some();
+    let has_fallback = tls == Tls::Opportunistic || identity.is_some();
     match step {
         // In TLS 1.3 the client's handshake is over before the server has checked the client's part of it.
-        Step::Closed(why @ Closed::Lost { .. }) if has_other_way => {
+        Step::Closed(why @ Closed::Lost { .. }) if has_fallback => {
             let why = io::Error::other(why);
             Err(Unavailable::Handshake { address, why })
         }

@@ -1,4 +1,4 @@
-//! A connection that acknowledges the first part of an answer at once if it has to wait for the rest.
+//! A connection that sets `TCP_QUICKACK` when it has read a part of the replies, and waits for the rest.
 //!
 //! Many servers write their replies to pipelined commands one by one, and Nagle's algorithm keeps the second until the
 //! first is acknowledged. Linux delays that acknowledgement by 40 ms. Mail that goes in order would then arrive at 25

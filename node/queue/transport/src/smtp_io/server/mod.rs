@@ -37,8 +37,8 @@ const LINGER_BYTES_MAX: usize = 1 << 20;
 
 /// How long to wait for the TCP reset of a client that has disconnected, and how often the socket is checked for it.
 /// The time is longer than any round trip.
-const REFUSED_WITHIN: Duration = Duration::from_secs(1);
-const REFUSED_POLL: Duration = Duration::from_millis(25);
+const RESET_WAIT_MAX: Duration = Duration::from_secs(1);
+const RESET_POLL: Duration = Duration::from_millis(25);
 
 /// Decides for a session: answers its questions and takes the content.
 pub trait SessionHandler: Send {
@@ -85,7 +85,7 @@ impl From<TcpStream> for Stream {
 }
 
 impl Stream {
-    /// TLS from the first byte (RFC 8314).
+    /// Runs the server's TLS handshake, for implicit TLS (RFC 8314) or after STARTTLS.
     pub async fn secured(stream: TcpStream, tls: &SmtpServer) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
         let secured = timeout(TLS_TIME_MAX, tls.accept(stream)).await;
@@ -115,22 +115,22 @@ impl Stream {
 
     /// Whether the client has closed the whole connection, and not only its own side. Then its host answers the last
     /// write with a TCP reset.
-    async fn is_refused(&self) -> bool {
-        let deadline = Instant::now() + REFUSED_WITHIN;
+    async fn is_reset(&self) -> bool {
+        let deadline = Instant::now() + RESET_WAIT_MAX;
         while Instant::now() < deadline {
             if !matches!(self.tcp().take_error(), Ok(None)) {
                 return true;
             }
-            tokio::time::sleep(REFUSED_POLL).await;
+            tokio::time::sleep(RESET_POLL).await;
         }
         false
     }
 }
 
-/// A connection on which the client is the server from now on.
+/// A connection after ATRN, on which the former client is the server.
 pub type Caller = Box<dyn Duplex>;
 
-/// Serves one connection to its end, or until the roles change. `stop` ends it between transactions.
+/// Serves one connection to its end, or until ATRN reverses it. `stop` ends it between transactions.
 pub async fn serve(
     stream: impl Into<Stream>,
     mut session: Session,
@@ -142,10 +142,9 @@ pub async fn serve(
     let mut buffer = vec![0; READ_BYTES];
     let mut waiting = Waiting::new(&session);
     let mut final_answers = FinalAnswers::default();
-    // The client has closed its side of the connection.
-    let mut is_silent = false;
+    let mut is_half_closed = false;
     // The next write says that a message is accepted.
-    let mut is_answer = false;
+    let mut is_acceptance = false;
     loop {
         match session.next() {
             Step::Write(bytes) => {
@@ -156,13 +155,13 @@ pub async fn serve(
                 };
                 let written = timeout(WRITE_TIME_MAX, written).await;
                 let written = written.map_err(late).flatten();
-                if std::mem::take(&mut is_answer) {
-                    let heard = written.is_ok() && !(is_silent && stream.is_refused().await);
+                if std::mem::take(&mut is_acceptance) {
+                    let heard = written.is_ok() && !(is_half_closed && stream.is_reset().await);
                     handler.answered(heard).await;
                 }
                 written?;
                 failpoint::reach("reply-written");
-                waiting.interrupt();
+                waiting.restart();
             }
             Step::Ask(question) => {
                 let is_message = question == Question::Message;
@@ -173,8 +172,8 @@ pub async fn serve(
                     tokio::select! {
                         reply = &mut asked => (reply, None),
                         read = stream.io().read(&mut buffer), if is_message => {
-                            is_silent = !matches!(read, Ok(1..));
-                            silence.store(is_silent, Ordering::Relaxed);
+                            is_half_closed = !matches!(read, Ok(1..));
+                            silence.store(is_half_closed, Ordering::Relaxed);
                             (asked.as_mut().await, read.ok())
                         }
                     }
@@ -185,9 +184,9 @@ pub async fn serve(
                 let Some(reply) = reply else {
                     return Ok(None);
                 };
-                is_answer = is_message && reply.is_positive();
+                is_acceptance = is_message && reply.is_positive();
                 session.answer(reply);
-                waiting.interrupt();
+                waiting.restart();
             }
             Step::Body(bytes) => {
                 let begin = Instant::now();
@@ -249,8 +248,8 @@ impl Waiting {
         }
     }
 
-    /// The client had to wait for this server, so its time starts again.
-    fn interrupt(&mut self) {
+    /// Restarts the client's timeout, because the client had to wait for this server.
+    fn restart(&mut self) {
         self.since = Instant::now();
     }
 
