@@ -1,4 +1,4 @@
-//! The costs that the routes of portal and API declare. `web/cost.rs` says what the fields mean.
+//! The limits (rate, body size, memory) for each kind of route. `web/cost.rs` defines and enforces them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use holdfast_recipient_files::FILE_OCTETS_MAX;
 
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
 
-/// This is far more than people need, because programs poll.
+/// The rate of read-only requests. It is far more than people need, because programs poll.
 const VIEWS: Rate = Rate {
     name: "views",
     person: 6_000,
@@ -236,10 +236,10 @@ impl Cost {
         Self { payer, ..self }
     }
 
-    /// Declares that a form only takes rights away if its field `do` is one of `acts`.
-    pub(crate) const fn with_revocations(self, acts: &'static [&'static str]) -> Self {
+    /// Declares that a form only takes rights away if its field `do` is one of `verbs`.
+    pub(crate) const fn with_revocations(self, verbs: &'static [&'static str]) -> Self {
         Self {
-            revocations: Revocations::Forms(acts),
+            revocations: Revocations::Forms(verbs),
             ..self
         }
     }

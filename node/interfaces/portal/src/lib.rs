@@ -17,8 +17,8 @@
 //! | `reading/` | decides who may read a message's content, and shows it |
 //! | `sandbox.rs` | sign-in without a password, for `holdfast dev --tour` |
 //!
-//! Every node serves the same pages. They show the replicated state, and change it through the log. The browser keeps
-//! the session, so that any node can continue it. Pages work without scripts.
+//! Every node serves the same pages. They show the replicated state, and change it through the Raft log. The session is
+//! a signed cookie, so any node can continue it. Pages work without scripts.
 
 mod api;
 pub mod console;
@@ -73,7 +73,7 @@ use domain_status::replies;
 use page::brand;
 use search::index;
 
-/// Answers all requests. The client chooses the size of a form, a list or a search, so none of them is read on the
+/// The thread pool for requests. A client chooses the size of a form, a list or a search, so this work stays off the
 /// threads that carry mail. A connection has one request at a time.
 static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
 
@@ -87,7 +87,7 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// The state that all handlers of the customers' pages, the inboxes and the API share.
 struct Portal {
     cluster: Cluster,
-    /// The portal's own address, for links.
+    /// The portal's base URL, for links.
     url: String,
     sandbox_key: Option<String>,
     authenticator: Arc<Authenticator>,
@@ -106,7 +106,7 @@ struct Portal {
     tests: Mutex<RateLimit<Domain>>,
     /// Links that this node has mailed while the ledger does not count them by address.
     mailed_links: Mutex<RateLimit<(Domain, Purpose, Mailbox)>>,
-    replies: replies::Replies,
+    dmarc: replies::DmarcCache,
     index: Arc<index::Index>,
     /// Lets one domain at a time be indexed in the background.
     preparing: Arc<Semaphore>,
@@ -130,7 +130,7 @@ pub struct Options {
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
 pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let copies = Copies::default();
-    let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().keep(cluster.clone())));
+    let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().poll(cluster.clone())));
     let index = Arc::<index::Index>::default();
     let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().expire_blocks()));
     let closing = cluster.closing(&stop);
@@ -154,7 +154,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         checks: Mutex::default(),
         tests: Mutex::default(),
         mailed_links: Mutex::default(),
-        replies: replies::Replies::default(),
+        dmarc: replies::DmarcCache::default(),
     });
     let site = Site {
         router: router(portal),
@@ -235,7 +235,7 @@ fn router(portal: Arc<Portal>) -> Router {
         .layer(Meter::layer(move |payer, parts| {
             session::party(&known, payer, parts)
         }))
-        .layer(from_fn_with_state(portal.clone(), refuse_while_away))
+        .layer(from_fn_with_state(portal.clone(), refuse_if_unavailable))
         .layer(from_fn(page::show_problem))
         .layer(from_fn(sign_in::remember_page))
         .layer(from_fn(failure::as_json))
@@ -248,7 +248,7 @@ fn router(portal: Arc<Portal>) -> Router {
 
 /// Answers 503 and closes the connection while the node stops, is drained or is behind, so that the client reconnects
 /// to another node. This runs before any session or token is checked.
-async fn refuse_while_away(
+async fn refuse_if_unavailable(
     State(portal): State<Arc<Portal>>,
     request: Request<Body>,
     next: Next,

@@ -1,4 +1,4 @@
-//! The addresses that the nodes deliver from.
+//! The route that lists the IP addresses from which the nodes deliver.
 
 use std::sync::Arc;
 

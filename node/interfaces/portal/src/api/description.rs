@@ -27,7 +27,7 @@ pub(super) const OPERATOR: &str = "operator";
 /// Adds the route `/openapi.json`, which describes `routes` and needs no token.
 pub(super) fn described(routes: ApiRoutes<Arc<Portal>>) -> Routes<Arc<Portal>> {
     let (routes, document) = finish(routes);
-    // All clients share the text.
+    // Serialise the document once, for all requests.
     let text = serde_json::to_vec(&document).map(Bytes::from);
     let text = text.map_err(Problem::unable);
     let answer = text.map(|text| ([(header::CONTENT_TYPE, "application/json")], text));
@@ -39,7 +39,7 @@ fn finish(routes: ApiRoutes<Arc<Portal>>) -> (Routes<Arc<Portal>>, OpenApi) {
     let router = routes.finish(|router| {
         router
             .with_path_items(may_be_unavailable)
-            .finish_api_with(&mut document, frame)
+            .finish_api_with(&mut document, add_metadata)
     });
     for (path, item) in document.paths.iter_mut().flat_map(|paths| &mut paths.paths) {
         let ReferenceOr::Item(item) = item else {
@@ -61,7 +61,7 @@ fn finish(routes: ApiRoutes<Arc<Portal>>) -> (Routes<Arc<Portal>>, OpenApi) {
     (router, document)
 }
 
-fn frame(document: TransformOpenApi<'_>) -> TransformOpenApi<'_> {
+fn add_metadata(document: TransformOpenApi<'_>) -> TransformOpenApi<'_> {
     let token = |about: &str| SecurityScheme::Http {
         scheme: "bearer".to_owned(),
         bearer_format: None,
@@ -130,7 +130,7 @@ macro_rules! api_routes {
 }
 pub(super) use api_routes;
 
-/// The first column of [`api_routes`].
+/// The HTTP methods, under the names that [`api_routes`] uses.
 pub(super) mod method {
     pub(crate) use aide::axum::routing::{
         delete_with as delete, get_with as get, patch_with as patch, post_with as post,

@@ -234,7 +234,7 @@ fn status_of(portal: &Portal, record: &DomainRecord) -> Result<DomainStatus, Fai
         bytes: status.charged.bytes,
         quota_bytes: status.policy.quota_bytes,
         quota_messages: status.policy.quota_messages,
-        quota_used_bytes: status.used.bytes,
+        quota_used_bytes: status.quota_usage.bytes,
         quota_used_percent: status.quota_used(),
         oldest_at: time(status.state.oldest),
         next_try_at: time(status.next_try_at),

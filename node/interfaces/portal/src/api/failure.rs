@@ -85,15 +85,14 @@ impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         let body = Error {
             error: self.text,
-            code: word(self.status),
+            code: error_code(self.status),
             reason: self.reason,
         };
         with_retry((self.status, Json(body)).into_response())
     }
 }
 
-/// The field `code` for each status.
-fn word(status: StatusCode) -> &'static str {
+fn error_code(status: StatusCode) -> &'static str {
     match status {
         StatusCode::UNAUTHORIZED => "unauthorized",
         StatusCode::FORBIDDEN => "forbidden",
@@ -110,7 +109,7 @@ fn word(status: StatusCode) -> &'static str {
     }
 }
 
-/// Gives every error below `/api` this form, also the errors of the web framework.
+/// Middleware that converts every error below `/api` to JSON, including the errors of axum.
 pub(crate) async fn as_json(request: Request<Body>, next: Next) -> Response {
     let path = request.uri().path();
     let is_api = path == "/api" || path.starts_with("/api/");

@@ -62,7 +62,7 @@ pub(super) async fn make(
     Path(name): Path<String>,
     JsonBody(new): JsonBody<NewLinks>,
 ) -> Result<Json<Links>, Failure> {
-    let (person, domain) = reader(&portal, &bearer, &name)?;
+    let (person, domain) = authorize(&portal, &bearer, &name)?;
     if new.hours.is_some_and(|it| !(1..=HOURS_MAX).contains(&it)) {
         return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
     }
@@ -89,7 +89,7 @@ pub(super) async fn revoke(
     Path((name, mailbox)): Path<(String, String)>,
     _: NoBody,
 ) -> Result<Json<Revoked>, Failure> {
-    let (person, domain) = reader(&portal, &bearer, &name)?;
+    let (person, domain) = authorize(&portal, &bearer, &name)?;
     let mailbox = mailboxes::mailbox(&domain, &mailbox)?;
     let revoke = Command::RevokeInboxKeys {
         domain: domain.clone(),
@@ -100,7 +100,7 @@ pub(super) async fn revoke(
     Ok(Json(Revoked { mailbox }))
 }
 
-fn reader(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
+fn authorize(portal: &Portal, bearer: &Bearer, name: &str) -> Result<(Person, Domain), Failure> {
     let (account, record) = bearer.domain(portal, LINKS, name)?;
     if let Some(refusal) = query::reading_refusal(&portal.cluster.view(), &record.name, &account)? {
         return Err(Failure::new(

@@ -1,4 +1,4 @@
-//! Lists of mail, and actions on it.
+//! The routes that list a domain's mail, and that hold, release, delete or redeliver it.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::customer::mail::{actions, fate_text, named};
 use crate::page::{Problem, moment};
 use crate::search::rows::{Row, Search, find};
 
-/// Messages in one answer.
+/// The largest `limit` of a list, and its default.
 const PAGE_MAX: usize = 500;
 
 #[derive(serde::Deserialize, JsonSchema)]

@@ -227,7 +227,7 @@ pub(crate) fn account_of(portal: &Portal, parts: &Parts) -> Option<Account> {
 }
 
 impl<Q> Bearer<Q> {
-    /// The account, for the audit.
+    /// The account's name and the client's IP address, for the audit.
     fn person(&self, account: Account) -> Person {
         Person {
             who: account.name,

@@ -1,4 +1,4 @@
-//! The targets of a domain's notices, and what was sent to them.
+//! The routes for a domain's *targets* (the mailboxes and webhooks that get its notices), and for the sent notices.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! A domain's keys for DKIM.
+//! The routes that list, make and delete a domain's DKIM keys, and that check whether its sent mail passes DMARC.
 
 use std::sync::Arc;
 

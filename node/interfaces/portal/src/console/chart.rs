@@ -74,14 +74,14 @@ impl Chart {
                 grouped(flow.delivered)
             ),
         };
-        let used = flows
+        let non_empty = flows
             .iter()
             .enumerate()
             .filter(|(_, flow)| **flow != Flow::default());
         let all = flows.iter().copied().fold(Flow::default(), Flow::plus);
         Self {
             width: flows.len().max(1) * SLOT,
-            bars: used.map(bars).collect(),
+            bars: non_empty.map(bars).collect(),
             counts: [top, top / 2, 0].map(grouped),
             times: (0..=PARTS)
                 .map(|part| time(flows.len() * part / PARTS))

@@ -24,7 +24,7 @@ use super::page::{Answer, Frame, Refusal, age, encoded, label, moment, render};
 use super::session::SignedIn;
 use super::trace::{recipients, sender};
 
-/// Messages, and outages, that are listed.
+/// The limit for each of the two tables: messages and outages.
 const ROWS_MAX: usize = 20;
 
 #[derive(Template)]
@@ -45,7 +45,7 @@ struct Page {
 struct Problem {
     colour: &'static str,
     name: String,
-    /// Empty: it is not known.
+    /// How long the problem has lasted. Empty: unknown.
     age: String,
     what: Prose,
     fix: Prose,

@@ -54,7 +54,7 @@ struct Summary {
     began: String,
     colour: &'static str,
     result: String,
-    /// The longest time in which no test message (canary) was accepted.
+    /// The longest time in which the cluster accepted no test message.
     gap: String,
     lost: String,
     is_running: bool,
@@ -172,13 +172,13 @@ pub(super) async fn start(State(console): State<Arc<Console>>, posted: Posted) -
 }
 
 pub(super) async fn stop(State(console): State<Arc<Console>>, posted: Posted) -> Answer {
-    posted.who.may_act()?;
+    posted.who.may_operate()?;
     let drill = control::stop(&console.cluster, &posted.who.person()).await?;
     Ok(Redirect::to(&format!("/drills/{}", drill.id)).into_response())
 }
 
 async fn prepare(console: &Console, who: &SignedIn, asked: &Asked) -> Result<DrillPlan, Refusal> {
-    who.may_act()?;
+    who.may_operate()?;
     let wrong =
         |why: notation::NoSpan| Problem::Wrong(why.or("the duration is not a time such as 5m"));
     let target = |prefix: &str| asked.target.strip_prefix(prefix).unwrap_or_default();

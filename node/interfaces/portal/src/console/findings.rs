@@ -41,8 +41,8 @@ const LISTED_MAX: usize = 10;
 /// These kinds of events come first, because they explain most others.
 const CAUSES: [&str; 4] = ["quorum_lost", "stalled", "drill_begun", "node_unreachable"];
 
-/// Among the events of domains, these come first: mail is turned away, or is about to be lost.
-const GRAVE: [&str; 6] = [
+/// Among the events of domains, these come first: mail is not accepted, or is about to be lost.
+const SEVERE: [&str; 6] = [
     "unprotected",
     "large_user_stopped",
     "recipients_unknown",
@@ -116,7 +116,7 @@ pub(super) async fn show(State(console): State<Arc<Console>>, who: SignedIn) -> 
 }
 
 impl Finder {
-    /// Never returns.
+    /// Runs a search whenever [`Self::recent`] asks for one. Never returns.
     pub(super) async fn serve(&self, console: &Console) {
         loop {
             self.wanted.notified().await;
@@ -159,7 +159,7 @@ async fn find(console: &Console) -> Result<Vec<Group>, Error> {
         (
             !is_cause,
             group.is_of_domains,
-            !GRAVE.contains(&group.kind.as_str()),
+            !SEVERE.contains(&group.kind.as_str()),
             group.alert.is_empty(),
         )
     });

@@ -1,4 +1,4 @@
-//! Reads the part of Markdown that the runbooks use. The templates escape all text.
+//! Parses the subset of Markdown that the runbooks use. The templates escape all text.
 //!
 //! `pulldown-cmark` would save nothing: turning its events into the console's elements and links takes as many lines.
 
@@ -15,7 +15,7 @@ pub(super) enum Block {
     Table(Vec<Prose>, Vec<Vec<Prose>>),
 }
 
-/// A text with marks in it.
+/// Text with inline markup: code, bold, and links to runbooks.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Template)]
 #[template(path = "console/prose.html")]
 pub(super) struct Prose {
@@ -32,7 +32,7 @@ enum Span {
 }
 
 impl Prose {
-    /// For a sentence that may quote another server. It marks commands, and cannot make a link.
+    /// Parses only code spans. The text can quote another server, which must not be able to insert a link.
     pub(super) fn with_commands(text: &str) -> Self {
         let text = plain(text);
         let mut spans = Vec::new();
@@ -53,7 +53,7 @@ impl Prose {
         while let Some(at) = rest.find(['`', '*', '[']) {
             let (before, marked) = rest.split_at(at);
             let unmarked = || (Span::Text(marked[..1].to_owned()), &marked[1..]);
-            let (span, after) = mark(marked).unwrap_or_else(unmarked);
+            let (span, after) = parse_span(marked).unwrap_or_else(unmarked);
             spans.extend([Span::Text(before.to_owned()), span]);
             rest = after;
         }
@@ -62,8 +62,8 @@ impl Prose {
     }
 }
 
-/// The mark at the beginning of a text, and the text after it.
-fn mark(text: &str) -> Option<(Span, &str)> {
+/// Parses the inline markup at the start of `text`, and returns it with the remaining text.
+fn parse_span(text: &str) -> Option<(Span, &str)> {
     let between = |open: &str, close: &str| text.strip_prefix(open)?.split_once(close);
     if let Some((code, rest)) = between("`", "`") {
         return Some((Span::Code(code.to_owned()), rest));

@@ -82,7 +82,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     tokio::select! {
         () = web::serve(options.listener, options.tls, site, stop) => {}
         () = console.finder.serve(&console) => {}
-        () = console.traffic.keep(&console.cluster) => {}
+        () = console.traffic.poll(&console.cluster) => {}
     }
 }
 
@@ -95,7 +95,7 @@ const FORM: Cost = Cost {
     ..costs::FORM
 };
 
-/// For the forms that stop a drill or end a session. No rate limit refuses them.
+/// For the forms that stop a drill or end a session. Other forms cannot use up their rate limit.
 const REVOCATION: Cost = Cost {
     revocations: Revocations::All,
     ..FORM

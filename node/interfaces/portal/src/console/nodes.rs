@@ -21,7 +21,7 @@ pub(super) struct Node {
     pub(super) colour: &'static str,
     pub(super) state: &'static str,
     /// Why the node does not answer. If this is set, the fields below are unknown.
-    pub(super) silent: Option<String>,
+    pub(super) error: Option<String>,
     pub(super) lag: String,
     pub(super) copies: String,
     pub(super) disk_percent: u64,
@@ -68,7 +68,7 @@ impl Node {
             role: capital(&node.role),
             colour,
             state,
-            silent: (!node.reachable).then(|| plain(&node.error)),
+            error: (!node.reachable).then(|| plain(&node.error)),
             lag: count(node.lag, "entry"),
             copies: match node.bodies_missing {
                 0 if node.bodies_unchecked => "Checking".to_owned(),

@@ -19,7 +19,7 @@ use crate::web::{self, FOR_EVER, Problem, with_retry};
 const STYLE: &str = include_str!("console.css");
 const SCRIPT: &str = include_str!("console.js");
 
-/// The address of each part of the console, its name, and the SVG path of its icon.
+/// The URL path of each section of the console, its name, and the SVG path of its icon.
 pub(super) const SECTIONS: [(&str, &str, &str); 6] = [
     (
         "/",
@@ -50,26 +50,26 @@ pub(super) type Answer = Result<Response, Refusal>;
 /// The frame around the pages of a signed-in operator.
 pub(super) struct Frame {
     pub(super) who: String,
-    pub(super) may_act: bool,
+    pub(super) may_operate: bool,
     /// The session's CSRF token.
     pub(super) key: String,
     /// The node that answers.
     pub(super) node: String,
     /// When the page was made.
     pub(super) at: String,
-    /// The address of the page's section.
-    pub(super) open: &'static str,
+    /// The URL path of the page's entry in [`SECTIONS`].
+    pub(super) section: &'static str,
 }
 
 impl Frame {
-    pub(super) fn of(who: &SignedIn, open: &'static str) -> Self {
+    pub(super) fn of(who: &SignedIn, section: &'static str) -> Self {
         Self {
             who: who.session.account.name.clone(),
-            may_act: who.may_act().is_ok(),
+            may_operate: who.may_operate().is_ok(),
             key: who.session.form_key.clone(),
             node: who.node.clone(),
             at: time_of_day(now()),
-            open,
+            section,
         }
     }
 }
@@ -190,7 +190,7 @@ pub(super) fn lasting(ms: u64) -> String {
     span_in_words(Duration::from_millis(ms))
 }
 
-/// `Lost recipients`, for a word of programs such as `lost_recipients`.
+/// Turns an identifier such as `lost_recipients` into `Lost recipients`.
 pub(super) fn label(word: &str) -> String {
     capital(&word.replace(['_', '-'], " "))
 }

@@ -1,4 +1,4 @@
-//! The pages of `ops/runbooks/`.
+//! Shows the runbooks of `ops/runbooks/`, which are compiled into the program.
 
 use askama::Template;
 use axum::extract::Path;

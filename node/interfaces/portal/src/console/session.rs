@@ -1,4 +1,4 @@
-//! Who may use the console: accounts with a role and a second factor, in a session of the console's own.
+//! Authenticates operators. An account needs a role and a second factor, and a portal session is not valid here.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use crate::sandbox;
 use crate::web::cost::Party;
 use crate::web::{Client, Fields, Problem, cookie};
 
-/// Browsers send a host's cookies to all its ports. So the name differs from the portal's, and so does the key.
+/// Browsers send a host's cookies to all its ports, so the name and the signing key differ from the portal's.
 const COOKIE: &str = "__Host-holdfast-console";
 
 /// How long a sign-out may wait for a quorum.
@@ -84,7 +84,7 @@ impl SignedIn {
         }
     }
 
-    pub(super) fn may_act(&self) -> Result<(), Refusal> {
+    pub(super) fn may_operate(&self) -> Result<(), Refusal> {
         match self.session.account.role {
             Some(Role::Operator | Role::Admin) => Ok(()),
             Some(Role::Viewer) | None => Err(Refusal::new(
@@ -184,7 +184,7 @@ fn begin(console: &Console, account: &Account) -> Answer {
     Ok(with_cookie(&text, SESSION_TIME, Redirect::to("/")))
 }
 
-/// Ends all sessions of the account. This browser forgets its session also if the cluster has no quorum.
+/// Ends all sessions of the account. This browser's cookie is deleted even if the cluster has no quorum.
 pub(super) async fn sign_out(State(console): State<Arc<Console>>, posted: Posted) -> Response {
     let person = posted.who.person();
     let command = Command::OfAccount {

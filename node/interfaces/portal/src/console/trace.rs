@@ -13,7 +13,6 @@ use super::Console;
 use super::page::{Answer, Frame, Refusal, capital, moment, render};
 use super::session::SignedIn;
 
-/// The newest rows that are shown.
 const ROWS_MAX: usize = 200;
 
 /// How far back a search goes: the value in the form, its name, and hours. 0: as far as the history goes.

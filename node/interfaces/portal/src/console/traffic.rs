@@ -58,8 +58,8 @@ struct Counts {
 }
 
 impl Traffic {
-    /// Never returns.
-    pub(super) async fn keep(&self, cluster: &Cluster) {
+    /// Polls the message counters of all nodes. Never returns.
+    pub(super) async fn poll(&self, cluster: &Cluster) {
         let mut ticker = Ticker::of("traffic");
         loop {
             let reports = cluster.reports().await.into_iter();
@@ -71,7 +71,7 @@ impl Traffic {
                 };
                 Some((report.member.id, flow))
             });
-            self.0.lock().note(now(), totals);
+            self.0.lock().record(now(), totals);
             ticker.after(tokio::time::sleep(ASK_EVERY)).await;
         }
     }
@@ -99,7 +99,7 @@ impl Traffic {
 }
 
 impl Counts {
-    fn note(&mut self, at: Timestamp, totals: impl IntoIterator<Item = (NodeId, Flow)>) {
+    fn record(&mut self, at: Timestamp, totals: impl IntoIterator<Item = (NodeId, Flow)>) {
         let minute = at.0 / MINUTE_MS;
         let sum = self.minutes.entry(minute).or_default();
         for (node, total) in totals {
@@ -134,13 +134,13 @@ mod tests {
     fn only_new_mail_counts_also_when_a_node_is_silent_or_restarts() {
         let (mut counts, one, two) = (Counts::default(), NodeId(1), NodeId(2));
         let at = |minute: u64| Timestamp(minute * MINUTE_MS);
-        counts.note(at(1), [(one, flow(100, 90)), (two, flow(50, 50))]);
-        counts.note(at(2), [(one, flow(103, 91))]);
-        counts.note(at(2), [(one, flow(104, 91))]);
-        counts.note(at(4), [(one, flow(104, 92)), (two, flow(2, 0))]);
+        counts.record(at(1), [(one, flow(100, 90)), (two, flow(50, 50))]);
+        counts.record(at(2), [(one, flow(103, 91))]);
+        counts.record(at(2), [(one, flow(104, 91))]);
+        counts.record(at(4), [(one, flow(104, 92)), (two, flow(2, 0))]);
         let expected = [(1, flow(0, 0)), (2, flow(4, 1)), (4, flow(2, 1))];
         assert_eq!(counts.minutes, BTreeMap::from(expected));
-        counts.note(at(MINUTES_KEPT + 3), []);
+        counts.record(at(MINUTES_KEPT + 3), []);
         assert_eq!(counts.minutes.keys().next(), Some(&4));
     }
 }

@@ -19,7 +19,7 @@ use crate::Portal;
 use crate::domain_status::DomainStatus;
 use crate::page::{Problem, count, count_is};
 
-/// How long to wait for the result, so that the answer can tell it.
+/// How long the response waits for the outcome of the delivery attempt.
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(4);
 const CHECK_EVERY: Duration = Duration::from_millis(200);
 

@@ -1,5 +1,5 @@
-//! Delivers mail to the machine from which the customer is signed in, for customers whose IP address changes. For
-//! customers behind a proxy or NAT (`at_host`), mail goes to the configured primary.
+//! The page that keeps a [`ReceiveSession`] open. Meanwhile the domain's mail goes to the browser's IP address, which
+//! suits dynamic addresses. With `at_host` (behind a proxy or NAT), it goes to the configured primary.
 //!
 //! The receive session lasts as long as the response: a streamed page that shows how many messages are left. When the
 //! customer closes the page, or the connection breaks, new mail is queued again within seconds. The page needs no
@@ -111,7 +111,7 @@ struct OpenPage {
 
 impl OpenPage {
     /// Whether the customer is still signed in, and the account still has the domain.
-    fn may_stay(&self) -> bool {
+    fn is_authorized(&self) -> bool {
         let portal = &self.portal;
         let read = |key: &SessionKey| key.read(&portal.cluster, &self.who.session.text, now());
         let session = portal
@@ -165,7 +165,7 @@ fn lines(
                 }
             }
             if page.renewed.elapsed() >= RENEW_EVERY {
-                if !page.may_stay() {
+                if !page.is_authorized() {
                     return Some((line("You were signed out. New mail is queued."), None));
                 }
                 if !page.is_up_to_date() {

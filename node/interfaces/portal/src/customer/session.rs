@@ -27,7 +27,7 @@ pub(crate) struct SignedIn {
     pub(crate) client: Client,
 }
 
-/// A form of a signed-in client.
+/// A posted form with a valid session and CSRF token.
 pub(crate) struct Posted {
     pub(crate) who: SignedIn,
     pub(crate) fields: Fields,

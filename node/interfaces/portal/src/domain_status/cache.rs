@@ -8,12 +8,12 @@ use holdfast_ledger::KvError;
 use parking_lot::Mutex;
 
 /// A result stays valid for this multiple of the time that it took to count.
-const USED_FOR: u32 = 20;
+const TTL_FACTOR: u32 = 20;
 
 /// A result that was counted faster than this is not cached.
 const QUICK: Duration = Duration::from_millis(5);
 
-/// Each result, and until when it is used.
+/// Each result with its expiry time.
 pub(crate) struct Cache<K, T>(Mutex<HashMap<K, (Instant, T)>>);
 
 impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
@@ -37,7 +37,7 @@ impl<K: Clone + Eq + Hash, T: Clone> Cache<K, T> {
         let mut known = self.0.lock();
         known.retain(|_, (until, _)| begun < *until);
         if took > QUICK {
-            known.insert(key.clone(), (begun + took * USED_FOR, found.clone()));
+            known.insert(key.clone(), (begun + took * TTL_FACTOR, found.clone()));
         }
         Ok(found)
     }

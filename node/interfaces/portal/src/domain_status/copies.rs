@@ -1,7 +1,7 @@
-//! What only the other nodes know: on how many nodes a queued message is, and when its delivery is tried next.
+//! Polls all nodes, to show how many copies a queued message has and when its delivery is tried next.
 //!
-//! A node has an entry of the log only together with the bodies that the entry needs. So a node that has the entry that
-//! accepted a message also has the message, and one request to each node is enough for all messages.
+//! An entry enters a node's Raft log only after its bodies. So a node's last log index tells which messages it has, and
+//! one request to each node is enough for all messages.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -37,7 +37,7 @@ struct NodeLog {
 
 impl Copies {
     /// Keeps the answers up to date until the task is aborted.
-    pub(crate) async fn keep(self, cluster: Cluster) {
+    pub(crate) async fn poll(self, cluster: Cluster) {
         loop {
             let reports = cluster.reports_with_tries().await;
             let voters = reports.iter().filter(|report| report.member.voter).count();

@@ -27,10 +27,9 @@ pub(super) struct DomainStatus {
     /// A list of recipients decides who gets mail.
     pub(super) has_list: bool,
     pub(super) tally: Tally,
-    /// The open mail of the domain and its hosts.
+    /// The open mail of the domain and its subdomains.
     pub(super) charged: Counts,
-    /// What counts against the quota.
-    pub(super) used: Counts,
+    pub(super) quota_usage: Counts,
     /// The recipients that got a fate this month.
     pub(super) fates: FateCounts,
     /// Usage is counted, and no mail of this month or the last has ended undelivered.
@@ -39,7 +38,7 @@ pub(super) struct DomainStatus {
     pub(super) loss: Option<Loss>,
     /// `None`: the cluster does not count usage yet.
     pub(super) bounced: Option<Bounced>,
-    /// Whether the primary can be reached. `None`: it was not checked, or mail goes to another address.
+    /// Whether the primary is reachable. `None`: it was not probed, or mail leaves only in receive sessions.
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
     pub(super) delivered: Option<u64>,
@@ -48,8 +47,8 @@ pub(super) struct DomainStatus {
     pub(super) last_reply: String,
     /// On how many nodes the oldest queued message is, in words.
     pub(super) copies: String,
-    /// The address to which mail goes while the customer is signed in.
-    pub(super) signed_in_at: Option<String>,
+    /// The IP address and port of the open receive session (`customer/receive.rs`).
+    pub(super) receiving_at: Option<String>,
     /// Refused mail is tried again automatically.
     pub(super) is_retried: bool,
     pub(super) now: Timestamp,
@@ -119,7 +118,7 @@ impl DomainStatus {
             by_mx: query::route(&view, domain)?.by_mx,
             has_list: policy.listed_only && !query::recipients(&view, domain, None, 1)?.is_empty(),
             tally: tally(portal, &view, domain)?,
-            used: query::quota_used(&view, domain)?,
+            quota_usage: query::quota_used(&view, domain)?,
             fates: query::own_usage(&view, domain, Month::of(now))?
                 .map_or_else(FateCounts::default, |usage| usage.fates),
             has_only_delivered: has_only_delivered(&view, domain, now)?,
@@ -140,7 +139,7 @@ impl DomainStatus {
                 .as_ref()
                 .map_or_else(String::new, |first| portal.copies.of(first.seq)),
             last_reply: oldest.map_or_else(String::new, |first| first.last_reply),
-            signed_in_at: session.map(|here| here.to.to_string()),
+            receiving_at: session.map(|here| here.to.to_string()),
             is_retried: refused
                 .first()
                 .is_some_and(|first| first.retry_at.is_some()),
@@ -170,12 +169,12 @@ impl DomainStatus {
 
     /// The used part of the quota, in percent. `None`: there is no quota.
     pub(super) fn quota_used(&self) -> Option<u64> {
-        quota::percent(&self.policy, self.used)
+        quota::percent(&self.policy, self.quota_usage)
     }
 
     /// `41 MB of 1.0 GB, 97 of 100 messages`
     pub(super) fn quota_text(&self) -> String {
-        let stored = self.used;
+        let stored = self.quota_usage;
         let of_bytes = |quota| format!("{} of {}", bytes(stored.bytes), bytes(quota));
         let of_messages = |quota| {
             format!(

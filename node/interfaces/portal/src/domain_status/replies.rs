@@ -16,11 +16,11 @@ use tokio::time::{Instant, timeout};
 const FRESH: Duration = Duration::from_secs(60);
 const KEPT: Duration = Duration::from_secs(3600);
 
-/// A page is shown without a verdict after this time.
+/// How long a page waits for the verdict.
 const WAIT_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
-pub(crate) struct Replies(Mutex<HashMap<Domain, Known>>);
+pub(crate) struct DmarcCache(Mutex<HashMap<Domain, Known>>);
 
 struct Known {
     asked_at: Instant,
@@ -29,7 +29,7 @@ struct Known {
     check: watch::Sender<Option<Check>>,
 }
 
-impl Replies {
+impl DmarcCache {
     /// The cached verdict, without waiting. `None`: it is not known yet.
     pub(crate) fn known(
         &self,

@@ -29,7 +29,7 @@ pub(crate) fn hash(typed: &str) -> [u8; 32] {
     )
 }
 
-/// A random text that makes one form differ from all others.
+/// A random 128-bit id for a form, in hexadecimal.
 pub(crate) fn nonce() -> Result<String, Problem> {
     Ok(format!("{:032x}", u128::from_be_bytes(random()?)))
 }

@@ -64,7 +64,7 @@ pub(super) struct Form {
     pub(super) bcc: String,
     pub(super) subject: String,
     pub(super) text: String,
-    /// Message ids, with blanks between them.
+    /// The Message-IDs for the References field, separated by spaces.
     pub(super) references: String,
     /// The ids of the answered message and of the forwarded one. Empty: none.
     pub(super) answered: String,
@@ -100,14 +100,14 @@ pub(super) async fn show(
             )
             .await?
         },
-        None => of_link(&about.mailto),
+        None => of_mailto(&about.mailto),
     };
     form.nonce = code::nonce()?;
     page(&portal, &visitor, form, String::new()).await
 }
 
 /// Fills the form from a `mailto:` link (RFC 6068). Only the recipients and the subject are used.
-fn of_link(mailto: &str) -> Form {
+fn of_mailto(mailto: &str) -> Form {
     let mailto = String::from_iter(mailto.chars().take(LINE_CHARACTERS_MAX));
     let (to, rest) = mailto.split_once('?').unwrap_or((&mailto, ""));
     let subject = rest
@@ -142,7 +142,7 @@ async fn prefilled(
     let is_sent = Sent::of(&view, visitor, &row, holdfast_cluster::now())?.is_some();
     // A reply comes from the address to which the message was sent.
     let was_used = |sender: &Address| {
-        let is_it = |other: &Address| other.as_str().eq_ignore_ascii_case(sender.as_str());
+        let is_sender = |other: &Address| other.as_str().eq_ignore_ascii_case(sender.as_str());
         if is_sent {
             row.sender().eq_ignore_ascii_case(sender.as_str())
         } else {
@@ -150,7 +150,7 @@ async fn prefilled(
                 .envelope
                 .recipients
                 .iter()
-                .any(|to| is_it(&to.address))
+                .any(|to| is_sender(&to.address))
         }
     };
     let from = visitor
@@ -211,7 +211,7 @@ pub(super) async fn page(
     problem: String,
 ) -> Result<Response, Problem> {
     let verdict = portal
-        .replies
+        .dmarc
         .awaited(&portal.cluster, &visitor.domain)
         .await?;
     render(&Page {

@@ -176,9 +176,9 @@ impl List<'_> {
                 };
                 if let Some(search) = search
                     .as_ref()
-                    .filter(|_| is_wanted && !self.has(summary, ""))
+                    .filter(|_| is_wanted && !self.matches(summary, ""))
                 {
-                    is_wanted = self.has(summary, &search.text(self.memory, row.id()).await?);
+                    is_wanted = self.matches(summary, &search.text(self.memory, row.id()).await?);
                 }
                 if is_wanted {
                     let is_read = marks.is_read(row.seq());
@@ -223,7 +223,7 @@ impl List<'_> {
         Ok(all)
     }
 
-    fn has(&self, summary: &Summary, content: &str) -> bool {
+    fn matches(&self, summary: &Summary, content: &str) -> bool {
         self.words
             .are_in(&Text::with_content(summary, content), false)
     }

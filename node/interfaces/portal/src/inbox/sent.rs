@@ -14,7 +14,7 @@ const WAITING_MAX: usize = 500;
 
 pub(crate) struct Sent {
     pub(crate) recipients: Vec<Recipient>,
-    /// The inbox is a real recipient, and has more than the sender's copy.
+    /// The message was also addressed to this inbox, apart from the sender's copy.
     pub(crate) is_received: bool,
 }
 

@@ -113,7 +113,7 @@ pub(super) async fn enter(
     Ok((StatusCode::UNAUTHORIZED, page).into_response())
 }
 
-/// Uses the code up, and opens its inbox. `None`: the inbox has no such code, or it has ended.
+/// Redeems the one-time code, and signs in to its inbox. `None`: the code is unknown, used, expired or revoked.
 pub(crate) async fn use_code(
     portal: &Portal,
     client: Client,
@@ -194,7 +194,7 @@ pub(super) async fn ask_to_leave(visitor: Visitor) -> Result<Response, Problem> 
     })
 }
 
-/// Signs out and revokes the key, so that a cookie left on a borrowed machine is worthless.
+/// Signs out and revokes the link, so that a cookie left on a borrowed machine is worthless.
 pub(super) async fn leave(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,

@@ -27,7 +27,7 @@ pub(super) struct Written {
     pub(super) to: Vec<Address>,
     /// The message has only 7-bit lines, apart from international addresses and attached messages.
     pub(super) content: Bytes,
-    /// Equal only for a form that is sent again. That message is accepted once.
+    /// The idempotency key: a form that is posted again has the same hash, and its message is accepted only once.
     pub(super) form_hash: [u8; 32],
     pub(super) client: IpAddr,
 }
@@ -78,7 +78,7 @@ pub(super) async fn submit(
     if !cluster.has_room() {
         return Err(NotSent::NoRoom);
     }
-    // A sender's server may wait for an election. A person would rather press the button again.
+    // Fail at once without a quorum. An SMTP client can wait for an election, but a person would rather retry.
     if !cluster.commits() {
         return Err(NotSent::NotAccepted(NotAccepted::NotProposed(
             "no quorum of the nodes answers".to_owned(),
@@ -151,7 +151,7 @@ pub(super) async fn submit(
         content_hash: Some(form_hash),
         ..Sender::default()
     };
-    // The acceptor goes on if the person does not wait.
+    // A separate task finishes the commit even if the browser disconnects.
     let cluster = cluster.clone();
     let committed = tokio::spawn(async move {
         match draft.commit(sender, envelope).await {
@@ -206,7 +206,7 @@ async fn recipients(
     Ok(all)
 }
 
-/// What RCPT would say without asking a server. The writer gets a bounce if a server refuses the address later.
+/// Why RCPT would reject `to`, without a callout. If a server refuses the address later, the writer gets a bounce.
 async fn rejection(
     cluster: &Cluster,
     authorized: &Authorized,

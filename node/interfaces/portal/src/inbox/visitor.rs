@@ -42,13 +42,13 @@ pub(crate) struct Session {
     sealed: String,
 }
 
-/// A person with a valid key.
+/// A person whose link is still valid. `key` is the ledger's record of that link.
 #[derive(Clone)]
 pub(crate) struct Visitor {
     pub(crate) domain: Domain,
     pub(crate) inbox: Inbox,
     pub(crate) address: Address,
-    /// The account that made the key.
+    /// The account that made the link.
     pub(crate) maker: Account,
     pub(crate) client: Client,
     pub(super) key: Key,
@@ -80,7 +80,7 @@ pub(crate) fn sessions(portal: &Portal, parts: &Parts) -> Result<Vec<Session>, P
 }
 
 /// The parameter `as`, if it has a value.
-fn wanted(parts: &Parts) -> Option<String> {
+fn wanted_inbox(parts: &Parts) -> Option<String> {
     let mut parameters = url::form_urlencoded::parse(parts.uri.query()?.as_bytes());
     parameters
         .find(|(name, value)| name == "as" && !value.is_empty())
@@ -98,7 +98,7 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
             } else {
                 "/inbox/enter"
             };
-            let address = wanted(parts)
+            let address = wanted_inbox(parts)
                 .or(former.map(|it| it.address))
                 .unwrap_or_default();
             Ok::<_, Problem>(Redirect::to(&with_parameter(path, "address", &address)))
@@ -113,7 +113,7 @@ impl FromRequestParts<Arc<Portal>> for Visitor {
 
 impl Visitor {
     pub(crate) fn of_session(portal: &Portal, parts: &Parts) -> Result<Option<Self>, Problem> {
-        let wanted = wanted(parts);
+        let wanted = wanted_inbox(parts);
         Ok(Self::all(portal, parts)?
             .into_iter()
             .find(|it| wanted.as_ref().is_none_or(|name| *name == it.name())))
@@ -143,7 +143,7 @@ impl Visitor {
             .collect())
     }
 
-    /// `None`: the inbox has no such key, or it has ended.
+    /// Authenticates by address and the hash of a link's code. `None`: the link is unknown, expired or revoked.
     pub(super) fn with_key(
         portal: &Portal,
         typed: &str,
@@ -157,7 +157,7 @@ impl Visitor {
         let Some(key) = inbox.key(hash).cloned() else {
             return Ok(None);
         };
-        // Reading adds no log entry, so the ledger's time can lag in an idle cluster. A key expires by either clock.
+        // Reading adds no Raft entry, so the ledger's time can lag in an idle cluster. A link expires by either clock.
         let now = portal.cluster.time().max(holdfast_cluster::now());
         let Some(maker) = query::key_maker(&view, &domain, &key, now)? else {
             return Ok(None);
@@ -198,7 +198,7 @@ impl Visitor {
         let linked =
             |(name, _): &(String, String)| (name.clone(), with_parameter("/inbox", "as", name));
         Frame {
-            whose: if first.is_none_or(|it| *it == who) {
+            as_inbox: if first.is_none_or(|it| *it == who) {
                 String::new()
             } else {
                 who.clone()
@@ -235,7 +235,7 @@ impl Visitor {
         reply_to(header, is_sent, is_own)
     }
 
-    /// Fails unless the form is from a page of this session.
+    /// Checks the form's CSRF token.
     pub(super) fn check_form(&self, fields: &Fields) -> Result<(), Problem> {
         if blake3::hash(self.form_key.as_bytes()) != blake3::hash(fields.get("key").as_bytes()) {
             return Err(Problem::ForeignForm);
@@ -270,7 +270,7 @@ impl Visitor {
             .is_some_and(|(_, inbox)| inbox.names().any(|it| it == name))
     }
 
-    /// The addresses under which the person may write, each with its alias. The mailbox is first.
+    /// The addresses that the person is allowed to send from, each with its alias. The mailbox is first.
     pub(super) fn senders(&self) -> Vec<(Address, &str)> {
         let of = |alias: &str| {
             let (name, domain) = alias

@@ -1,4 +1,4 @@
-//! Sends what a person has written in `form.rs`. Whatever goes wrong, the person gets the text back.
+//! Handles the posted form of `form.rs`: composes and submits the message. If that fails, it shows the text again.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,12 +25,12 @@ use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
 use crate::reading::Reader;
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
-use crate::web::{CutFields, Reservation};
+use crate::web::{Reservation, TruncatedFields};
 
 /// The limit for all attachments together. In base64 that is about 25 MB, which most servers accept.
 const FILES_OCTETS_MAX: usize = 18_000_000;
 
-/// The longest text that a page shows fits as a quotation.
+/// The limit for the text. It leaves room to quote the longest message that a page shows.
 const TEXT_OCTETS_MAX: usize = 4 << 20;
 
 pub(super) const COST: Cost = Cost {
@@ -91,22 +91,24 @@ pub(super) async fn send(
     State(portal): State<Arc<Portal>>,
     visitor: Result<Visitor, Response>,
     memory: Reservation,
-    fields: Result<CutFields, Problem>,
+    fields: Result<TruncatedFields, Problem>,
 ) -> Result<Response, Problem> {
-    let (visitor, CutFields { fields, cut }) = match (visitor, fields) {
+    let (visitor, TruncatedFields { fields, truncated }) = match (visitor, fields) {
         (Ok(visitor), fields) => (visitor, fields?),
-        (Err(away), Ok(CutFields { fields, .. })) if away.status().is_redirection() => {
+        (Err(rejection), Ok(TruncatedFields { fields, .. }))
+            if rejection.status().is_redirection() =>
+        {
             let frame = Frame::of_inbox_sign_in();
             let form = Form::of(&fields);
             let page = render(&Ended { frame, form })?;
             return Ok((StatusCode::UNAUTHORIZED, page).into_response());
         }
-        (Err(away), _) => return Ok(away),
+        (Err(rejection), _) => return Ok(rejection),
     };
     let mut form = Form::of(&fields);
     let submitted = async {
         visitor.check_form(&fields)?;
-        if let Some(why) = cut.iter().find_map(|name| too_long(name)) {
+        if let Some(why) = truncated.iter().find_map(|name| too_long(name)) {
             return Err(Problem::Wrong(why));
         }
         submit(&portal, &visitor, &mut form, &fields, &memory).await
@@ -136,7 +138,7 @@ pub(super) async fn send(
         .into_response())
 }
 
-/// The error for a field that was cut at its limit. `None`: the field may be cut silently.
+/// The error for a truncated field. `None`: truncating this field is harmless.
 fn too_long(field: &str) -> Option<String> {
     let what = match field {
         "name" | "subject" | "forwarded_files" => return None,

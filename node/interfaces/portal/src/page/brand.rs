@@ -1,4 +1,4 @@
-//! The provider's brand in the pages.
+//! Serves the provider's colours and logo, and makes the brand available to every page.
 
 use std::sync::Arc;
 

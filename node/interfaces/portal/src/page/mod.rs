@@ -34,7 +34,7 @@ pub(super) struct Frame {
     /// The address and link of each inbox to which the browser is signed in. Empty: there is at most one.
     pub(super) inboxes: Vec<(String, String)>,
     /// The parameter `as` for links. Empty: the inbox is the browser's first.
-    pub(super) whose: String,
+    pub(super) as_inbox: String,
     /// The session's CSRF token, which each form posts.
     pub(super) key: String,
     /// The domain that the page is about. Empty: none.
@@ -54,7 +54,7 @@ impl Frame {
 
     /// A link to `path` that stays in the same inbox.
     pub(super) fn link(&self, path: impl AsRef<str>) -> String {
-        with_parameter(path.as_ref(), "as", &self.whose)
+        with_parameter(path.as_ref(), "as", &self.as_inbox)
     }
 
     pub(super) fn provider(&self) -> &str {
@@ -176,7 +176,7 @@ fn of_problem_at(problem: Problem, path: &str, is_of_form: bool) -> Response {
     }
 }
 
-/// Turns the [`Problem`] that a handler has answered into its page. Headers that were added to it stay.
+/// Middleware that renders a handler's [`Problem`] as an error page. It keeps the response's other headers.
 pub(super) async fn show_problem(request: Request, next: Next) -> Response {
     let path = request.uri().path().to_owned();
     let is_of_form = request.method() == Method::POST;

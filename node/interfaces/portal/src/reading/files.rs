@@ -114,7 +114,7 @@ impl Opened {
         let mut header = Vec::new();
         let mut searched = 0;
         // This loop is bounded, because a node rejects a message with a very long header.
-        while self.is_personal && memmem::find(&header[searched..], b"\r\n\r\n").is_none() {
+        while self.hides_bcc && memmem::find(&header[searched..], b"\r\n\r\n").is_none() {
             searched = header.len().saturating_sub(3);
             match body.next().await.map_err(not_read)? {
                 Some(piece) => header.extend_from_slice(&piece),

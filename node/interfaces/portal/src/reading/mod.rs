@@ -51,7 +51,7 @@ pub(crate) fn routes(payer: Payer) -> Routes<Arc<Portal>> {
         .route("/message.eml", get(files::source), cost)
 }
 
-/// Who asks for a message.
+/// An account or inbox that asks for a message, with its rights.
 pub(crate) struct Reader {
     domain: Domain,
     /// `None`: an account, which reads all mail of the domain.
@@ -64,8 +64,8 @@ pub(crate) struct Reader {
 /// A message that the reader may read.
 pub(crate) struct Opened {
     pub(crate) envelope: Envelope,
-    /// The reader must not learn of blind copies.
-    is_personal: bool,
+    /// The reader is an inbox, and must not see Bcc recipients.
+    hides_bcc: bool,
     /// Leads to an attached message: an attachment's index for each step. Empty: the message itself is meant.
     inside: Vec<usize>,
 }
@@ -138,7 +138,7 @@ impl Reader {
         id: MessageId,
         what: &str,
     ) -> Result<Opened, Problem> {
-        let opened = self.open_unnoted(portal, id)?;
+        let opened = self.open_unrecorded(portal, id)?;
         self.note(portal, what, history::about(history::READ, id));
         Ok(opened)
     }
@@ -156,14 +156,14 @@ impl Reader {
         })
     }
 
-    fn open_unnoted(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
+    fn open_unrecorded(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
         let view = portal.cluster.view();
         if self.refusal.is_some() || !self.rows(&view, id)?.iter().any(Row::has_content) {
             return Err(Problem::NotFound);
         }
         Ok(Opened {
             envelope: query::envelope(&view, id)?.ok_or(Problem::NotFound)?,
-            is_personal: self.visitor.is_some(),
+            hides_bcc: self.visitor.is_some(),
             inside: Vec::new(),
         })
     }
@@ -186,7 +186,7 @@ impl ContentSearch<'_> {
         memory: &Reservation,
         id: MessageId,
     ) -> Result<String, Problem> {
-        let opened = match self.reader.open_unnoted(self.portal, id) {
+        let opened = match self.reader.open_unrecorded(self.portal, id) {
             Err(Problem::NotFound) => return Ok(String::new()),
             opened => opened?,
         };

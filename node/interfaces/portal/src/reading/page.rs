@@ -18,7 +18,7 @@ use crate::page::{Frame, Problem, bytes, render, with_parameter};
 use crate::search::rows::Row;
 use crate::{Portal, search};
 
-/// Each photo is a request of its own, which decodes the message again.
+/// The limit for previews of attached pictures. Each is a separate request, which decodes the message again.
 const PHOTOS_MAX: usize = 12;
 
 #[derive(Default, serde::Deserialize)]

@@ -13,10 +13,9 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::words::Text;
 
-/// The most messages in a block.
 const BLOCK_MAX: usize = 2_048;
 /// A block with fewer messages is not cached, because reading it again is quick.
-const KEPT_MIN: usize = 256;
+const CACHED_MIN: usize = 256;
 
 /// The memory of all blocks together. It is enough for about 200,000 messages.
 const OCTETS_MAX: usize = 48 << 20;
@@ -61,8 +60,8 @@ impl Index {
             lowest = below.map_or(lowest, |(last, _)| Seq(last.0 + 1));
         }
         let block = Arc::new(Block::read(view, domain, lowest, at)?);
-        if block.texts.len() >= KEPT_MIN {
-            self.keep(domain, at, block.clone());
+        if block.texts.len() >= CACHED_MIN {
+            self.insert(domain, at, block.clone());
         }
         Ok(block)
     }
@@ -73,7 +72,7 @@ impl Index {
 
     /// Caches `block`, and evicts the least recently used other domains to make room. If this domain alone fills the
     /// index, the block is not cached.
-    fn keep(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
+    fn insert(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
         let octets: usize = block
             .texts
             .iter()
@@ -157,15 +156,15 @@ impl Block {
     }
 
     /// Whether the message at `seq` is a candidate. A message that the block does not know is one.
-    pub(crate) fn may_fit(&self, seq: Seq, fits: impl Fn(&Text) -> bool) -> bool {
+    pub(crate) fn may_match(&self, seq: Seq, matches: impl Fn(&Text) -> bool) -> bool {
         let found = self.texts.binary_search_by_key(&seq, |(seq, _)| *seq);
-        found.ok().is_none_or(|at| fits(&self.texts[at].1))
+        found.ok().is_none_or(|at| matches(&self.texts[at].1))
     }
 
-    /// Skips the messages below `before` that do not fit, and returns the new exclusive upper bound of the search.
-    pub(crate) fn skip(&self, before: Seq, fits: impl Fn(&Text) -> bool) -> Seq {
+    /// Skips the messages below `before` that do not match, and returns the new exclusive upper bound of the search.
+    pub(crate) fn skip(&self, before: Seq, matches: impl Fn(&Text) -> bool) -> Seq {
         let earlier = &self.texts[..self.texts.partition_point(|(seq, _)| *seq < before)];
-        let next = earlier.iter().rfind(|(_, text)| fits(text));
+        let next = earlier.iter().rfind(|(_, text)| matches(text));
         next.map_or(self.first, |(seq, _)| Seq(seq.0 + 1))
     }
 }

@@ -23,7 +23,7 @@ const BATCH: usize = 128;
 pub(crate) struct Search<'a> {
     pub(crate) domain: &'a Domain,
     pub(crate) states: &'a [State],
-    /// Only mail that expired without a notice, and is not dismissed.
+    /// Only mail that expired without a DSN to its sender, and is not dismissed.
     pub(crate) only_missed: bool,
     pub(crate) words: Words,
     /// Only the mail of this inbox, each message once. The words are not compared with its other recipients.
@@ -85,18 +85,18 @@ impl Search<'_> {
         let block = is_selective
             .then(|| index.block(view, self.domain, newest))
             .transpose()?;
-        let fits = |text: &Text| self.may_fit(text);
+        let matches = |text: &Text| self.may_match(text);
         let mut rows = Vec::new();
         for &seq in &positions {
             if rows.len() >= limit || block.as_ref().is_some_and(|it| seq < it.first) {
                 return Ok((rows, Some(before)));
             }
             before = seq;
-            if block.as_ref().is_none_or(|it| it.may_fit(seq, fits)) {
+            if block.as_ref().is_none_or(|it| it.may_match(seq, matches)) {
                 rows.extend(self.rows_at(view, seq)?);
             }
         }
-        let next = block.map_or(before, |it| it.skip(before, fits));
+        let next = block.map_or(before, |it| it.skip(before, matches));
         Ok((rows, (positions.len() == BATCH).then_some(next)))
     }
 
@@ -114,7 +114,7 @@ impl Search<'_> {
         }
     }
 
-    fn may_fit(&self, text: &Text) -> bool {
+    fn may_match(&self, text: &Text) -> bool {
         self.inbox
             .is_none_or(|it| it.names().any(|name| text.may_be_for(name)))
             && self.words.are_in(text, self.inbox.is_none())
@@ -134,14 +134,14 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
     if messages < LONG || portal.index.has(domain) {
         return;
     }
-    let Ok(turn) = portal.preparing.clone().try_acquire_owned() else {
+    let Ok(permit) = portal.preparing.clone().try_acquire_owned() else {
         return;
     };
     let portal = portal.clone();
     let domain = domain.clone();
     tokio::task::spawn_blocking(move || {
         let states = [State::OPEN, State::FINISHED].concat();
-        let _turn = turn;
+        let _permit = permit;
         let mut before = Seq(u64::MAX);
         for _ in 0..BLOCKS_MAX {
             let view = portal.cluster.view();

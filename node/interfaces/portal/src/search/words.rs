@@ -1,4 +1,4 @@
-//! What a search compares: the words that a person types, and the text of a message in a list.
+//! Matches search words against a message's text, ignoring case and accents.
 
 use std::borrow::Cow;
 
@@ -68,7 +68,7 @@ impl Text {
         }
     }
 
-    /// False if no address of the envelope has this local part.
+    /// A prefilter by substring. If it returns false, no address of the envelope has the local part `name`.
     pub(crate) fn may_be_for(&self, name: &str) -> bool {
         name == CATCH_ALL || self.envelope.contains(&*without_accents(name))
     }

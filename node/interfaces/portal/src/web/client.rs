@@ -1,4 +1,4 @@
-//! Who sends a request: the address, and the cookies.
+//! Extracts the client's IP address and cookies from a request.
 
 use std::net::IpAddr;
 

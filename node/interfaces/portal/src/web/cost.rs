@@ -138,7 +138,7 @@ pub(crate) struct Meter {
 type Counts = Arc<Mutex<RateLimit<String>>>;
 
 impl Meter {
-    /// A site has this as a layer around its routes.
+    /// Makes the layer that a site must put around its routes. `identify` authenticates a request.
     pub(crate) fn layer(
         identify: impl Fn(Payer, &Parts) -> Option<Party> + Send + Sync + 'static,
     ) -> Extension<Arc<Self>> {
@@ -219,11 +219,11 @@ pub(super) async fn charge(
         let fields = Fields::read(&parts.headers, &std::mem::take(&mut input), sizes)?;
         parts.extensions.insert(fields);
     }
-    let act = parts.extensions.get::<Fields>().map(|it| it.get("do"));
+    let verb = parts.extensions.get::<Fields>().map(|it| it.get("do"));
     let is_revocation = match cost.revocations {
         Revocations::None => false,
         Revocations::All => true,
-        Revocations::Forms(acts) => act.is_some_and(|act| acts.contains(&act)),
+        Revocations::Forms(verbs) => verb.is_some_and(|verb| verbs.contains(&verb)),
     };
     if is_revocation {
         meter.count(

@@ -16,24 +16,24 @@ const FIELDS_MAX: usize = 512;
 
 /// The fields of a form, in their order. Several fields can have the same name.
 #[derive(Clone)]
-pub(crate) struct Fields(Arc<form::Form<Bytes>>, Cut);
+pub(crate) struct Fields(Arc<form::Form<Bytes>>, Truncated);
 
-/// The names of the fields that were cut at their limits.
-type Cut = Vec<String>;
+/// The names of the fields that were truncated at their limits.
+type Truncated = Vec<String>;
 
-/// Like [`Fields`], but a field that is too long is cut and not an error, so the page can show the form again.
-pub(crate) struct CutFields {
+/// Like [`Fields`], but a field that is too long is truncated without an error, so the page can show the form again.
+pub(crate) struct TruncatedFields {
     pub fields: Fields,
-    pub cut: Cut,
+    pub truncated: Truncated,
 }
 
 impl Fields {
-    /// The first field with this name, without blanks around it. Empty: there is none.
+    /// The trimmed value of the first field with this name. Empty: there is none.
     pub(crate) fn get(&self, name: &str) -> &str {
         self.exact(name).trim()
     }
 
-    /// Like [`Self::get`], but with all blanks.
+    /// Like [`Self::get`], but not trimmed.
     pub(crate) fn exact(&self, name: &str) -> &str {
         let found = self.0.fields.iter().find(|(key, _)| key == name);
         found.map_or("", |(_, value)| value)
@@ -79,7 +79,7 @@ impl Fields {
         let owned = |(name, value): &(&str, &str)| ((*name).to_owned(), (*value).to_owned());
         let fields = fields.iter().map(owned).collect();
         let files = Vec::new();
-        Self(Arc::new(form::Form { fields, files }), Cut::new())
+        Self(Arc::new(form::Form { fields, files }), Truncated::new())
     }
 
     /// The content of the file in this field. Empty: no file was chosen.
@@ -123,20 +123,20 @@ impl Fields {
             _ => None,
         };
         let mut form = form.ok_or_else(Problem::damaged_form)?;
-        let mut cut = Cut::new();
+        let mut truncated = Truncated::new();
         for (name, value) in &mut form.fields {
             let own = sizes.except.iter().find(|(long, _)| long == name);
             let most = own.map_or(sizes.each, |(_, most)| *most);
             if value.len() > most {
                 value.truncate(value.floor_char_boundary(most));
-                cut.push(format!("{name:.40}"));
+                truncated.push(format!("{name:.40}"));
             }
         }
-        Ok(Self(Arc::new(form), cut))
+        Ok(Self(Arc::new(form), truncated))
     }
 }
 
-impl<S: Sync> FromRequestParts<S> for CutFields {
+impl<S: Sync> FromRequestParts<S> for TruncatedFields {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Problem> {
@@ -145,7 +145,7 @@ impl<S: Sync> FromRequestParts<S> for CutFields {
             .remove()
             .ok_or_else(Problem::damaged_form)?;
         Ok(Self {
-            cut: std::mem::take(&mut fields.1),
+            truncated: std::mem::take(&mut fields.1),
             fields,
         })
     }
@@ -155,8 +155,9 @@ impl<S: Sync> FromRequestParts<S> for Fields {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {
-        let CutFields { fields, cut } = CutFields::from_request_parts(parts, state).await?;
-        match cut.first() {
+        let TruncatedFields { fields, truncated } =
+            TruncatedFields::from_request_parts(parts, state).await?;
+        match truncated.first() {
             Some(name) => Err(Problem::Wrong(format!("the field {name:?} is too long"))),
             None => Ok(fields),
         }

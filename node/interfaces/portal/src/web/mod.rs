@@ -12,10 +12,10 @@ mod unread;
 
 pub(crate) use budget::{ANONYMOUS, Reservation};
 pub(crate) use client::{Client, cookie};
-pub(crate) use form::{CutFields, Fields};
+pub(crate) use form::{Fields, TruncatedFields};
 pub(crate) use problem::{Problem, render, with_retry};
 pub(crate) use routes::{ApiRoutes, Routes};
 pub(crate) use server::{CONNECTIONS_MAX, Site, WAIT_MAX, serve, with_headers};
 
-/// `Cache-Control` for files whose address changes with their content.
+/// `Cache-Control` for files whose URL changes with their content.
 pub(crate) const FOR_EVER: &str = "public, max-age=31536000, immutable";

@@ -1,4 +1,4 @@
-//! The HTTPS server, with its limits for connections, and the headers of every answer.
+//! The HTTPS server, with its connection limits and the security headers of every response.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -33,7 +33,7 @@ pub(crate) const CONNECTIONS_MAX: usize = 1_000;
 /// address. Each browser opens six at most.
 const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
 
-/// The time for a TLS handshake, and for the head of a request. A slower client keeps others out.
+/// The timeout for a TLS handshake, and for the head of a request. A slower client would block a connection slot.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// How long TCP waits for an acknowledgement. A receive session (`customer/receive.rs`) must end soon after its machine
@@ -70,7 +70,7 @@ pub(crate) struct Site {
     pub router: Router,
     /// Each site has its own threads, so that the clients of one site cannot keep out those of another.
     pub requests: &'static Pool,
-    /// The answer to a request that does not reach the router.
+    /// Renders the error when `requests` is too busy for another request.
     pub refusal: fn(Problem) -> Response,
 }
 
@@ -126,7 +126,7 @@ impl ConnectionHandler for Port {
             Ok(Ok(stream)) => {
                 let site = self.site.clone();
                 let stop = self.stop.clone();
-                converse(TokioIo::new(stream), site, client, stop).await;
+                serve_http(TokioIo::new(stream), site, client, stop).await;
             }
             Ok(Err(error)) => tracing::debug!(%client, "no TLS: {error}"),
             Err(_) => tracing::debug!(%client, "a TLS handshake took too long"),
@@ -134,7 +134,7 @@ impl ConnectionHandler for Port {
     }
 }
 
-async fn converse<S>(stream: S, site: Site, client: IpAddr, stop: CancellationToken)
+async fn serve_http<S>(stream: S, site: Site, client: IpAddr, stop: CancellationToken)
 where
     S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
@@ -234,7 +234,7 @@ mod tests {
         let (mut client, server) = tokio::io::duplex(HEAD_OCTETS_MAX);
         let address = IpAddr::from([127, 0, 0, 1]);
         let stop = CancellationToken::new();
-        let server = converse(TokioIo::new(server), site(Router::new()), address, stop);
+        let server = serve_http(TokioIo::new(server), site(Router::new()), address, stop);
         let client = async {
             let head = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
             client.write_all(head.as_bytes()).await.unwrap();

@@ -1,4 +1,4 @@
-//! Times, as pages show and read them.
+//! Parses and formats times.
 
 use holdfast_mail::Timestamp;
 

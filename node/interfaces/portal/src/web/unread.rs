@@ -1,8 +1,7 @@
-//! The body of a request that is answered without being read, as by a refusal.
+//! Drains the body of a request that was answered without reading it, for example with an error.
 //!
-//! hyper closes the connection after such an answer, unless the body has arrived already, and does not say so. The
-//! client's next request would then fail. So a small body is read to its end, and after any other one the answer says
-//! that the connection closes.
+//! Unless the body has arrived already, hyper closes the connection after such a response without announcing it, and
+//! the client's next request fails. So a small body is drained, and otherwise the response gets `Connection: close`.
 
 use std::mem;
 use std::pin::Pin;
@@ -33,7 +32,7 @@ impl Unread {
         (Body::new(Watched { body, rest }), Self(unread))
     }
 
-    /// Reads the rest, or announces the end of the connection.
+    /// Drains the rest, or adds `Connection: close`.
     pub(super) async fn finish(mut self, response: &mut Response) {
         let Ok(rest) = self.0.try_recv() else {
             return;

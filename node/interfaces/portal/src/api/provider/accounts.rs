@@ -1,4 +1,4 @@
-//! Customers' accounts. For these routes, operators' accounts do not exist.
+//! The routes that manage customers' accounts. They hide operators' accounts.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -143,7 +143,7 @@ pub(super) async fn add(
     let request = Change {
         name: new.name.clone(),
         add: true,
-        password: Some(given(new.password)?.unwrap_or_default()),
+        password: Some(non_empty(new.password)?.unwrap_or_default()),
         domains: Some(new.domains),
         ..Change::default()
     };
@@ -190,7 +190,7 @@ pub(super) async fn change(
     let request = Change {
         name: account.name.clone(),
         domains: change.domains,
-        password: given(change.password)?,
+        password: non_empty(change.password)?,
         without_second_factor: change.remove_second_factor.unwrap_or(false),
         unlock: change.unlock.unwrap_or(false),
         sign_out: change.sign_out.unwrap_or(false),
@@ -214,7 +214,7 @@ pub(super) async fn remove(
     };
     let (own, others) = who.query.split(&portal, &account)?;
     if own.is_empty() && !others.is_empty() && who.query.was_in(&account) {
-        // The order has left the account already.
+        // A repeated request: the order's domains were removed from the account already.
         return Ok(Json(Removal { removed: false }));
     }
     who.query.check_account(&portal, &account)?;
@@ -270,7 +270,7 @@ fn customer(portal: &Portal, name: &str) -> Result<account::Account, Failure> {
 }
 
 /// Rejects an empty password. The operation would generate a random one, which this API never shows.
-fn given(password: Option<String>) -> Result<Option<String>, Problem> {
+fn non_empty(password: Option<String>) -> Result<Option<String>, Problem> {
     match password.as_deref() {
         Some("") => Err(Problem::Wrong("the password is empty".to_owned())),
         _ => Ok(password),

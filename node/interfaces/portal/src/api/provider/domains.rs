@@ -23,7 +23,9 @@ use serde::{Deserialize, Serialize};
 use super::owner::NamedOwner;
 use super::settings::Settings;
 use super::source::{NewSource, Source};
-use super::{Operator, Owner, Reference, Removal, cut, error, page_size, position, removal, text};
+use super::{
+    Operator, Owner, Reference, Removal, error, page_size, paginate, position, removal, text,
+};
 use crate::Portal;
 use crate::api::failure::Failure;
 use crate::api::{DomainProblem, JsonBody, NoBody, Time, time};
@@ -243,7 +245,7 @@ pub(super) async fn list(
         Ok(found)
     });
     let mut domains = found.await?;
-    let after = cut(&mut domains, limit, |it| &it.name);
+    let after = paginate(&mut domains, limit, |it| &it.name);
     Ok(Json(FoundDomains { domains, after }))
 }
 
@@ -262,7 +264,7 @@ pub(super) async fn order(
     JsonBody(order): JsonBody<Order>,
 ) -> Result<Json<Domain>, Failure> {
     let has_private_source = order.source.as_ref().is_some_and(NewSource::is_private);
-    who.may_name_private(is_private_primary(&order.primary) || has_private_source)?;
+    who.check_private(is_private_primary(&order.primary) || has_private_source)?;
     let wanted = Change {
         name: order.name.clone(),
         primary: order.primary,
@@ -300,13 +302,13 @@ pub(super) async fn change(
         // If the domain's route allows private addresses, any new host name may resolve to one.
         let view = portal.cluster.view();
         let record = current_record(&portal.cluster, &name).await.ok();
-        let mut may_lead_there = false;
+        let mut allows_private = false;
         if let Some(record) =
             record.filter(|it| !parse_primary(primary).is_ok_and(|new| new == it.primary))
         {
-            may_lead_there = query::route(&view, &record.name)?.private;
+            allows_private = query::route(&view, &record.name)?.private;
         }
-        who.may_name_private(may_lead_there || is_private_primary(primary))?;
+        who.check_private(allows_private || is_private_primary(primary))?;
     }
     let change = Change {
         name: name.clone(),
@@ -451,7 +453,7 @@ pub(super) async fn erase(
     Path(name): Path<String>,
     _: NoBody,
 ) -> Result<Json<Erasure>, Failure> {
-    erase_or_look(&portal, &who, &name, false).await
+    run_erasure(&portal, &who, &name, false).await
 }
 
 pub(super) async fn erasure(
@@ -459,10 +461,10 @@ pub(super) async fn erasure(
     who: Operator<ERASE, NamedOwner>,
     Path(name): Path<String>,
 ) -> Result<Json<Erasure>, Failure> {
-    erase_or_look(&portal, &who, &name, true).await
+    run_erasure(&portal, &who, &name, true).await
 }
 
-async fn erase_or_look(
+async fn run_erasure(
     portal: &Portal,
     who: &Operator<ERASE, NamedOwner>,
     name: &str,

@@ -1,4 +1,4 @@
-//! The error of an operation, as a billing system gets it. Its advice names routes and fields.
+//! Maps an operation's error to a response for billing systems, with advice that names routes and fields.
 
 use axum::http::StatusCode;
 use holdfast_ledger::Refusal;

@@ -1,4 +1,4 @@
-//! What a customer would set up in the portal: notices, recipients, TLS and signing. The domain must be proven.
+//! The routes with which a billing system sets up a proven domain: notices, recipients, TLS and DKIM.
 
 use std::sync::Arc;
 

@@ -38,7 +38,7 @@ use crate::web::{ApiRoutes, Problem};
 use crate::{Client, Portal};
 use owner::{Owner, Reference};
 
-/// The entries of a page, unless the request asks for fewer.
+/// The largest `limit` of a list, and its default.
 const PAGE_MAX: usize = 500;
 
 pub(super) fn routes() -> ApiRoutes<Arc<Portal>> {
@@ -111,7 +111,7 @@ pub(crate) fn provider_of(portal: &Portal, parts: &Parts) -> Option<String> {
         .map(|token| name_of(&token))
 }
 
-/// The result has a space, so it cannot be mistaken for the name of an account.
+/// The token's name in the audit. It contains a space, so it cannot be mistaken for the name of an account.
 fn name_of(token: &OperatorToken) -> String {
     format!("token {}", token.name)
 }
@@ -158,7 +158,7 @@ impl<const SCOPE: usize, Q: JsonSchema> OperationInput for Operator<SCOPE, Q> {
 }
 
 impl<const SCOPE: usize, Q> Operator<SCOPE, Q> {
-    fn may_name_private(&self, is_private: bool) -> Result<(), Failure> {
+    fn check_private(&self, is_private: bool) -> Result<(), Failure> {
         if is_private && !operator_token::has_scope(&self.token, PRIVATE) {
             return Err(
                 Error::wrong("a private address needs a token with the scope `private`").into(),
@@ -196,8 +196,8 @@ fn position(after: Option<&str>) -> Result<Option<Domain>, Problem> {
     after.map(Domain::from_stored).transpose().map_err(wrong)
 }
 
-/// Cuts `rows` to a page. Returns the position for the next one, if there are more.
-fn cut<T>(rows: &mut Vec<T>, limit: usize, name: impl Fn(&T) -> &String) -> Option<String> {
+/// Truncates `rows` to `limit`. Returns the `after` of the next page, if there are more rows.
+fn paginate<T>(rows: &mut Vec<T>, limit: usize, name: impl Fn(&T) -> &String) -> Option<String> {
     let has_more = rows.len() > limit;
     rows.truncate(limit);
     rows.last().filter(|_| has_more).map(name).cloned()

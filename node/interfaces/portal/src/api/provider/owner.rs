@@ -89,7 +89,7 @@ impl Owner {
         (self.reference.as_ref()).is_some_and(|it| account.former_references.contains(it))
     }
 
-    /// The account's domains that are the order's, and the others.
+    /// Splits the account's domains into those of this order and the others. Without a reference, all are the order's.
     pub(super) fn split(
         &self,
         portal: &Portal,

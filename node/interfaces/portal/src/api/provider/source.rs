@@ -1,4 +1,4 @@
-//! Where a domain's list of recipients comes from.
+//! The routes for a domain's *source*: the HTTPS or LDAP server from which its list of recipients is fetched.
 
 use std::sync::Arc;
 
@@ -115,7 +115,7 @@ pub(super) async fn set(
     JsonBody(new): JsonBody<NewSource>,
 ) -> Result<Json<Domain>, Failure> {
     who.query.check(&portal, &domain)?;
-    who.may_name_private(new.is_private())?;
+    who.check_private(new.is_private())?;
     change::set(&portal.cluster, &who.person, &domain, Some(new.into())).await?;
     domains::read(&portal, &domain).await
 }

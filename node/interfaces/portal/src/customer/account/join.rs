@@ -36,7 +36,7 @@ struct Page {
 }
 
 impl Link {
-    /// The answer is the same whether the domain exists or not.
+    /// Looks the invitation up. The error does not reveal whether the domain exists.
     fn invitation(&self, portal: &Portal) -> Result<(Domain, Invitation), Error> {
         let typed = Domain::parse(&self.domain).map_err(|_| Refusal::BadInvitation)?;
         let domain = names::stored(&portal.cluster.view(), &typed)?;

@@ -39,19 +39,19 @@ struct TokenLine {
 #[template(path = "customer/account/account.html")]
 struct Page {
     frame: Frame,
-    has_codes: bool,
+    has_totp: bool,
     signed_in: String,
     tokens: Vec<TokenLine>,
     /// The result of the last form.
     notice: &'static str,
     /// A new token. It is shown only once.
     new_token: String,
-    /// A new key for an authenticator, before it is confirmed.
-    offer: Option<Offer>,
+    /// A new TOTP secret that the customer has not confirmed yet.
+    offer: Option<TotpOffer>,
     password_min: usize,
 }
 
-struct Offer {
+struct TotpOffer {
     text: String,
     secret: String,
     picture: String,
@@ -75,7 +75,7 @@ impl Page {
         });
         Self {
             frame: Frame::of(who, "", "account"),
-            has_codes: account.second_factor.is_some(),
+            has_totp: account.second_factor.is_some(),
             signed_in: account.signed_in_at.map_or_else(String::new, |at| {
                 format!("{} from {}", at.minute(), account.signed_in_from)
             }),
@@ -144,7 +144,7 @@ pub(crate) async fn password(
     back(&portal, &posted.who, "password")
 }
 
-/// Offers a new key for an authenticator, switches codes on once the authenticator has the key, or switches them off.
+/// Manages the second factor: offers a TOTP secret, enables it after a correct code, or disables it.
 pub(crate) async fn codes(
     State(portal): State<Arc<Portal>>,
     posted: Posted,
@@ -194,7 +194,7 @@ fn offer(who: &SignedIn, secret: Option<Vec<u8>>) -> Result<Response, Problem> {
         page.notice = "The code is wrong. Nothing was changed. Try again with the next code.";
     }
     let encoded = base64::engine::general_purpose::STANDARD.encode(drawn);
-    page.offer = Some(Offer {
+    page.offer = Some(TotpOffer {
         text: offered.text,
         secret: URL_SAFE_NO_PAD.encode(&offered.secret),
         picture: format!("data:image/svg+xml;base64,{encoded}"),

@@ -33,7 +33,7 @@ pub(crate) struct Wanted {
 }
 
 /// Returns `path` if it is a page of a domain, and otherwise `/`. This prevents an open redirect.
-fn own_page(path: &str) -> &str {
+fn safe_path(path: &str) -> &str {
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.-_".contains(c);
     let is_own = path.starts_with("/d/") && path.chars().all(is_plain) && !path.contains("..");
     if is_own { path } else { "/" }
@@ -42,13 +42,13 @@ fn own_page(path: &str) -> &str {
 /// Adds the requested page to a redirect to `/sign-in`, so that a link in a notice still leads to its page.
 pub(crate) async fn remember_page(request: Request, next: Next) -> Response {
     let is_get = request.method() == Method::GET;
-    let wanted = own_page(request.uri().path()).to_owned();
+    let wanted = safe_path(request.uri().path()).to_owned();
     let response = next.run(request).await;
-    let is_sent_away = response
+    let needs_sign_in = response
         .headers()
         .get(header::LOCATION)
         .is_some_and(|to| to == "/sign-in");
-    if is_get && is_sent_away && wanted != "/" {
+    if is_get && needs_sign_in && wanted != "/" {
         return Redirect::to(&format!("/sign-in?next={wanted}")).into_response();
     }
     response
@@ -59,7 +59,7 @@ pub(crate) async fn form(
     Query(wanted): Query<Wanted>,
 ) -> Result<Response, Problem> {
     if who.is_ok() {
-        return Ok(Redirect::to(own_page(&wanted.next)).into_response());
+        return Ok(Redirect::to(safe_path(&wanted.next)).into_response());
     }
     page(String::new(), String::new(), &wanted.next)
 }
@@ -69,7 +69,7 @@ fn page(name: String, problem: String, next: &str) -> Result<Response, Problem> 
         frame: Frame::anonymous(),
         name,
         problem,
-        next: own_page(next).to_owned(),
+        next: safe_path(next).to_owned(),
     })
 }
 
@@ -105,7 +105,7 @@ pub(crate) async fn submit(
             return Ok((status, page).into_response());
         }
     };
-    begin_session(&portal, &account, own_page(fields.get("next")))
+    begin_session(&portal, &account, safe_path(fields.get("next")))
 }
 
 pub(crate) fn begin_session(
@@ -151,7 +151,7 @@ mod tests {
 
     #[test]
     fn signing_in_leads_to_no_other_site() {
-        assert_eq!(own_page("/d/a.example/outages"), "/d/a.example/outages");
+        assert_eq!(safe_path("/d/a.example/outages"), "/d/a.example/outages");
         for next in [
             "",
             "//a.example",
@@ -160,7 +160,7 @@ mod tests {
             "/d/\\a",
             "/d/a\r\nb",
         ] {
-            assert_eq!(own_page(next), "/", "{next}");
+            assert_eq!(safe_path(next), "/", "{next}");
         }
     }
 }

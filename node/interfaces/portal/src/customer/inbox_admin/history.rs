@@ -1,4 +1,4 @@
-//! Who has read a domain's mail, and what became of the links to its inboxes. Each node knows what it has served.
+//! Merges all nodes' histories into a page: who has read a domain's mail, and who made, used or revoked inbox links.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ struct Page {
     /// A node does not answer, or has lost entries.
     has_gap: bool,
     /// Entries before this time were deleted for lack of room.
-    cut: Option<String>,
+    pruned_until: Option<String>,
     /// Where the next page begins.
     older: Option<u64>,
 }
@@ -94,25 +94,25 @@ pub(super) async fn show(
     render(&Page {
         frame: Frame::of(&who, record.name.as_str(), "inboxes"),
         has_gap,
-        cut: (cut_ms > record.created_at.0).then(|| Timestamp(cut_ms).minute()),
+        pruned_until: (cut_ms > record.created_at.0).then(|| Timestamp(cut_ms).minute()),
         older,
         lines,
     })
 }
 
-fn line(it: TraceEvent) -> Line {
-    let inbox = it.to.join(", ");
+fn line(event: TraceEvent) -> Line {
+    let inbox = event.to.join(", ");
     Line {
-        at: Timestamp(it.at_ms).minute(),
-        what: match it.kind.as_str() {
-            READ => format!("Read {}", it.text),
+        at: Timestamp(event.at_ms).minute(),
+        what: match event.kind.as_str() {
+            READ => format!("Read {}", event.text),
             LINK_MADE => format!("Made a link for {inbox}"),
             LINK_USED => "Used a link".to_owned(),
             _ => format!("Ended a link for {inbox}"),
         },
-        message: MessageId::from_bytes(&it.message),
+        message: MessageId::from_bytes(&event.message),
         subject: None,
-        by: it.by,
-        from: it.client,
+        by: event.by,
+        from: event.client,
     }
 }

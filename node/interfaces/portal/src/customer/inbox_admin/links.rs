@@ -25,7 +25,7 @@ pub(crate) struct Link {
 /// How long new links last.
 #[derive(Clone, Copy)]
 pub(crate) struct LinkLifetime {
-    /// The earliest end.
+    /// The links expire at this time, unless they are prolonged.
     pub(crate) until: Timestamp,
     /// The links stay valid beyond `until` while the primary is down or delivery is paused.
     pub(crate) is_prolonged: bool,
@@ -72,7 +72,7 @@ impl Link {
     }
 }
 
-/// Makes a link for each of `names`. After an error some keys may be stored, but their codes were never shown.
+/// Makes a link for each of `names`. An error can leave hashes in the ledger, but their codes were never shown.
 pub(crate) async fn make(
     portal: &Portal,
     person: &Person,
@@ -84,7 +84,7 @@ pub(crate) async fn make(
         return Err(Problem::Wrong("name at least one mailbox".to_owned()));
     }
     for name in names {
-        must_get_mail(&portal.cluster.view(), domain, name)?;
+        check_listed(&portal.cluster.view(), domain, name)?;
     }
     let mut all = Vec::new();
     for names in names.chunks(NEW_KEYS_MAX) {
@@ -108,7 +108,7 @@ pub(crate) async fn make(
     Ok(all)
 }
 
-pub(super) fn must_get_mail(view: &dyn KvRead, domain: &Domain, name: &str) -> Result<(), Problem> {
+pub(super) fn check_listed(view: &dyn KvRead, domain: &Domain, name: &str) -> Result<(), Problem> {
     if !query::takes_mail_for(view, domain, name)? {
         return Err(Problem::Wrong(format!(
             "{name} is not in your list of recipients, so it gets no mail here"
@@ -117,7 +117,7 @@ pub(super) fn must_get_mail(view: &dyn KvRead, domain: &Domain, name: &str) -> R
     Ok(())
 }
 
-/// Whether a person has used a link to the inbox that is still valid.
+/// Whether the inbox has a link that was used and is still valid.
 pub(super) fn is_in_use(
     view: &dyn KvRead,
     domain: &Domain,

@@ -16,7 +16,7 @@ use crate::web::Reservation;
 /// The newest queued messages whose recipients are proposed.
 const PROPOSED_FROM: usize = 5_000;
 
-/// Names and addresses as in [`typed`], or the rows of a table, which are read as a file of recipients is.
+/// Parses mailboxes as [`typed`] does. A pasted table goes through the parser for files of recipients first.
 pub(super) async fn pasted(
     memory: &Reservation,
     domain: &Domain,

@@ -1,6 +1,6 @@
-//! Mails links to private addresses: all at once for an account, or one on request.
+//! Mails inbox links to people's *private addresses*, which are outside the domain and so work during an outage.
 //!
-//! `ledger/src/customers/allowance/mailing.rs` has the bounds. A link beyond them is left out, and the others go.
+//! `ledger/src/customers/allowance/mailing.rs` has the limits. Links beyond them are skipped, and the others are sent.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::inbox::code;
 use crate::page::{Problem, with_parameter};
 use crate::web::Client;
 
-/// Mails that are queued at the same time, and so share their entries in the log.
+/// How many mails are submitted concurrently, so that they share entries in the Raft log.
 const MAILED_AT_ONCE: usize = 32;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -99,7 +99,7 @@ pub(super) fn to_be_mailed(
 }
 
 /// Says for each of `addressees` whether its link may be mailed.
-fn judge(
+fn check_limits(
     portal: &Portal,
     domain: &Domain,
     purpose: Purpose,
@@ -108,7 +108,7 @@ fn judge(
     let view = portal.cluster.view();
     let mut mailing = Mailing::new(&view, domain, purpose, portal.cluster.time())?;
     let ledger_counts = query::level(&view)? >= level::MAILING_LIMITS;
-    let judge = |addressee: &Addressee| {
+    let check_limits = |addressee: &Addressee| {
         let mailbox = Mailbox::of(&addressee.private);
         Ok(mailing.add(&view, mailbox)?.and_then(|()| {
             // Below `level::MAILING_LIMITS`, each node counts the mails to an address itself.
@@ -118,7 +118,7 @@ fn judge(
             is_within.then_some(()).ok_or(Refusal::TooMuchForAddress)
         }))
     };
-    addressees.iter().map(judge).collect()
+    addressees.iter().map(check_limits).collect()
 }
 
 /// Mails a link to each of [`to_be_mailed`]. The work continues if the browser disconnects.
@@ -136,7 +136,7 @@ pub(super) async fn mail_all(
             &inboxes,
             portal.cluster.time(),
         )?;
-        let verdicts = judge(&portal, &domain, Purpose::Link, &all)?;
+        let verdicts = check_limits(&portal, &domain, Purpose::Link, &all)?;
         let mut mailed = Mailed::default();
         let mut allowed = Vec::new();
         for (addressee, verdict) in all.into_iter().zip(verdicts) {
@@ -162,7 +162,7 @@ pub(super) async fn mail_all(
     mailing.await.map_err(Problem::unable)?
 }
 
-/// Commits a key for each of `addressees`, and returns the mails with their links.
+/// Makes a link for each of `addressees`, commits the hashes, and returns the mails to send.
 async fn make_mails(
     portal: &Portal,
     person: &Person,
@@ -215,7 +215,7 @@ pub(crate) async fn mail_on_request(
     let refused = |refusal: Refusal| Problem::Wrong(refusal.brief().to_owned());
     let addressee = Addressee::of(inbox).ok_or_else(|| refused(Refusal::NoLinkByMail))?;
     let purpose = Purpose::RequestedLink;
-    for verdict in judge(portal, domain, purpose, std::slice::from_ref(&addressee))? {
+    for verdict in check_limits(portal, domain, purpose, std::slice::from_ref(&addressee))? {
         verdict.map_err(refused)?;
     }
     let link = Link::new(portal, domain, &inbox.name)?;
@@ -228,7 +228,7 @@ pub(crate) async fn mail_on_request(
     };
     portal.change_unaudited(command).await?;
     let person = Person {
-        // The audit stores this name, so it stays as it was released.
+        // The node's history stores this name, so it stays as it was released.
         who: "somebody at the entrance".to_owned(),
         from: client.0.to_string(),
     };

@@ -102,7 +102,7 @@ struct Page {
 
 struct Line {
     inbox: Inbox,
-    /// A sentence about each valid key.
+    /// A sentence about each valid link.
     keys: Vec<String>,
 }
 
@@ -135,7 +135,7 @@ async fn page(
     domain: &Domain,
     choice: Choice,
 ) -> Result<Page, Problem> {
-    let verdict = portal.replies.awaited(&portal.cluster, domain).await?;
+    let verdict = portal.dmarc.awaited(&portal.cluster, domain).await?;
     let view = portal.cluster.view();
     let may_read = who.session.account.may_read;
     let policy = query::policy(&view, domain)?;
@@ -147,7 +147,7 @@ async fn page(
     };
     let now = portal.cluster.time();
     let mut in_use = 0;
-    let mut ends = Vec::new();
+    let mut expiries = Vec::new();
     for inbox in &all {
         in_use += usize::from(links::is_in_use(&view, domain, inbox, now)?);
         for key in inbox
@@ -155,7 +155,7 @@ async fn page(
             .iter()
             .filter(|it| !it.is_requested || it.used_at.is_some())
         {
-            ends.extend(Some(query::key_end(&view, domain, key)?).filter(|end| now < *end));
+            expiries.extend(Some(query::key_end(&view, domain, key)?).filter(|end| now < *end));
         }
     }
     let wanted = choice.q.trim().to_lowercase();
@@ -182,7 +182,7 @@ async fn page(
         private_addresses: all.iter().filter(|it| it.private.is_some()).count(),
         to_be_mailed: mailing::to_be_mailed(&view, domain, &all, now)?.len(),
         in_use,
-        first_end: ends.into_iter().min(),
+        first_end: expiries.into_iter().min(),
         more: found.clone().count().saturating_sub(SHOWN_MAX),
         inboxes: found
             .take(SHOWN_MAX)
@@ -231,7 +231,7 @@ async fn change(
     posted: Posted,
 ) -> Result<Response, Problem> {
     let domain = posted.who.domain(&portal, &name)?.name;
-    let problem = match act(&portal, &posted, &domain, &memory).await {
+    let problem = match run_action(&portal, &posted, &domain, &memory).await {
         Err(problem @ (Problem::Wrong(_) | Problem::BadQuery(_) | Problem::Unable(_))) => problem,
         done => return done,
     };
@@ -243,7 +243,7 @@ async fn change(
     Ok((problem.status(), render(&page)?).into_response())
 }
 
-async fn act(
+async fn run_action(
     portal: &Arc<Portal>,
     Posted { who, fields }: &Posted,
     domain: &Domain,

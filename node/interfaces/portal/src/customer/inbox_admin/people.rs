@@ -11,15 +11,15 @@ use holdfast_ledger::customers::inbox::{CATCH_ALL, Inbox, NEW_KEYS_MAX};
 use holdfast_ledger::{Command, KvRead, query};
 use holdfast_mail::Domain;
 
-use super::links::must_get_mail;
+use super::links::check_listed;
 use super::people_text::{Domains, Names, People};
 use crate::Portal;
 use crate::customer::session::{Posted, SignedIn};
 use crate::page::{Frame, Problem, for_customers, grouped, render};
 use crate::web::Reservation;
 
-/// How many inboxes one `SetInboxNames` changes. Each inbox may have a hundred aliases.
-const NAMED_AT_ONCE: usize = 50;
+/// Bounds the size of a `SetInboxNames`, since each inbox can have a hundred aliases.
+const INBOXES_PER_COMMAND: usize = 50;
 
 /// How many incomplete rows of a file the page names.
 const NAMED_MAX: usize = 20;
@@ -41,7 +41,7 @@ fn version(people: &People) -> String {
     blake3::hash((people.private_text() + &people.aliases_text()).as_bytes()).to_string()
 }
 
-/// `None`: the account may not give access to mail now. The page of the inboxes says why.
+/// The domain's inboxes. `None`: the account is not allowed to read its mail now. The tab "Inboxes" says why.
 fn inboxes(
     portal: &Portal,
     who: &SignedIn,
@@ -199,7 +199,7 @@ fn changes(
         .keys()
         .filter(|it| !old.aliases.contains_key(*it))
     {
-        must_have_mail(view, who, domain, alias)?;
+        check_alias(view, who, domain, alias)?;
     }
     let mut names = new.by_inbox(inboxes)?;
     for inbox in inboxes {
@@ -225,7 +225,7 @@ fn changes(
         if !stored.map_or(Ok(false), |inbox| {
             query::link_sender(view, domain, &inbox).map(|by| by.is_some() || inbox.is_revoked)
         })? {
-            must_get_mail(view, domain, name)?;
+            check_listed(view, domain, name)?;
             private.push((name.clone(), address.clone()));
         }
     }
@@ -254,14 +254,14 @@ fn changes(
     };
     let names = Vec::from_iter(names);
     Ok(names
-        .chunks(NAMED_AT_ONCE)
+        .chunks(INBOXES_PER_COMMAND)
         .map(of_names)
         .chain(private.chunks(NEW_KEYS_MAX).map(of_addresses))
         .collect())
 }
 
 /// Fails if an inbox would silently show no mail for this alias.
-fn must_have_mail(
+fn check_alias(
     view: &dyn KvRead,
     who: &SignedIn,
     own: &Domain,

@@ -41,7 +41,7 @@ pub(super) struct Domains<'a> {
     pub(super) others: &'a [Domain],
 }
 
-/// An inbox's aliases, and those under which it may write.
+/// An inbox's aliases, and those of them that it is allowed to send from.
 pub(super) type Names = (BTreeSet<String>, BTreeSet<String>);
 
 impl People {
@@ -110,7 +110,7 @@ impl People {
         aliases: &str,
     ) -> Result<Self, Problem> {
         let mut people = Self::default();
-        // A pasted table may begin with its titles.
+        // Skip the header row of a pasted table.
         for (number, line) in
             lines(private).filter(|(number, line)| *number > 1 || line.contains('@'))
         {

@@ -37,7 +37,6 @@ pub(crate) fn disposal(verb: &str) -> Option<Disposal> {
     mail_action::named(verb).filter(|_| VERBS.contains(&verb))
 }
 
-/// A button below the list.
 pub(super) struct Button {
     pub(super) verb: &'static str,
     pub(super) name: &'static str,
@@ -193,7 +192,7 @@ impl Form<'_> {
         let rows = search::rows::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
         let (rows, others): (Vec<Row>, Vec<Row>) =
             rows.into_iter().partition(|row| row.state() == state);
-        if rows.iter().any(|row| has_unseen(row, fields)) {
+        if rows.iter().any(|row| has_new_recipient(row, fields)) {
             return Err(Problem::Wrong(
                 "a selected message has more recipients in this list than the page showed. Go back and reload the page"
                     .to_owned(),
@@ -425,8 +424,8 @@ fn consequence(how: Disposal, state: MailState, number: &str) -> (String, &'stat
     }
 }
 
-/// Whether the row has got a recipient since the page showed it.
-fn has_unseen(row: &Row, fields: &Fields) -> bool {
+/// Whether the row has a recipient that the page did not show.
+fn has_new_recipient(row: &Row, fields: &Fields) -> bool {
     let seen = fields.get(&format!("to_{}", row.id()));
     let positions: Vec<u32> = seen.split('.').filter_map(|at| at.parse().ok()).collect();
     !seen.is_empty() && row.positions().iter().any(|at| !positions.contains(at))
@@ -442,7 +441,7 @@ fn unnotified_by_hand(row: &Row, level: u32) -> Option<Note> {
     })
 }
 
-/// The messages that a form or a program names.
+/// Parses 1 to [`DISPOSE_MAX`] message ids, sorts them and removes duplicates.
 pub(crate) fn message_ids<'a>(
     given: impl ExactSizeIterator<Item = &'a str>,
 ) -> Result<Vec<MessageId>, Problem> {
@@ -474,11 +473,11 @@ pub(crate) async fn run(
         return Err(Problem::Wrong(why.to_owned()));
     }
     if cluster.level() < level::FATES {
-        let trial = Action {
+        let dry_run = Action {
             dry_run: true,
             ..action.clone()
         };
-        let tried = mail_action::run(cluster, person, &trial, Some(domain), selection.clone());
+        let tried = mail_action::run(cluster, person, &dry_run, Some(domain), selection.clone());
         let left = tried.await?.needs_upgrade;
         if left > 0 {
             return Err(Problem::Wrong(format!(

@@ -1,4 +1,4 @@
-//! A row of mail in the customer's words.
+//! Formats a message for a list: sender, recipients, subject, and sentences about its delivery.
 
 use holdfast_ledger::{Cause, Content, Ended, Fate, Finished};
 use holdfast_mail::{MessageId, Summary, Timestamp};
@@ -8,7 +8,7 @@ use holdfast_operations::mail_search::{Listed, State};
 use crate::page::{bytes, day, for_customers, span_in_words};
 use crate::search::rows::Row;
 
-/// Recipients that a row names before it is unfolded.
+/// How many recipients a collapsed row shows.
 const NAMED_MAX: usize = 3;
 
 #[derive(Clone)]

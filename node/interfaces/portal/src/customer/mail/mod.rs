@@ -51,7 +51,7 @@ struct List {
     state: MailState,
     /// The list shows all states.
     is_all: bool,
-    /// Only mail that expired without a notice, and is not dismissed.
+    /// Only mail that expired without a DSN to its sender, and is not dismissed.
     only_missed: bool,
     search: String,
 }
@@ -181,7 +181,7 @@ pub(crate) fn states() -> impl Iterator<Item = MailState> {
     MailState::OPEN.into_iter().chain(MailState::FINISHED)
 }
 
-/// An unknown word is refused, never guessed: the customer may delete what is in the list.
+/// Parses a state. An unknown word is an error: with a default, the customer could delete mail from the wrong list.
 pub(crate) fn named(word: &str) -> Result<MailState, Problem> {
     MailState::named(word).ok_or_else(|| {
         let words = states().map(MailState::word).collect::<Vec<_>>().join(", ");

@@ -16,10 +16,9 @@ pub(crate) struct Step {
     pub(crate) is_done: bool,
 }
 
-/// What is set up.
 #[derive(Clone, Copy)]
 struct Progress {
-    /// `None`: the customer fetches the mail, so the server need not answer.
+    /// Whether the primary is reachable. `None`: the customer fetches the mail, so the primary need not answer.
     is_reached: Option<bool>,
     is_in_outage: bool,
     is_protected: bool,
@@ -60,7 +59,7 @@ pub(crate) fn steps(
         has_target: targets.iter().any(|it| it.confirmed),
         knows_recipients: policy.verify || status.has_list,
         replies: portal
-            .replies
+            .dmarc
             .known(&portal.cluster, domain)?
             .map(|check| Replies {
                 sentence: check.sentence,

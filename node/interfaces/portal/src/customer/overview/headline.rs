@@ -37,7 +37,7 @@ pub(crate) enum State {
     OnHold,
     /// No new mail is accepted.
     Full,
-    /// No mail is queued, but some has expired without a notice to its sender.
+    /// No mail is queued, but some has expired without a DSN to its sender.
     Missed,
 }
 
@@ -118,7 +118,6 @@ pub(crate) struct Figure {
     pub(crate) number: String,
 }
 
-/// What matters most, and the sentences about it.
 struct MainPoint {
     state: State,
     headline: String,
@@ -184,7 +183,7 @@ impl Summary {
     }
 
     /// Whether the headline is shown. Below an alarm, "All delivered" would only distract.
-    pub(crate) fn has_news_of_mail(&self) -> bool {
+    pub(crate) fn shows_headline(&self) -> bool {
         self.alarm.is_none() || self.state != State::Idle || self.tone != Tone::Plain
     }
 
@@ -197,7 +196,7 @@ impl Summary {
         self.status.state.colour().into()
     }
 
-    /// All that the overview says, for programs.
+    /// The texts of alarm, summary and boxes in one string, for the API.
     pub(crate) fn says(&self) -> String {
         let alarm = self.alarm.iter().map(|alarm| alarm.text.as_str());
         let remarks = self.remarks.iter().map(|remark| remark.text.as_str());
@@ -255,7 +254,7 @@ fn main_point(status: &DomainStatus) -> MainPoint {
             "The quota is full, so {}. Space becomes free when mail is delivered, or a day after mail is deleted.",
             when_full(status)
         )];
-        sentences.extend((queued > 0).then(|| waiting(status)));
+        sentences.extend((queued > 0).then(|| queued_text(status)));
         return point(
             State::Full,
             "Full: no new mail is accepted".to_owned(),
@@ -271,12 +270,12 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         } else {
             format!("{} queued", count(queued, "message"))
         };
-        return point(State::Queued, headline, vec![waiting(status)]);
+        return point(State::Queued, headline, vec![queued_text(status)]);
     }
     if refused > 0 {
         let refusal = format!("Your server refused {}", count(refused, "message"));
         let fate = refused_outlook(status).to_owned();
-        let new = arriving(status);
+        let new = new_mail_text(status);
         return if status.is_in_outage() {
             point(
                 State::Refused,
@@ -288,20 +287,20 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         };
     }
     if status.state.down().is_some() {
-        return point(State::Down, DOWN.to_owned(), vec![arriving(status)]);
+        return point(State::Down, DOWN.to_owned(), vec![new_mail_text(status)]);
     }
     if on_hold > 0 {
         let headline = format!("{} on hold", count(on_hold, "message"));
         return point(
             State::OnHold,
             headline,
-            vec![ON_HOLD.to_owned(), arriving(status)],
+            vec![ON_HOLD.to_owned(), new_mail_text(status)],
         );
     }
     let missed = status.tally.finished.missed;
     if missed > 0 {
         let headline = format!("{} expired without a notice", count(missed, "message"));
-        return point(State::Missed, headline, vec![arriving(status)]);
+        return point(State::Missed, headline, vec![new_mail_text(status)]);
     }
     let headline = if status.is_all_delivered() {
         "All delivered"
@@ -316,7 +315,10 @@ fn main_point(status: &DomainStatus) -> MainPoint {
     point(
         State::Idle,
         headline.to_owned(),
-        protected.into_iter().chain([arriving(status)]).collect(),
+        protected
+            .into_iter()
+            .chain([new_mail_text(status)])
+            .collect(),
     )
 }
 
@@ -418,7 +420,7 @@ fn obstacle(problem: &Problem, now: Timestamp) -> Option<String> {
 }
 
 /// Why mail is queued, where it is safe, and when it is delivered.
-fn waiting(status: &DomainStatus) -> String {
+fn queued_text(status: &DomainStatus) -> String {
     let policy = &status.policy;
     let primary = &status.primary;
     let mut problems = status.state.problems.iter();
@@ -429,7 +431,7 @@ fn waiting(status: &DomainStatus) -> String {
         .state
         .oldest
         .map_or(Duration::ZERO, |at| status.now.since(at));
-    let then = match &status.signed_in_at {
+    let then = match &status.receiving_at {
         _ if policy.pause().is_some() => "The mail is delivered when the pause ends.".to_owned(),
         _ if !policy.signed_in_only => next_try(status),
         Some(_) if policy.at_host => format!("The mail is being delivered to {primary}."),
@@ -473,7 +475,7 @@ fn next_try(status: &DomainStatus) -> String {
 }
 
 /// What happens to new mail while no mail is queued.
-fn arriving(status: &DomainStatus) -> String {
+fn new_mail_text(status: &DomainStatus) -> String {
     let policy = &status.policy;
     let primary = &status.primary;
     match policy.stop {

@@ -17,8 +17,7 @@ use crate::{Portal, until_stopping};
 /// How often the state is checked for changes. A person would not notice a shorter time.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
-/// How often something is sent if nothing changes, so that proxies keep the connection, and the node notices when it is
-/// broken.
+/// The keep-alive stops proxies from closing an idle connection, and lets the node notice a broken one.
 const KEEP_ALIVE_EVERY: Duration = Duration::from_secs(5);
 
 pub(crate) async fn stream(
@@ -51,7 +50,7 @@ pub(crate) async fn stream(
                 });
                 let Ok(part) = part else { return None };
                 if part != shown {
-                    // The event's name is released: a page from an older node may be open during an upgrade.
+                    // Do not rename the event: a page from an older node can be open during an upgrade.
                     let event = Event::default().event("picture").data(&part);
                     return Some((Ok(event), (portal, who, name, ticks, part)));
                 }

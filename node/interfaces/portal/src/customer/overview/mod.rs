@@ -32,8 +32,8 @@ use crate::page::{Frame, Problem, render};
 use first_steps::Step;
 use headline::Summary;
 
-/// How long the page shows the result of an attempt. The time is in the page's address, so a bookmark of the page does
-/// not repeat an old result.
+/// How long the page shows the result of "Deliver now". The attempt's time is in the URL, so a bookmark does not show
+/// an old result.
 const ATTEMPT_SHOWN_FOR: Duration = Duration::from_secs(60);
 
 #[derive(Template)]

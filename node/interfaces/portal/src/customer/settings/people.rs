@@ -23,7 +23,7 @@ struct Page {
     link: String,
     lines: Vec<Line>,
     may_read: bool,
-    has_codes: bool,
+    has_totp: bool,
     valid_for: String,
 }
 
@@ -117,7 +117,7 @@ fn page(portal: &Portal, who: &SignedIn, domain: &Domain) -> Result<Page, Proble
         link: String::new(),
         lines,
         may_read: account.may_read,
-        has_codes: account.second_factor.is_some(),
+        has_totp: account.second_factor.is_some(),
         valid_for: span_in_words(INVITATION_TIME),
     })
 }

@@ -53,9 +53,9 @@ struct Page {
     while_up: &'static str,
     /// Whether every node can pass sessions through to the primary.
     can_pass: bool,
-    /// Empty: not every node can check senders.
+    /// The selected sender check. Empty: the cluster's feature level has no sender checks.
     sender_check: &'static str,
-    /// Empty: not every node can use filters.
+    /// The selected filter mode. Empty: the cluster's feature level has no filters.
     mail_filter: &'static str,
     /// Whether the operator has configured filters.
     has_filters: bool,
@@ -228,7 +228,7 @@ fn shown(policy: &Policy, anybody: bool, networks: &[String]) -> Vec<(&'static s
     ]
 }
 
-/// The offered times, and the current one. `zero` is the text for no time.
+/// The options of a select list: the `offered` durations and the current one. `zero` is the label for 0.
 fn choices(offered: &[u64], chosen: u64, zero: &str) -> Vec<Choice> {
     let mut values = offered.to_vec();
     if !values.contains(&chosen) {
@@ -300,8 +300,8 @@ pub(crate) async fn change(
 
 /// The settings that the customer has changed.
 fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
-    let ways = [WhileUp::Relay, WhileUp::Defer, WhileUp::Pass];
-    let while_up = one_of(fields, "up", &ways, while_up_word)?;
+    let modes = [WhileUp::Relay, WhileUp::Defer, WhileUp::Pass];
+    let while_up = one_of(fields, "up", &modes, while_up_word)?;
     let checks = [SenderCheck::Off, SenderCheck::Mark, SenderCheck::Refuse];
     let filters = [Filter::Off, Filter::Mark, Filter::Refuse];
     Ok(PolicyChange {
@@ -312,7 +312,7 @@ fn policy_change(fields: &Fields) -> Result<PolicyChange, Problem> {
         yes_ms: span(fields, "yes")?,
         no_ms: span(fields, "no")?,
         // Setting `defer` turns `pass` off, so `pass` is only ever sent as true. Older nodes do not know that field.
-        defer: while_up.map(|way| way == WhileUp::Defer),
+        defer: while_up.map(|mode| mode == WhileUp::Defer),
         pass: (while_up == Some(WhileUp::Pass)).then_some(true),
         sender_check: one_of(fields, "senders", &checks, SenderCheck::word)?.map(Into::into),
         filter: one_of(fields, "filter", &filters, Filter::word)?.map(Into::into),
@@ -352,7 +352,7 @@ fn one_of<T: Copy>(
     found.map(Some).ok_or_else(wrong)
 }
 
-/// The time, if the customer has changed it.
+/// The duration in milliseconds, if the customer has changed it.
 fn span(fields: &Fields, name: &str) -> Result<Option<u64>, Problem> {
     let Some(text) = fields.changed(name)? else {
         return Ok(None);

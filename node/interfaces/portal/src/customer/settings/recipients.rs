@@ -27,7 +27,7 @@ use crate::web::Reservation;
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
 
-/// Entries of one list in a request. A full list may name some people twice.
+/// The limit for one list in a request. It leaves room for duplicates.
 pub(crate) const ENTRIES_MAX: usize = 2 * RECIPIENTS_MAX;
 
 #[derive(serde::Deserialize)]
@@ -221,15 +221,15 @@ pub(crate) async fn change(
         is_confirmed: fields.get("lose") == "yes",
     };
     let lost = query::loss(&portal.cluster.view(), &domain)?.map_or(0, |loss| loss.names);
-    let collapse = match recipients::preview(&portal.cluster, &domain, &change).await {
-        Ok(changed) if changed.lost > lost => Collapse::Guarded,
-        Ok(_) => Collapse::None,
-        Err(error) if error.fix == Some(Fix::ConfirmRemoval) => Collapse::Unguarded,
+    let removal = match recipients::preview(&portal.cluster, &domain, &change).await {
+        Ok(changed) if changed.lost > lost => MassRemoval::Guarded,
+        Ok(_) => MassRemoval::None,
+        Err(error) if error.fix == Some(Fix::ConfirmRemoval) => MassRemoval::Unguarded,
         Err(why) => return Err(why.into()),
     };
-    let is_large = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
-    if collapse == Collapse::Unguarded || is_large && fields.get("do") != "confirm" {
-        return preview(&posted.who, &record, difference, &asked.left_out, collapse);
+    let is_bulk = !fields.file("file").is_empty() || asked.replace || !asked.left_out.is_empty();
+    if removal == MassRemoval::Unguarded || is_bulk && fields.get("do") != "confirm" {
+        return preview(&posted.who, &record, difference, &asked.left_out, removal);
     }
     let changed = recipients::change(&portal.cluster, &person, &domain, change).await?;
     back(if changed.added + changed.removed == 0 {
@@ -311,13 +311,13 @@ struct Preview {
     headline: String,
     /// The change adds `*`, so that all recipients get mail.
     is_everyone: bool,
-    collapse: Collapse,
+    removal: MassRemoval,
     left_out: Vec<String>,
 }
 
 /// What happens if the change removes most of a long list.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Collapse {
+enum MassRemoval {
     None,
     /// The names stay accepted until the customer confirms their loss.
     Guarded,
@@ -327,7 +327,7 @@ enum Collapse {
 
 impl Preview {
     /// The names on the page. The form has all.
-    fn some<'a>(&self, names: &'a [String]) -> &'a [String] {
+    fn first_names<'a>(&self, names: &'a [String]) -> &'a [String] {
         &names[..names.len().min(SHOWN_MAX)]
     }
 
@@ -344,7 +344,7 @@ fn preview(
     record: &DomainRecord,
     difference: Difference,
     left_out: &[String],
-    collapse: Collapse,
+    removal: MassRemoval,
 ) -> Result<Response, Problem> {
     let after = difference.kept + difference.added.len();
     if after > RECIPIENTS_MAX && !difference.added.is_empty() {
@@ -367,7 +367,7 @@ fn preview(
             )
         },
         is_everyone: difference.added.iter().any(|name| name == EVERYONE),
-        collapse,
+        removal,
         left_out: left_out.to_vec(),
         difference,
     })

@@ -46,7 +46,7 @@ struct Page {
     /// The chosen product; empty: none.
     product: &'static str,
     guide: Guide,
-    /// What keeps the steps from being complete. Only the operator can change it.
+    /// Problems with the nodes' published addresses. Only the operator can fix them.
     warnings: Vec<String>,
     mailbox: String,
     answer: Option<Answer>,

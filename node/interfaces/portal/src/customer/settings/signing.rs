@@ -1,4 +1,4 @@
-//! The domain's keys for DKIM, their DNS records, and whether replies will pass DMARC.
+//! The page "Signing": the domain's DKIM keys, their DNS records, and whether mail sent from inboxes passes DMARC.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ struct Page {
     frame: Frame,
     is_signing: bool,
     is_waiting: bool,
-    /// The keys that wait or sign, the newest first.
+    /// The keys that are not retired, the newest first.
     keys: Vec<ShownKey>,
     retired: Vec<ShownKey>,
     check: Option<Check>,
@@ -60,7 +60,7 @@ pub(crate) async fn change(
     match fields.get("do") {
         "check" => {
             let check = signing::check(&portal.cluster, &domain).await?;
-            portal.replies.forget(&domain);
+            portal.dmarc.forget(&domain);
             return page(&portal, &who, &domain, Some(check));
         }
         "make" => signing::make_key(&portal.cluster, &person, &domain).await?,

@@ -23,7 +23,7 @@ fn idle() -> DomainStatus {
         has_list: false,
         tally: Tally::default(),
         charged: Counts::default(),
-        used: Counts::default(),
+        quota_usage: Counts::default(),
         fates: FateCounts::default(),
         has_only_delivered: true,
         grace: None,
@@ -34,7 +34,7 @@ fn idle() -> DomainStatus {
         next_try_at: None,
         last_reply: String::new(),
         copies: "3 servers in 3 regions".to_owned(),
-        signed_in_at: None,
+        receiving_at: None,
         is_retried: true,
         now: NOW,
     }
@@ -432,7 +432,7 @@ fn the_owner_is_warned_before_the_quota_is_full() {
                 full_for_good,
                 ..Policy::default()
             },
-            used: Counts {
+            quota_usage: Counts {
                 messages,
                 bytes: 20_000_000,
             },
