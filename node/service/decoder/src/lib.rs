@@ -1,4 +1,4 @@
-//! Processes that decode what strangers and customers have written, within hard limits of memory and processor time.
+//! Child processes that decode untrusted input, within hard limits of memory and CPU time.
 //!
 //! A decoder is this program, started as `holdfast worker`. It does one [`Job`] after the other. If a job is beyond a
 //! limit, the kernel ends the decoder, the job fails, and the next job starts another decoder.
@@ -31,7 +31,7 @@ pub trait Job: Work {}
 
 impl<W: Work> Job for W {}
 
-/// Other crates cannot name this trait, so they cannot do the work themselves.
+/// Seals [`Job`], so that other crates cannot run a job outside a decoder.
 mod work {
     use super::{DeserializeOwned, Done, Serialize};
     use crate::pool::Pool;
@@ -70,7 +70,7 @@ pub struct Ready<J> {
     job: std::marker::PhantomData<J>,
 }
 
-/// Does the job when it is the turn of `customer`. The pieces of `input` are joined.
+/// Runs the job in a decoder, after the earlier jobs of `customer`. The pieces of `input` are concatenated.
 pub async fn run<J: Job>(
     customer: &str,
     job: J,
@@ -79,7 +79,7 @@ pub async fn run<J: Job>(
     begin(customer, job, input).await?.take().await
 }
 
-/// The first half of [`run`]. If the caller drops the future, the decoder is killed.
+/// Like [`run`], but leaves the result in the decoder. If the caller drops the future, the decoder is killed.
 pub async fn begin<J: Job>(customer: &str, job: J, input: &[&[u8]]) -> Result<Ready<J>, Failed> {
     let turn = J::pool().turn(customer).await?;
     let mut process = turn.process()?;

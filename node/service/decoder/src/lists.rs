@@ -55,7 +55,7 @@ impl Uploaded {
         let found = holdfast_recipient_files::read(file, domain).map_err(|why| why.to_string())?;
         Ok(Found {
             left_out: found.left_out.sentences().collect(),
-            names: within(found.names, self.names_max)?,
+            names: limit_names(found.names, self.names_max)?,
         })
     }
 }
@@ -97,12 +97,12 @@ impl Fetched {
     fn read(&self, body: &[u8], domain: &Domain) -> Result<Page, String> {
         let mut page = Page::read(body, &self.headers, domain, self.first.as_ref())
             .map_err(|why| why.to_string())?;
-        page.names = within(page.names, self.names_max)?;
+        page.names = limit_names(page.names, self.names_max)?;
         Ok(page)
     }
 }
 
-fn within(names: BTreeSet<String>, most: usize) -> Result<BTreeSet<String>, String> {
+fn limit_names(names: BTreeSet<String>, most: usize) -> Result<BTreeSet<String>, String> {
     if names.len() > most {
         return Err(format!(
             "it has {} names, and a list of recipients is full with {most}",

@@ -52,7 +52,7 @@ pub trait Take: Serialize + DeserializeOwned + Send + Sync {
     type Taken: Serialize + DeserializeOwned + Send + 'static;
     const NAME: &'static str;
 
-    /// Only this crate has a [`Decoded`], so no other one can do the work.
+    /// Only this crate can construct a [`Decoded`], so no other crate can call this outside a decoder.
     fn take(self, message: &Decoded<'_, '_>, output: &mut Vec<u8>) -> Self::Taken;
 }
 

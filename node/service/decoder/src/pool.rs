@@ -20,7 +20,7 @@ pub(crate) static LISTS: Pool = Pool::new(1, Duration::from_secs(20));
 const WAIT_MAX: Duration = Duration::from_secs(30);
 
 pub struct Pool {
-    /// The processor time of one job.
+    /// The CPU time limit of one job.
     pub(crate) time_max: Duration,
     decoders: Semaphore,
     idle: Mutex<Vec<Process>>,
@@ -47,9 +47,9 @@ impl Pool {
     pub(crate) async fn turn(&'static self, customer: &str) -> Result<Turn, Failed> {
         let own = {
             let mut customers = self.customers.lock();
-            customers.retain(|_, line| Arc::strong_count(line) > 1);
-            let line = customers.entry(customer.to_owned());
-            line.or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
+            customers.retain(|_, queue| Arc::strong_count(queue) > 1);
+            let queue = customers.entry(customer.to_owned());
+            queue.or_insert_with(|| Arc::new(Semaphore::new(1))).clone()
         };
         let turn = async {
             let _customer = own.acquire_owned().await.ok()?;

@@ -1,4 +1,4 @@
-//! One decoder, as the node sees it.
+//! The node's handle of one decoder process, and the protocol on its pipes.
 //!
 //! A job is its name on a line, and a frame. The result is a frame. A frame is a [`Head`], JSON, and raw octets.
 
@@ -21,7 +21,7 @@ const JOB_TIME_MAX: Duration = Duration::from_secs(60);
 const END_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// How much of a failed decoder's standard error is logged.
-const LAST_WORDS_OCTETS_MAX: u64 = 300;
+const STDERR_OCTETS_MAX: u64 = 300;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Head {
@@ -122,12 +122,9 @@ impl Process {
         };
         let mut words = Vec::new();
         if let Some(stderr) = self.child.stderr.take() {
-            let _partial = stderr
-                .take(LAST_WORDS_OCTETS_MAX)
-                .read_to_end(&mut words)
-                .await;
+            let _partial = stderr.take(STDERR_OCTETS_MAX).read_to_end(&mut words).await;
         }
-        // A failed allocation aborts, and so does a full stack.
+        // A failed allocation aborts, and so does a stack overflow.
         let limits = [Signal::XCPU, Signal::ABORT, Signal::SEGV].map(Signal::as_raw);
         let failed = match status.signal() {
             Some(signal) if limits.contains(&signal) => Failed::TooCostly,

@@ -13,7 +13,7 @@ use crate::process::{Head, HeadOctets};
 use crate::work::Work;
 use crate::{Done, lists, messages};
 
-/// The hidden subcommand that starts a decoder. Its name was released.
+/// The hidden subcommand that starts a decoder. It keeps the name from an earlier release.
 pub const ARGUMENT: &str = "worker";
 
 /// The memory that a decoder can write to. The largest message and the largest list fit.
@@ -41,9 +41,9 @@ fn serve_jobs() -> io::Result<()> {
     let _may_be_read_only = fs::write("/proc/self/oom_score_adj", "1000");
     // A core dump would contain a customer's mail.
     set_dumpable_behavior(DumpableBehavior::NotDumpable)?;
-    limit(Resource::Data, MEMORY_OCTETS_MAX)?;
+    set_limit(Resource::Data, MEMORY_OCTETS_MAX)?;
     let (mut from, mut to) = (io::stdin().lock(), io::stdout().lock());
-    let first_size = memory()?;
+    let first_size = data_size()?;
     loop {
         let mut name = String::new();
         if from.read_line(&mut name)? == 0 {
@@ -56,11 +56,11 @@ fn serve_jobs() -> io::Result<()> {
             [head.text, head.data].map(|octets| vec![0; octets as usize]);
         from.read_exact(&mut question)?;
         from.read_exact(&mut input)?;
-        let Done { answer, output } = by_name(name.trim_end(), &question, &input)?;
+        let Done { answer, output } = run_named_job(name.trim_end(), &question, &input)?;
         let head = Head {
             text: answer.len() as u64,
             data: output.len() as u64,
-            is_last: memory()? > first_size + GROWTH_OCTETS_MAX,
+            is_last: data_size()? > first_size + GROWTH_OCTETS_MAX,
         };
         for part in [head.to_octets().as_flattened(), &answer, &output] {
             to.write_all(part)?;
@@ -69,7 +69,7 @@ fn serve_jobs() -> io::Result<()> {
     }
 }
 
-fn by_name(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
+fn run_named_job(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
     macro_rules! jobs {
         ($($job:ty),*) => {
             match name {
@@ -94,7 +94,7 @@ fn by_name(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>
 }
 
 fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
-    limit(
+    set_limit(
         Resource::Cpu,
         (processor_time()? + W::pool().time_max).as_secs() + 1,
     )?;
@@ -106,14 +106,14 @@ fn work<W: Work>(question: &[u8], input: &[u8]) -> io::Result<Done<Vec<u8>>> {
 }
 
 /// Sets the soft limit, but never above the hard limit that the process has inherited.
-fn limit(resource: Resource, most: u64) -> io::Result<()> {
+fn set_limit(resource: Resource, most: u64) -> io::Result<()> {
     let maximum = getrlimit(resource).maximum;
     let current = Some(most.min(maximum.unwrap_or(u64::MAX)));
     Ok(setrlimit(resource, Rlimit { current, maximum })?)
 }
 
 /// The size of the data segment in octets, which is what `RLIMIT_DATA` limits.
-fn memory() -> io::Result<u64> {
+fn data_size() -> io::Result<u64> {
     let status = fs::read_to_string("/proc/self/status")?;
     let line = status.lines().find_map(|line| line.strip_prefix("VmData:"));
     Ok(number(line.and_then(|it| it.split_whitespace().next()))? << 10)

@@ -14,10 +14,9 @@ use crate::domains::settings;
 
 /// The longest text that describes a command in the audit, in octets. The ledger refuses a command with a longer one
 /// (`TEXT_OCTETS_MAX` in `ledger/src/customers/audit/apply.rs`).
-const SAYS_OCTETS_MAX: usize = 1_000;
+const TEXT_OCTETS_MAX: usize = 1_000;
 
-/// Stands for the rest of a text that was cut.
-const CUT: &str = " …";
+const ELLIPSIS: &str = " …";
 
 /// How long a person's command may wait for a quorum, in each interface. The command line waits 30 seconds for an
 /// answer.
@@ -32,7 +31,7 @@ pub fn deadline() -> Instant {
     Instant::now() + COMMAND_TIME_MAX
 }
 
-/// Proposes a command that is not in the audit. The next read at this node sees its effect.
+/// Proposes a command as it is, and turns a refusal into an error. The next read at this node sees its effect.
 pub async fn commit(cluster: &Cluster, command: Command, until: Instant) -> Result<Reply, Error> {
     let reply = cluster.propose(command, until).await?;
     cluster.read_barrier().await;
@@ -85,7 +84,7 @@ impl Person {
         replies.into_iter().try_for_each(|it| done(it).map(drop))
     }
 
-    /// The command with the person's name and a description, for the audit.
+    /// Wraps the command in `Command::Audited`, with the person's name and a description.
     #[must_use]
     pub fn gives(&self, command: Command) -> Command {
         self.says(says(&command), command)
@@ -95,13 +94,12 @@ impl Person {
         Command::Audited {
             who: self.who.clone(),
             from: self.from.clone(),
-            says: shortened(says),
+            says: truncated(says),
             command: Box::new(command),
         }
     }
 
-    /// Adds an entry to the audit for an act that is no command of the ledger. The act stays valid if the entry cannot
-    /// be written.
+    /// Writes an audit entry for an action that is not a ledger command. A failure is only logged.
     pub async fn notes(&self, cluster: &Cluster, what: String) {
         tracing::info!(who = self.who, from = self.from, "{what}");
         let until = Instant::now() + NOTE_TIME_MAX;
@@ -113,16 +111,15 @@ impl Person {
     }
 }
 
-/// Cut between two characters where it is too long.
-fn shortened(mut says: String) -> String {
-    if says.len() > SAYS_OCTETS_MAX {
-        says.truncate(says.floor_char_boundary(SAYS_OCTETS_MAX - CUT.len()));
-        says.push_str(CUT);
+fn truncated(mut says: String) -> String {
+    if says.len() > TEXT_OCTETS_MAX {
+        says.truncate(says.floor_char_boundary(TEXT_OCTETS_MAX - ELLIPSIS.len()));
+        says.push_str(ELLIPSIS);
     }
     says
 }
 
-/// What the audit tells of a command: the ledger's sentence, and settings as people type them.
+/// A command's description in the audit: the ledger's sentence, and settings as people type them.
 fn says(command: &Command) -> String {
     let sentence = command.sentence();
     match command {
@@ -194,12 +191,12 @@ mod tests {
 
     #[test]
     fn what_is_said_of_a_long_command_is_cut_between_two_characters() {
-        assert_eq!(shortened("short".to_owned()), "short");
-        let whole = "x".repeat(SAYS_OCTETS_MAX);
-        assert_eq!(shortened(whole.clone()), whole);
+        assert_eq!(truncated("short".to_owned()), "short");
+        let whole = "x".repeat(TEXT_OCTETS_MAX);
+        assert_eq!(truncated(whole.clone()), whole);
         for lead in ["", "a"] {
-            let cut = shortened(lead.to_owned() + &"ü".repeat(SAYS_OCTETS_MAX));
-            assert!(cut.len() <= SAYS_OCTETS_MAX && cut.len() > SAYS_OCTETS_MAX - 8);
+            let cut = truncated(lead.to_owned() + &"ü".repeat(TEXT_OCTETS_MAX));
+            assert!(cut.len() <= TEXT_OCTETS_MAX && cut.len() > TEXT_OCTETS_MAX - 8);
             assert!(cut.ends_with("ü …"), "{cut}");
         }
     }
@@ -265,7 +262,7 @@ mod tests {
         else {
             panic!("the command has no person");
         };
-        assert!(says.len() <= SAYS_OCTETS_MAX && says.starts_with("asking for delivery: only ["));
+        assert!(says.len() <= TEXT_OCTETS_MAX && says.starts_with("asking for delivery: only ["));
         assert_eq!(*given, command);
     }
 }

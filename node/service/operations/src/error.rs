@@ -53,7 +53,7 @@ pub enum Fix {
     TryAgain,
     /// Check whether the change was made before repeating it.
     LookFirst,
-    /// The same request does the rest.
+    /// Repeat the request to do the remaining work.
     GoOn,
     /// Repeat the request, and confirm that queued mail should expire.
     ExpireNow,

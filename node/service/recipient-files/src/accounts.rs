@@ -28,13 +28,13 @@ pub(crate) fn take<'a>(records: &mut Vec<Record<'a>>, domain: &Domain) -> (Vec<R
         |record: &mut Record<'_>| !record.is_comment && account(&record.text).is_some();
     let mut taken: Vec<Record<'a>> = records.extract_if(.., is_account).collect();
     let is_root = |account: Account<'_>| account.name == "root";
-    let is_of_machine = taken
+    let is_system = taken
         .iter()
         .any(|record| account(&record.text).is_some_and(is_root));
     let mut bare = Bare::new();
     for (at, record) in taken.iter_mut().enumerate() {
         if let Some(account) = account(&record.text) {
-            bare.push((at, account.named(domain, is_of_machine)));
+            bare.push((at, account.named(domain, is_system)));
             record.text = Cow::Owned(format!("{}:…", account.name));
         }
     }
@@ -63,12 +63,12 @@ fn account(line: &str) -> Option<Account<'_>> {
 }
 
 impl Account<'_> {
-    /// The users of a machine are no mailboxes of a domain.
-    fn named(&self, domain: &Domain, is_of_machine: bool) -> Named {
+    /// The account's mailbox name, or why it has none. System users are not mailboxes of a domain.
+    fn named(&self, domain: &Domain, is_system: bool) -> Named {
         match self.home.map(domain_of) {
             Some(Some(other)) if other != *domain => Named::Not(Why::OtherDomain),
             Some(None) => Named::Not(Why::NameOnly),
-            None if is_of_machine => Named::Not(Why::NameOnly),
+            None if is_system => Named::Not(Why::NameOnly),
             _ => match addresses::valid(self.name, domain) {
                 Sighting::Ours(name) => Named::Name(name),
                 Sighting::Others | Sighting::Odd(_) => Named::Not(Why::Invalid),

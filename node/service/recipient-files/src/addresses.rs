@@ -35,7 +35,7 @@ pub(crate) fn of(text: &str, domain: &Domain) -> Vec<Sighting> {
 pub(crate) fn all(text: &str) -> impl Iterator<Item = Address> {
     text.match_indices('@').filter_map(|(at, _)| {
         let (before, after) = (&text[..at], &text[at + 1..]);
-        let host = &after[..after.find(|c| !is_of_host(c)).unwrap_or(after.len())];
+        let host = &after[..after.find(|c| !is_host_char(c)).unwrap_or(after.len())];
         let host = Domain::parse(host.trim_end_matches(['.', '-', '_']))
             .ok()
             .filter(|it| it.as_str().contains('.'))?;
@@ -48,13 +48,13 @@ pub(crate) fn all(text: &str) -> impl Iterator<Item = Address> {
 
 /// The address whose `@` stands between the two texts.
 fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
-    let (host, rest) = after.split_at(after.find(|c| !is_of_host(c)).unwrap_or(after.len()));
-    let outside = before.trim_end_matches(is_of_local);
+    let (host, rest) = after.split_at(after.find(|c| !is_host_char(c)).unwrap_or(after.len()));
+    let outside = before.trim_end_matches(is_local_char);
     let local = &before[outside.len()..];
     let whole = host.trim_end_matches(['.', '-', '_']);
     if !is_domain(whole, domain) {
         let is_cut = host.ends_with("..") || rest.starts_with('…');
-        return match (is_cut && is_beginning(whole, domain), local.is_empty()) {
+        return match (is_cut && is_prefix(whole, domain), local.is_empty()) {
             (true, _) => Some(Sighting::Odd(Why::CutOff)),
             (false, false) if whole.contains('.') => Some(Sighting::Others),
             _ => None,
@@ -63,7 +63,7 @@ fn around(before: &str, after: &str, domain: &Domain) -> Option<Sighting> {
     if local.is_empty() {
         return match quoted(outside) {
             Some(local) => Some(valid(&local, domain)),
-            None => is_first(outside).then(|| Sighting::Ours(EVERYONE.to_owned())),
+            None => starts_line(outside).then(|| Sighting::Ours(EVERYONE.to_owned())),
         };
     }
     if let Some(scheme) = outside.strip_suffix(':') {
@@ -99,7 +99,7 @@ fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
     if let Some(before) = outside.strip_suffix('\\') {
         let is_behind_address = before
             .trim_end_matches("\\r")
-            .trim_end_matches(is_of_host)
+            .trim_end_matches(is_host_char)
             .ends_with('@');
         return match local.split_at_checked(1) {
             Some(("n" | "r" | "t", rest)) => is_behind_address.then_some(rest),
@@ -121,7 +121,7 @@ fn unescaped<'a>(outside: &str, local: &'a str) -> Option<&'a str> {
         .then_some(local)
 }
 
-/// `is_bold`: an asterisk stands behind the address, too, as in Markdown.
+/// Strips markup from a local part, and classifies it. `is_bold`: an asterisk follows the address, as in Markdown.
 fn mailbox(local: &str, is_bold: bool, domain: &Domain) -> Option<Sighting> {
     let mut local =
         local.trim_start_matches(['\'', '=', '/', '?', '&', '#', '!', '$', '%', '^', '~']);
@@ -142,7 +142,7 @@ fn mailbox(local: &str, is_bold: bool, domain: &Domain) -> Option<Sighting> {
     }
 }
 
-/// A local part as the list has it, if there can be such a mailbox.
+/// Validates a local part, and converts it to lower case.
 pub(crate) fn valid(local: &str, domain: &Domain) -> Sighting {
     let address = Address::parse(&format!("{local}@{domain}"), true);
     if address.is_ok() && local.len() <= LOCAL_PART_OCTETS_MAX {
@@ -167,15 +167,15 @@ fn quoted(text: &str) -> Option<String> {
     if !is_alone || !has_name {
         return None;
     }
-    Some(if inside.chars().all(is_of_local) {
+    Some(if inside.chars().all(is_local_char) {
         inside.to_owned()
     } else {
         format!("\"{inside}\"")
     })
 }
 
-/// Whether an address that begins behind `outside` is the first in its line: `@shop.example OK` means everyone.
-fn is_first(outside: &str) -> bool {
+/// Whether the address after `outside` is the first word of its line. There, `@shop.example OK` is a catch-all.
+fn starts_line(outside: &str) -> bool {
     let before = outside.trim_end_matches([' ', '\t', '"', '\'', '<']);
     before.is_empty() || before.ends_with('\n')
 }
@@ -188,7 +188,7 @@ fn is_domain(host: &str, domain: &Domain) -> bool {
     }
 }
 
-fn is_beginning(host: &str, domain: &Domain) -> bool {
+fn is_prefix(host: &str, domain: &Domain) -> bool {
     let name = domain.as_str().get(..host.len());
     name.is_some_and(|name| name.eq_ignore_ascii_case(host))
 }
@@ -221,24 +221,24 @@ pub(crate) fn is_refused(line: &str) -> bool {
 
 /// Whether a local part can have this character. `|`, `{`, `}` and backticks are valid there, but files use them as
 /// separators.
-fn is_of_local(letter: char) -> bool {
+fn is_local_char(letter: char) -> bool {
     if letter.is_ascii() {
         letter.is_ascii_alphanumeric() || "!#$%&'*+-/=?^_~.".contains(letter)
     } else {
-        is_of_word(letter)
+        is_word_char(letter)
     }
 }
 
-fn is_of_host(letter: char) -> bool {
+fn is_host_char(letter: char) -> bool {
     if letter.is_ascii() {
         letter.is_ascii_alphanumeric() || "-._".contains(letter)
     } else {
-        is_of_word(letter)
+        is_word_char(letter)
     }
 }
 
 /// Whether a character beyond ASCII can be part of an address. U+3002 can, because it is a dot in domain names.
-fn is_of_word(letter: char) -> bool {
+fn is_word_char(letter: char) -> bool {
     let is_punctuation = matches!(
         letter,
         '\u{a1}'..='\u{a9}'

@@ -40,7 +40,7 @@ const OTHER_KEYS: [&str; 14] = [
 
 struct Line<'a> {
     at: usize,
-    /// None: the line goes on with the alias above it, or its name is an address.
+    /// `None`: the line continues the alias above it, or its name is an address.
     name: Option<String>,
     targets: Vec<&'a str>,
 }
@@ -83,8 +83,8 @@ pub(crate) fn of(records: &[Record<'_>], domain: &Domain) -> Option<Bare> {
 }
 
 fn line<'a>(at: usize, text: &'a str, is_first: bool, domain: &Domain) -> Option<Line<'a>> {
-    let is_further = text.starts_with([' ', '\t']) && !is_first;
-    let (name, targets) = if is_further {
+    let is_continuation = text.starts_with([' ', '\t']) && !is_first;
+    let (name, targets) = if is_continuation {
         (None, text)
     } else {
         let (name, targets) = text.split_once(':')?;
@@ -110,7 +110,7 @@ fn line<'a>(at: usize, text: &'a str, is_first: bool, domain: &Domain) -> Option
     is_whole.then_some(Line { at, name, targets })
 }
 
-/// A user, an address, a command, a file, or a file of more of them.
+/// Whether the text is an alias target: a user, an address, a command, a file or an `:include:`.
 fn is_target(text: &str, domain: &Domain) -> bool {
     text.starts_with(['|', '/', ':'])
         || text.contains('@')

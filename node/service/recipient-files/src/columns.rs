@@ -1,4 +1,4 @@
-//! Which columns have names without a domain. The rules are the same for a table and for a list in JSON.
+//! Decides which columns contain bare local parts. The rules are the same for a table and for a list in JSON.
 
 use std::collections::BTreeSet;
 

@@ -1,7 +1,7 @@
-//! The replies of an LDAP server (RFC 4511).
+//! Parses the replies of an LDAP server (RFC 4511).
 //!
 //! The reader of the crate `ldap3` is not used. It has no limit for a message's length or depth, so a customer's server
-//! could end the process.
+//! could crash the process.
 
 use holdfast_mail::Domain;
 
@@ -15,7 +15,7 @@ pub const PAGED_RESULTS: &[u8] = b"1.2.840.113556.1.4.319";
 /// Octets of a message. An entry with 10,000 addresses fits.
 const MESSAGE_OCTETS_MAX: usize = 1 << 20;
 
-/// Characters of a server's words in an error.
+/// Characters of a server's diagnostic message in an error.
 const TEXT_CHARS_MAX: usize = 200;
 
 const SEQUENCE: u8 = 0x30;
@@ -23,7 +23,7 @@ const ENTRY: u8 = 0x64;
 const REFERENCE: u8 = 0x73;
 const CONTROLS: u8 = 0xa0;
 
-/// The ends of a bind, a search and an extended operation.
+/// The tags of BindResponse, SearchResultDone and ExtendedResponse.
 const RESULTS: [u8; 3] = [0x61, 0x65, 0x78];
 
 /// The result of reading a batch of LDAP messages.
@@ -51,7 +51,7 @@ pub fn content_length(head: &[u8]) -> Result<usize, &'static str> {
     }
 }
 
-/// Whether more messages follow this one's content without another request. Reads only some octets.
+/// Whether the message is a search entry or a referral, so that more messages follow. Reads only its id and tag.
 #[must_use]
 pub fn goes_on(content: &[u8]) -> bool {
     let id = content.get(1..).and_then(length);
@@ -68,7 +68,7 @@ pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Batch, Strin
                 .names
                 .extend(values.iter().filter_map(|it| name(it, domain))),
             Reply::Reference(url) => {
-                batch.elsewhere = batch.elsewhere.or_else(|| part_with_people(url))
+                batch.elsewhere = batch.elsewhere.or_else(|| relevant_referral(url))
             }
             Reply::Done(result) => batch.end = Some(result.success(what)?.to_vec()),
         }
@@ -80,7 +80,7 @@ pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Batch, Strin
 
 /// The URL of a referral (RFC 4511 section 4.5.3), unless it leads to the DNS zones or the configuration, to which
 /// every Active Directory refers.
-fn part_with_people(url: &[u8]) -> Option<String> {
+fn relevant_referral(url: &[u8]) -> Option<String> {
     let url = String::from_iter(String::from_utf8_lossy(url).chars().take(TEXT_CHARS_MAX));
     let base = url
         .splitn(4, '/')
@@ -216,7 +216,7 @@ fn parts(mut octets: &[u8]) -> Result<Vec<(u8, &[u8])>, &'static str> {
     Ok(parts)
 }
 
-/// A length, and what follows it. LDAP has only definite ones.
+/// Parses a BER length, and returns it with the remaining octets. LDAP allows only the definite form.
 fn length(octets: &[u8]) -> Option<(usize, &[u8])> {
     let (first, rest) = octets.split_first()?;
     let Some(digits) = first.checked_sub(0x80) else {
@@ -255,7 +255,7 @@ mod tests {
             ("ldap://north.a.example", true),
         ] {
             assert_eq!(
-                part_with_people(url.as_bytes()).is_some(),
+                relevant_referral(url.as_bytes()).is_some(),
                 has_people,
                 "{url}"
             );

@@ -9,7 +9,7 @@ use crate::records::Record;
 /// Letters of a line that are shown.
 const SHOWN_MAX: usize = 60;
 
-/// Runs of lines that a sentence names.
+/// The most ranges of line numbers that a sentence names.
 const RUNS_MAX: usize = 8;
 
 /// Why a line, or an address in it, was left out.
@@ -21,12 +21,12 @@ pub enum Why {
     NameOnly,
     /// A name without a domain, in a column that may have mailboxes or only logins.
     MayBeMailbox,
-    /// The title of a column, which would pass for a name.
+    /// The title of a column, which looks like a name.
     Title,
     Comment,
     /// A Postfix map says that mail is refused there.
     Refused,
-    /// An address of telephones or chats.
+    /// An address with a prefix such as `sip:` or `xmpp:`.
     NotForMail,
     Pattern,
     CutOff,
@@ -196,7 +196,7 @@ fn shown(text: &str) -> String {
     }
 }
 
-/// The hash of a password, as crypt(5) and Dovecot write it: `$6$…`, `{SHA512-CRYPT}…`.
+/// Whether a password hash begins here, as crypt(5) and Dovecot write it: `$6$…`, `{SHA512-CRYPT}…`.
 fn begins_with_hash(text: &str) -> bool {
     let is_of_scheme = |letter: char| letter.is_ascii_alphanumeric() || "-.".contains(letter);
     [('$', '$'), ('{', '}')].iter().any(|(open, close)| {

@@ -1,4 +1,4 @@
-//! Lists of names without a domain, one a line, and the titles above them.
+//! Reads lists with one bare local part on each line, and recognizes column titles.
 
 use holdfast_mail::Domain;
 
@@ -163,7 +163,7 @@ fn is_host(word: &str, domain: &Domain) -> bool {
     above.is_some_and(|above| above.is_empty() || above.ends_with('.'))
 }
 
-/// Whether a text is the title of a column. Some titles are only above addresses.
+/// Whether a text is the title of a column. Some words count as titles only above addresses.
 pub(crate) fn is_title(text: &str, above_addresses: bool) -> bool {
     if text.len() > TITLE_OCTETS_MAX {
         return false;

@@ -35,7 +35,7 @@ enum Field {
     Aliases,
     Private,
     Members,
-    /// What other entries of a directory call this one.
+    /// The DN or uid by which other entries refer to this one.
     Key,
     /// The keys of the groups that the entry belongs to.
     Groups,
@@ -268,7 +268,7 @@ impl Customer<'_> {
                 }
             }
         }
-        let aliases = mailboxes_behind(&targets).ok_or(Unusable::TooManyPeople)?;
+        let aliases = expand_aliases(&targets).ok_or(Unusable::TooManyPeople)?;
         incomplete.extend(
             has_private
                 .into_iter()
@@ -295,9 +295,8 @@ fn is_of_tenant(address: &Address) -> bool {
         .any(|it| address.as_str().ends_with(it))
 }
 
-/// Follows aliases of groups, and groups in groups. Only names in the domain itself have inboxes. `None`: too many
-/// steps.
-fn mailboxes_behind(
+/// Resolves nested aliases and groups to mailboxes in the domain itself. `None`: a limit is exceeded.
+fn expand_aliases(
     targets: &BTreeMap<String, BTreeSet<String>>,
 ) -> Option<BTreeMap<String, BTreeSet<String>>> {
     let mut all = BTreeMap::new();

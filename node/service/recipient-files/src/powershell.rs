@@ -1,4 +1,4 @@
-//! Exports in which PowerShell has left addresses out. They look whole, and the missing aliases would get 550.
+//! Detects exports that PowerShell has truncated. They look complete, and the missing aliases would get 550.
 
 use crate::Unusable;
 use crate::records::Record;

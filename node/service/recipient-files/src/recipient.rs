@@ -1,4 +1,4 @@
-//! One entry of a list, as a person types it or a program sends it.
+//! Parses one entry of a list of recipients, as a person types it or a program sends it.
 
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::{Address, Domain};

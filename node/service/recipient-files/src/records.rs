@@ -1,4 +1,4 @@
-//! Joins the lines of a file that belong together.
+//! Splits a text into records: single lines, or CSV rows that span several lines.
 
 use std::borrow::Cow;
 
@@ -8,7 +8,7 @@ use crate::Unusable;
 /// hundred octets of memory, however short it is.
 pub(crate) const RECORDS_MAX: usize = 500_000;
 
-/// Lines that a quoted cell may have. A quote that is closed later stands for inches, or for nothing.
+/// The most continuation lines of a quoted cell. A quote that is not closed within them is an ordinary character.
 const CELL_LINES_MAX: usize = 50;
 
 /// A line, a row of a table whose cells have line ends, or an entry of a directory.
@@ -55,7 +55,7 @@ pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
         let further = if is_comment {
             0
         } else {
-            further_lines(line, lines.clone().map(|(_, line)| line))
+            continuation_lines(line, lines.clone().map(|(_, line)| line))
         };
         let text = match further {
             0 if is_comment => Cow::Borrowed(line),
@@ -79,8 +79,8 @@ pub(crate) fn of(text: &str) -> Result<Vec<Record<'_>>, Unusable> {
     Ok(records)
 }
 
-/// Lines behind this one that belong to it, because a quoted cell goes on in them.
-fn further_lines<'a>(line: &str, mut behind: impl Iterator<Item = &'a str>) -> usize {
+/// The number of following lines in which a quoted cell of this line continues.
+fn continuation_lines<'a>(line: &str, mut behind: impl Iterator<Item = &'a str>) -> usize {
     let is_odd = |line: &str| line.bytes().filter(|octet| *octet == b'"').count() % 2 == 1;
     if !is_odd(line) {
         return 0;

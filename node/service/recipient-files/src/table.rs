@@ -9,7 +9,7 @@ use crate::records::Record;
 /// The command-line clients of databases separate cells with `|`.
 pub(crate) const SEPARATORS: [char; 4] = [',', ';', '\t', '|'];
 
-/// Rows that may stand above the titles.
+/// The most rows before the row of titles.
 const ABOVE_MAX: usize = 10;
 
 /// Cells of a row that are looked at.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE, WINDOWS_1252};
 use icu_normalizer::ComposingNormalizerBorrowed;
 
-/// How other formats begin, and what they are.
+/// The magic numbers of formats that are not text, and their descriptions.
 const OTHER_FORMATS: [(&[u8], &str); 6] = [
     (b"PK\x03\x04", "a workbook or an archive"),
     (
@@ -23,7 +23,7 @@ pub(crate) fn other_format(file: &[u8]) -> Option<&'static str> {
     let known = OTHER_FORMATS
         .iter()
         .find(|(mark, _)| file.starts_with(mark));
-    // Postfix's compiled maps (Berkeley DB) have their mark behind the first page's number.
+    // Postfix's compiled maps (Berkeley DB) have their magic number at offset 12.
     let is_database = file.get(12..16) == Some(b"\x61\x15\x06\x00");
     known
         .map(|(_, kind)| *kind)
@@ -34,7 +34,7 @@ pub(crate) fn other_format(file: &[u8]) -> Option<&'static str> {
 pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
     let (encoding, file) = match Encoding::for_bom(file) {
         Some((encoding, mark)) => (encoding, &file[mark..]),
-        None => (without_mark(file), file),
+        None => (guess_encoding(file), file),
     };
     if encoding != UTF_8 {
         return encoding.decode_without_bom_handling(file).0;
@@ -55,7 +55,7 @@ pub(crate) fn decode(file: &[u8]) -> Cow<'_, str> {
 
 /// Guesses the encoding of a file without a byte order mark. In UTF-16, each Latin letter has a zero octet on the same
 /// side.
-fn without_mark(file: &[u8]) -> &'static Encoding {
+fn guess_encoding(file: &[u8]) -> &'static Encoding {
     let sample = &file[..file.len().min(4096)];
     let zeros = |side: usize| {
         sample
@@ -86,7 +86,7 @@ pub fn clean(text: &str) -> String {
     while let Some(letter) = letters.next() {
         match letter {
             '\t' | '\n' | '\r' | ' '..='~' => cleaned.push(letter),
-            // A colour on a terminal: ESC [ numbers letter.
+            // Skip an ANSI escape sequence: ESC [ numbers letter.
             '\u{1b}' if letters.next_if_eq(&'[').is_some() => {
                 while letters.next_if(|next| matches!(next, ' '..='?')).is_some() {}
                 letters.next_if(char::is_ascii_alphabetic);
@@ -101,7 +101,7 @@ pub fn clean(text: &str) -> String {
             }
             _ if is_invisible(letter) => {}
             _ if letter.is_control() => cleaned.push(' '),
-            _ => cleaned.push(plain(letter)),
+            _ => cleaned.push(to_ascii(letter)),
         }
     }
     let normal = ComposingNormalizerBorrowed::new_nfc();
@@ -109,7 +109,7 @@ pub fn clean(text: &str) -> String {
 }
 
 /// The ASCII character for a look-alike from a word processor or an Asian keyboard.
-fn plain(letter: char) -> char {
+fn to_ascii(letter: char) -> char {
     match letter {
         '\u{2018}' | '\u{2019}' | '\u{2bc}' => '\'',
         '\u{2010}'..='\u{2013}' | '\u{2212}' => '-',

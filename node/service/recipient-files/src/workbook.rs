@@ -18,7 +18,7 @@ pub(crate) const SHEETS_MAX: usize = 20;
 /// Files in the archive.
 const PARTS_MAX: usize = 10_000;
 
-/// Texts that cells share. Each takes memory, also an empty one.
+/// The most shared strings. Each takes memory, also an empty one.
 const SHARED_TEXTS_MAX: usize = 2_000_000;
 
 /// Defined names and links in one part. Each takes memory too.
@@ -45,7 +45,7 @@ pub(crate) fn is_one(file: &[u8]) -> bool {
     file.starts_with(b"PK\x03\x04")
 }
 
-/// The sheets that are not empty. A line has the number of its row.
+/// The sheets that are not empty. Each is CSV, with line numbers equal to row numbers.
 pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
     if file.len() > FILE_OCTETS_MAX {
         return Err(Unusable::TooLarge);
@@ -79,7 +79,7 @@ pub(crate) fn sheets(file: &[u8]) -> Result<Vec<String>, Unusable> {
 /// The same archive without compression, so that its size is known before it is read. The sizes that an archive
 /// states may be wrong. Styles stay out: the reader copies a font for each style that names it.
 ///
-/// A part that is not sound stays out too. The workbook is then refused only if calamine needs that part.
+/// An invalid or oversized part is omitted too. The workbook is then refused only if calamine needs that part.
 fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
     let mut archive = ZipArchive::new(Cursor::new(file)).map_err(|_| NO_WORKBOOK)?;
     if archive.len() > PARTS_MAX {
@@ -98,7 +98,7 @@ fn unpacked(file: &[u8]) -> Result<Cursor<Vec<u8>>, Unusable> {
         let read = part.take(left + 1).read_to_end(&mut xml);
         let octets = read.map_err(|_| NO_WORKBOOK)? as u64;
         left = left.checked_sub(octets).ok_or(Unusable::TooLargeUnpacked)?;
-        if is_sound(&xml)? {
+        if is_within_limits(&xml)? {
             copy.start_file(name, stored).map_err(|_| NO_WORKBOOK)?;
             copy.write_all(&xml).map_err(|_| NO_WORKBOOK)?;
         }
@@ -113,7 +113,7 @@ fn is_needed(name: &str) -> bool {
 
 /// Whether the part is XML within the limits. The file chooses the role of a part, so each part has all limits.
 /// This is calamine's parser with calamine's settings, so both see the same elements.
-fn is_sound(xml: &[u8]) -> Result<bool, Unusable> {
+fn is_within_limits(xml: &[u8]) -> Result<bool, Unusable> {
     let mut reader = quick_xml::Reader::from_reader(xml);
     reader.config_mut().check_end_names = false;
     reader.config_mut().expand_empty_elements = true;

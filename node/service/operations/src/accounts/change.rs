@@ -1,4 +1,4 @@
-//! What operators and billing systems do with accounts.
+//! Adds, changes and removes accounts, for operators and billing systems.
 
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{AccountChange, account_name, is_account_name};
@@ -95,7 +95,7 @@ pub fn parse(text: &str) -> Result<String, Error> {
     })
 }
 
-/// Returns the hash of `given`. If `given` is empty, generates a password, and returns it after its hash.
+/// Returns the hash of `given`. If `given` is empty, generates a password, and returns `(hash, password)`.
 pub async fn hashed(
     authenticator: &Authenticator,
     given: String,

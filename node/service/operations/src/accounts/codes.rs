@@ -1,4 +1,4 @@
-//! The second factor: time-based codes (RFC 6238).
+//! The second factor: TOTP codes (RFC 6238).
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -25,7 +25,7 @@ impl Enrolment {
         Ok(Self::of(secret, account, issuer))
     }
 
-    /// Shows a secret again that [`Self::new`] has generated before.
+    /// The enrolment for a secret that [`Self::new`] has generated before.
     #[must_use]
     pub fn of(secret: Vec<u8>, account: &str, issuer: &str) -> Self {
         let text = Secret::new(secret.clone().into()).to_base32();

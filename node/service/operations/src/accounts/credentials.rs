@@ -8,11 +8,11 @@ use holdfast_mail::Timestamp;
 #[derive(Clone)]
 pub struct Credentials {
     name: String,
-    shown: Shown,
+    shown: Method,
 }
 
 #[derive(Clone)]
-enum Shown {
+enum Method {
     /// The client logged in with the password. A new password changes the account's epoch.
     Password { epoch: u64 },
     /// The client logged in with a token, which must keep the `wanted` scopes.
@@ -23,7 +23,7 @@ impl Credentials {
     pub(super) fn password(account: &Account) -> Self {
         Self {
             name: account.name.clone(),
-            shown: Shown::Password {
+            shown: Method::Password {
                 epoch: account.epoch,
             },
         }
@@ -32,7 +32,7 @@ impl Credentials {
     pub(super) fn token(account: &Account, id: [u8; 16], wanted: Scopes) -> Self {
         Self {
             name: account.name.clone(),
-            shown: Shown::Token { id, wanted },
+            shown: Method::Token { id, wanted },
         }
     }
 
@@ -40,10 +40,10 @@ impl Credentials {
     pub fn account(&self, view: &dyn KvRead, now: Timestamp) -> Result<Option<Account>, KvError> {
         let account = query::account(view, &self.name)?;
         Ok(account.filter(|account| match &self.shown {
-            Shown::Password { epoch } => account.epoch == *epoch,
-            Shown::Token { id, wanted } => account.tokens.iter().any(|token| {
-                let is_over = token.expires_at.is_some_and(|at| now >= at);
-                token.id == *id && token.scopes.include(*wanted) && !is_over
+            Method::Password { epoch } => account.epoch == *epoch,
+            Method::Token { id, wanted } => account.tokens.iter().any(|token| {
+                let is_expired = token.expires_at.is_some_and(|at| now >= at);
+                token.id == *id && token.scopes.include(*wanted) && !is_expired
             }),
         }))
     }

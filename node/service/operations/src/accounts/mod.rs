@@ -1,8 +1,8 @@
-//! Signing in: passwords, codes, sessions and tokens.
+//! Authentication: passwords, codes, sessions and tokens.
 //!
 //! Every node can sign in every account, and accepts the sessions of other nodes. The browser keeps the session as a
 //! text with a keyed hash, and all nodes derive the key from the cluster's own key. Failed sign-ins and used codes must
-//! count on all nodes at once, so they go through the log.
+//! count on all nodes at once, so they go through the Raft log.
 
 pub mod change;
 mod codes;
@@ -42,12 +42,12 @@ pub use token::{NewToken, TokenError, bearer};
 /// would take more than [`SIGN_IN_TIME_MAX`].
 static HASHES: Pool = Pool::new(2, 400);
 
-/// The time for a sign-in, with the wait for other sign-ins and for a quorum.
+/// The timeout of a sign-in, including the wait for other sign-ins and for a quorum.
 const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A failed sign-in is answered this long after its beginning. Otherwise the time would show whether the account
 /// exists, because only the failure of an existing account goes through the log.
-const WRONG_AFTER: Duration = Duration::from_secs(2);
+const FAILURE_DELAY: Duration = Duration::from_secs(2);
 
 const QUORUM_POLL: Duration = Duration::from_millis(100);
 
@@ -118,7 +118,7 @@ impl Authenticator {
         cluster: &Cluster,
         attempt: &Attempt<'_>,
     ) -> Result<Account, NotSignedIn> {
-        late(self.identify(cluster, attempt, None)).await
+        delay_failure(self.identify(cluster, attempt, None)).await
     }
 
     /// Like [`Self::sign_in`], for an account that gets `secret` as its second factor. The code is from the new
@@ -129,7 +129,7 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         secret: &[u8],
     ) -> Result<Account, NotSignedIn> {
-        late(self.identify(cluster, attempt, Some(secret))).await
+        delay_failure(self.identify(cluster, attempt, Some(secret))).await
     }
 
     async fn identify(
@@ -138,12 +138,12 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         new: Option<&[u8]>,
     ) -> Result<Account, NotSignedIn> {
-        self.may_try(cluster, attempt.from)?;
+        self.admit_attempt(cluster, attempt.from)?;
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
         let belongs_here =
             |it: &Account| it.role.is_some() == (attempt.interface == Interface::Console);
-        let account = self.known(cluster, &name)?.filter(belongs_here);
+        let account = self.find_account(cluster, &name)?.filter(belongs_here);
         let good = self.is_right(until, account.as_ref(), attempt).await?;
         let Some(account) = account else {
             // The failure of an existing account waits for a quorum, too.
@@ -187,8 +187,8 @@ impl Authenticator {
         }
     }
 
-    /// Signs in a program with a name and a secret. The secret is a token with the `wanted` scopes, or the password of
-    /// an account without a second factor. The credentials are checked again during a long session.
+    /// Authenticates an SMTP AUTH client by a name and a secret. The secret is a token with the `wanted` scopes, or the
+    /// password of an account without a second factor. The credentials are checked again during a long session.
     pub async fn program(
         &self,
         cluster: &Cluster,
@@ -197,7 +197,7 @@ impl Authenticator {
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
         if token::is_token(&login.secret) {
-            self.may_try(cluster, from)?;
+            self.admit_attempt(cluster, from)?;
             return match bearer(cluster, &login.secret, wanted, now()) {
                 Ok((account, token)) if account.name == account_name(&login.user) => {
                     let shown = Credentials::token(&account, token.id, wanted);
@@ -220,7 +220,7 @@ impl Authenticator {
         Ok((account, shown))
     }
 
-    /// Like [`Self::program`], for a program that proves that it knows the secret without sending it.
+    /// Like [`Self::program`], with CRAM-MD5. Only tokens work, not passwords.
     pub async fn proof(
         &self,
         cluster: &Cluster,
@@ -228,8 +228,8 @@ impl Authenticator {
         from: IpAddr,
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
-        self.may_try(cluster, from)?;
-        let account = self.known(cluster, &account_name(&proof.user))?;
+        self.admit_attempt(cluster, from)?;
+        let account = self.find_account(cluster, &account_name(&proof.user))?;
         let account = account.ok_or(NotSignedIn::Wrong)?;
         let token = token::proved(&account, proof, wanted, now()).ok_or(NotSignedIn::Wrong)?;
         let shown = Credentials::token(&account, token.id, wanted);
@@ -239,19 +239,19 @@ impl Authenticator {
     pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let password = password.to_owned();
-        take_turn(until, move || password::hash(&password))
+        run_hash(until, move || password::hash(&password))
             .await?
             .map_err(NotSignedIn::Unable)
     }
 
     /// Checks that this node is current, and the client within its rate limit. Call it before reading an account.
-    fn may_try(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
+    fn admit_attempt(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
         cluster.may_answer_people()?;
         let may = RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX);
         may.then_some(()).ok_or(NotSignedIn::TooOften)
     }
 
-    fn known(&self, cluster: &Cluster, name: &str) -> Result<Option<Account>, NotSignedIn> {
+    fn find_account(&self, cluster: &Cluster, name: &str) -> Result<Option<Account>, NotSignedIn> {
         if !is_account_name(name) {
             return Ok(None);
         }
@@ -267,14 +267,14 @@ impl Authenticator {
     ) -> Result<bool, NotSignedIn> {
         let password = attempt.password.to_owned();
         let hash = account.map(|account| account.password.clone());
-        take_turn(until, move || {
+        run_hash(until, move || {
             password::is_right(&password, hash.as_deref())
         })
         .await
     }
 }
 
-async fn take_turn<T: Send + 'static>(
+async fn run_hash<T: Send + 'static>(
     until: Instant,
     hash: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, NotSignedIn> {
@@ -283,9 +283,10 @@ async fn take_turn<T: Send + 'static>(
     hashed.ok().and_then(Result::ok).ok_or_else(busy)
 }
 
-/// Delays the answer to a failed sign-in.
-async fn late<T>(tried: impl Future<Output = Result<T, NotSignedIn>>) -> Result<T, NotSignedIn> {
-    let answer_at = Instant::now() + WRONG_AFTER;
+async fn delay_failure<T>(
+    tried: impl Future<Output = Result<T, NotSignedIn>>,
+) -> Result<T, NotSignedIn> {
+    let answer_at = Instant::now() + FAILURE_DELAY;
     let tried = tried.await;
     if matches!(tried, Err(NotSignedIn::Wrong)) {
         tokio::time::sleep_until(answer_at).await;
@@ -306,15 +307,15 @@ mod tests {
     async fn the_time_of_a_failed_sign_in_is_always_the_same() {
         for took in [0, 50, 1_900].map(Duration::from_millis) {
             let begun = Instant::now();
-            let wrong = late(async {
+            let wrong = delay_failure(async {
                 tokio::time::sleep(took).await;
                 Err::<(), _>(NotSignedIn::Wrong)
             });
             assert!(wrong.await.is_err());
-            assert_eq!(begun.elapsed(), WRONG_AFTER);
+            assert_eq!(begun.elapsed(), FAILURE_DELAY);
         }
         let begun = Instant::now();
-        assert!(late(async { Ok(()) }).await.is_ok());
+        assert!(delay_failure(async { Ok(()) }).await.is_ok());
         assert_eq!(begun.elapsed(), Duration::ZERO);
     }
 }

@@ -60,11 +60,12 @@ pub fn bearer(
         TokenError::Unreadable
     })?;
     // The comparison of the hashes takes constant time.
-    let is_it = |it: &OperatorToken| it.id[..] == id && blake3::hash(&secret) == it.secret_hash[..];
+    let is_match =
+        |it: &OperatorToken| it.id[..] == id && blake3::hash(&secret) == it.secret_hash[..];
     let is_valid = |it: &OperatorToken| it.expires_at_ms == 0 || now.0 < it.expires_at_ms;
     let token = all
         .into_iter()
-        .find(is_it)
+        .find(is_match)
         .filter(is_valid)
         .ok_or(TokenError::Unknown)?;
     let has_client =

@@ -11,7 +11,7 @@ pub const PASSWORD_OCTETS_MIN: usize = 10;
 /// Long enough for any typed password.
 pub const PASSWORD_OCTETS_MAX: usize = 1000;
 
-/// A hash without a password. It is checked if the account does not exist, so that the answer takes the same time.
+/// A dummy hash. It is checked if the account does not exist, so that the answer takes the same time.
 const NO_ACCOUNT: &str = "$argon2id$v=19$m=19456,t=2,p=1$YmFja3VwTVhiYWNrdXA\
                       $CnzXNQX9U0QvL8qPmq9kW9VJVRxm3n2l4J2kT4oWbYE";
 

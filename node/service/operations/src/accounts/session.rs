@@ -13,10 +13,10 @@ use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Timestamp;
 
-/// The life of a session: a working day.
+/// The lifetime of a session: a working day.
 pub const SESSION_TIME: Duration = Duration::from_secs(12 * 3600);
 
-/// The life of a sign-in link. A panel sends the browser there at once.
+/// The lifetime of a sign-in link. The provider's control panel sends the browser there at once.
 pub const LINK_TIME: Duration = Duration::from_secs(5 * 60);
 
 /// The purpose of a sealed text is part of its hash, so a text is never valid for another purpose.
@@ -89,7 +89,7 @@ impl SessionKey {
         )
     }
 
-    /// The session of a person in an inbox. `text` names the key, and the ledger says whether that is still valid.
+    /// The session of a person in an inbox. `text` names the inbox key, whose validity is in the ledger.
     #[must_use]
     pub fn begin_inbox(&self, text: &str) -> String {
         self.seal_text(INBOX, text)

@@ -88,11 +88,11 @@ pub fn bearer(
     let (account, token) = found.ok_or(TokenError::Unknown)?;
     // `blake3::Hash` compares in constant time.
     let is_right = blake3::hash(&secret) == token.secret_hash;
-    judge(&token, is_right, wanted, now)?;
+    validate(&token, is_right, wanted, now)?;
     Ok((account, token))
 }
 
-/// The account's token that the proof was made with, if it has the `wanted` scopes.
+/// The account's token that the CRAM-MD5 response was made with, if it has the `wanted` scopes.
 pub(super) fn proved<'a>(
     account: &'a Account,
     proof: &Proof,
@@ -102,11 +102,11 @@ pub(super) fn proved<'a>(
     account.tokens.iter().find(|token| {
         let right = |key| cram::is_right(key, &proof.challenge, &proof.digest);
         let is_right = token.cram_key.as_ref().is_some_and(right);
-        judge(token, is_right, wanted, now).is_ok()
+        validate(token, is_right, wanted, now).is_ok()
     })
 }
 
-fn judge(
+fn validate(
     token: &AccessToken,
     is_right: bool,
     wanted: Scopes,
@@ -148,11 +148,11 @@ mod tests {
         let (id, secret) = parse(&made.text).unwrap();
         assert_eq!(id, made.token.id);
         assert_eq!(*blake3::hash(&secret).as_bytes(), made.token.secret_hash);
-        let judge = |right, wanted, at| judge(&made.token, right, wanted, Timestamp(at));
-        assert_eq!(judge(true, read, 0), Ok(()));
-        assert_eq!(judge(true, Scopes::ALL, 0), Err(TokenError::Scope));
-        assert_eq!(judge(true, read, 3_600_000), Err(TokenError::Unknown));
-        assert_eq!(judge(false, read, 0), Err(TokenError::Unknown));
+        let validate = |right, wanted, at| validate(&made.token, right, wanted, Timestamp(at));
+        assert_eq!(validate(true, read, 0), Ok(()));
+        assert_eq!(validate(true, Scopes::ALL, 0), Err(TokenError::Scope));
+        assert_eq!(validate(true, read, 3_600_000), Err(TokenError::Unknown));
+        assert_eq!(validate(false, read, 0), Err(TokenError::Unknown));
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Answers the challenges of a certificate authority, over HTTP on port 80 (RFC 8555 section 8.3). Any node can answer,
-//! because the answers are in the ledger. Nothing else is served here.
+//! Answers ACME http-01 challenges on port 80 (RFC 8555 section 8.3). Any node can answer, because the answers are in
+//! the ledger. Nothing else is served here.
 
 use std::convert::Infallible;
 use std::net::{IpAddr, SocketAddr};
@@ -26,10 +26,10 @@ use tokio_util::sync::CancellationToken;
 const CONNECTIONS_MAX: usize = 256;
 
 /// Connections at a time of one client. Without this limit, one silent host could keep the authority out until the
-/// certificate ends. An authority connects from several places, once for each name.
+/// certificate expires. An authority connects from several places, once for each name.
 const CONNECTIONS_PER_CLIENT_MAX: usize = 8;
 
-/// The time for a whole connection. A slower client keeps others out.
+/// The timeout of a whole connection, so that slow clients cannot occupy all slots.
 const CONNECTION_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Octets of a request's head. This is the smallest limit that hyper accepts.
@@ -127,7 +127,7 @@ fn answer(found: Result<Option<String>, KvError>) -> Response<String> {
     response
 }
 
-/// The answer to a token. While an order is running, waits for the log entry with the answer.
+/// The key authorization for a token. While an order is running, waits briefly for it to be replicated.
 async fn look_up(cluster: Cluster, token: String) -> Result<Option<String>, KvError> {
     let until = Instant::now() + LEDGER_LAG_MAX;
     loop {

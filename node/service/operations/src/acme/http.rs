@@ -21,7 +21,7 @@ const ANSWER_OCTETS_MAX: usize = 128 << 10;
 #[derive(Clone)]
 pub(super) struct Client {
     pub(super) resolver: Arc<Resolver>,
-    /// One of these must have signed the authority's own certificate.
+    /// The trust anchors for the ACME server's TLS certificate.
     pub(super) authorities: Authorities,
 }
 

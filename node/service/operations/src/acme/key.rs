@@ -47,7 +47,7 @@ fn lines(key: &str, hosts: &[String]) -> Result<Vec<String>, AuthorityError> {
     Ok(hosts.iter().map(|host| tlsa_record(host, &hash)).collect())
 }
 
-/// `3 1 1`: a host's own key, by the SHA-256 of its public part (RFC 7671 section 5.1).
+/// A TLSA record `3 1 1`: DANE-EE, with the SHA-256 of the public key (RFC 7671 section 5.1).
 pub fn tlsa_record(host: &str, hash: &[u8; 32]) -> String {
     let hash: String = hash.iter().map(|byte| format!("{byte:02x}")).collect();
     format!("_25._tcp.{host}. TLSA 3 1 1 {hash}")

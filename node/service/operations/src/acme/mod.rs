@@ -17,7 +17,7 @@
 //!
 //! **The private keys of the certificate and of the account are in the replicated ledger**, like the key of the
 //! cluster's own authority: in every node's database, log and snapshot, and in every copy. A thief who has one can
-//! impersonate the nodes until the certificate is revoked or ends. `Stop` deletes the rows. Log entries go with the
+//! impersonate the nodes until the certificate is revoked or expires. `Stop` deletes the rows. Log entries go with the
 //! next compaction, and copies keep them. Logs, API and command line never show a key.
 
 mod challenge;
@@ -45,20 +45,19 @@ pub use key::{TlsaRecords, tlsa_record};
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 
-/// The time for one order. It is shorter than the shortest [`wait`], so that the order of a new leader does not
+/// The time for one order. It is shorter than the shortest [`backoff`], so that the order of a new leader does not
 /// overlap with the order of a leader that was lost. Authorities need seconds.
 const ORDER_TIME_MAX: Duration = Duration::from_secs(240);
 
-/// How long a command may wait for a quorum.
-const ENTER_TIME_MAX: Duration = Duration::from_secs(20);
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The first wait after a failure, and the longest. The wait doubles with each failure. The largest authority allows
 /// five failures an hour for one name.
-const WAIT: (Duration, Duration) = (Duration::from_secs(300), Duration::from_secs(12 * 3600));
+const BACKOFF: (Duration, Duration) = (Duration::from_secs(300), Duration::from_secs(12 * 3600));
 
 /// The time between two certificates, unless an operator asks. So nodes that join one after another are one change,
 /// and a certificate with wrong dates is not ordered again and again.
-const APART: Duration = Duration::from_secs(600);
+const ORDER_INTERVAL_MIN: Duration = Duration::from_secs(600);
 
 /// Orders a certificate when it is due and this node leads. Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
@@ -127,7 +126,7 @@ fn names(kv: &dyn KvRead) -> Result<Vec<String>, KvError> {
     Ok(names)
 }
 
-/// When a certificate ends. `None`: the certificate cannot be read.
+/// When a certificate expires. `None`: the certificate cannot be read.
 pub fn ends_at(issued: &AcmeIssued) -> Option<Timestamp> {
     let ends = Identity::parse(&issued.chain, &issued.key).ok()?.ends()?;
     Some(Timestamp(u64::try_from(ends).ok()?.saturating_mul(1000)))
@@ -139,7 +138,7 @@ fn due_at(acme: &Acme, ordered: Option<&(AcmeIssued, Timestamp)>, names: &[Strin
             let earliest = if acme.since > *at {
                 Timestamp(0)
             } else {
-                at.plus(APART)
+                at.plus(ORDER_INTERVAL_MIN)
             };
             let ends = ends_at(issued).filter(|_| issued.names == names);
             // Authorities recommend a renewal when a third of the certificate's life is left.
@@ -150,15 +149,14 @@ fn due_at(acme: &Acme, ordered: Option<&(AcmeIssued, Timestamp)>, names: &[Strin
         _ => Timestamp(0),
     };
     match acme.tried_at {
-        Some(at) if acme.tries > 0 => wanted_at.max(at.plus(wait(acme.tries))),
+        Some(at) if acme.tries > 0 => wanted_at.max(at.plus(backoff(acme.tries))),
         _ => wanted_at,
     }
 }
 
-/// The wait after this number of attempts without a certificate.
-fn wait(tries: u32) -> Duration {
+fn backoff(tries: u32) -> Duration {
     let doubled = 2_u32.saturating_pow(tries.saturating_sub(1));
-    WAIT.0.saturating_mul(doubled).min(WAIT.1)
+    BACKOFF.0.saturating_mul(doubled).min(BACKOFF.1)
 }
 
 async fn try_to_order(cluster: &Cluster, resolver: &Arc<Resolver>, plan: Plan) {
@@ -193,12 +191,12 @@ async fn try_to_order(cluster: &Cluster, resolver: &Arc<Resolver>, plan: Plan) {
             "the certificate was issued; every node shows it within seconds"
         ),
         Err(why) => {
-            let wait = wait(tries.saturating_add(1)).as_secs();
+            let wait = backoff(tries.saturating_add(1)).as_secs();
             tracing::warn!(
                 directory,
                 "no certificate was issued, and the old one stays in use; next attempt in {wait} s: {why}"
             );
-            let why = cut(why);
+            let why = shorten_reason(why);
             if let Err(why) = enter(cluster, AcmeChange::Failed { why }).await {
                 tracing::warn!("the reason could not be stored for `cluster acme show`: {why}");
             }
@@ -207,7 +205,7 @@ async fn try_to_order(cluster: &Cluster, resolver: &Arc<Resolver>, plan: Plan) {
 }
 
 /// Shortens a reason to one line that fits into the ledger.
-fn cut(why: String) -> String {
+fn shorten_reason(why: String) -> String {
     let mut why: String = why
         .chars()
         .map(|letter| if letter.is_control() { ' ' } else { letter })
@@ -217,7 +215,7 @@ fn cut(why: String) -> String {
 }
 
 async fn enter(cluster: &Cluster, change: AcmeChange) -> Result<(), String> {
-    let until = Instant::now() + ENTER_TIME_MAX;
+    let until = Instant::now() + PROPOSAL_TIME_MAX;
     match cluster.propose(Command::Acme { change }, until).await {
         Ok(Reply::Refused(refusal)) => Err(refusal.to_string()),
         Ok(_) => Ok(()),
@@ -275,8 +273,11 @@ mod tests {
         };
         assert_eq!(of(other, &names), Timestamp(0), "at once");
         // Nodes that join one after another are one order, and an order that changes nothing is not repeated at once.
-        assert_eq!(of(issued(DAY * 90), &[]), now.plus(APART));
-        assert_eq!(of(issued(Duration::ZERO), &names), now.plus(APART));
+        assert_eq!(of(issued(DAY * 90), &[]), now.plus(ORDER_INTERVAL_MIN));
+        assert_eq!(
+            of(issued(Duration::ZERO), &names),
+            now.plus(ORDER_INTERVAL_MIN)
+        );
         let again = Acme {
             since: now.plus(DAY),
             ..acme(0, 0)
@@ -311,21 +312,21 @@ mod tests {
         assert_eq!(failed(1), Duration::from_secs(300));
         assert_eq!(failed(2), Duration::from_secs(600));
         assert_eq!(failed(5), Duration::from_secs(4800));
-        assert_eq!(failed(20), WAIT.1);
-        assert_eq!(failed(u32::MAX), WAIT.1);
+        assert_eq!(failed(20), BACKOFF.1);
+        assert_eq!(failed(u32::MAX), BACKOFF.1);
         let in_an_hour = (1..).scan(Duration::ZERO, |at, tries| {
             *at += failed(tries);
             Some(*at)
         });
         let hour = Duration::from_secs(3600);
         assert!(in_an_hour.take_while(|at| *at < hour).count() < 5);
-        assert!(WAIT.0 > ORDER_TIME_MAX);
+        assert!(BACKOFF.0 > ORDER_TIME_MAX);
     }
 
     #[test]
     fn why_it_failed_is_one_line_that_fits() {
-        assert_eq!(cut("a\nb\u{7}".to_owned()), "a b ");
-        let long = cut("ü".repeat(ACME_WHY_OCTETS_MAX));
+        assert_eq!(shorten_reason("a\nb\u{7}".to_owned()), "a b ");
+        let long = shorten_reason("ü".repeat(ACME_WHY_OCTETS_MAX));
         assert_eq!(long.len(), ACME_WHY_OCTETS_MAX);
     }
 }

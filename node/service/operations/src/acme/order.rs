@@ -43,7 +43,7 @@ pub(super) async fn order(
         authorities,
     };
     let mut order = begin(cluster, &client, plan).await?;
-    prove(cluster, &mut order).await?;
+    answer_challenges(cluster, &mut order).await?;
     let key = key_for(cluster, plan)?;
     let explain = |error: Error| format!("the authority issued no certificate: {error}");
     let request = authority::request_for(&plan.names, &key).map_err(|error| error.to_string())?;
@@ -117,7 +117,7 @@ async fn register(cluster: &Cluster, client: &Client, plan: &Plan) -> Result<Acc
 }
 
 /// Proves that every name leads to a node of this cluster (RFC 8555 sections 7.5 and 8.3).
-async fn prove(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
+async fn answer_challenges(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
     let explain = |error: Error| format!("the authority sent no challenge for a name: {error}");
     let mut authorizations = order.authorizations();
     while let Some(authorization) = authorizations.next().await {
@@ -140,12 +140,12 @@ async fn prove(cluster: &Cluster, order: &mut Order) -> Result<(), String> {
     let status = order.poll_ready(&POLL).await;
     match status.map_err(|error| format!("the authority could not check every name: {error}"))? {
         OrderStatus::Ready | OrderStatus::Valid => Ok(()),
-        _ => Err(refused(order).await),
+        _ => Err(failure_reasons(order).await),
     }
 }
 
 /// The names that the authority could not reach, with its reasons.
-async fn refused(order: &mut Order) -> String {
+async fn failure_reasons(order: &mut Order) -> String {
     let mut reasons = Vec::new();
     // The authorizations have the reasons only after a refresh.
     let mut authorizations = order.authorizations();

@@ -20,11 +20,10 @@ const RECHECK_MAX: Duration = Duration::from_secs(3600);
 
 /// The time between the beginnings of two checks.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
-const CHECKS_MAX: usize = 64;
+const CONCURRENT_CHECKS_MAX: usize = 64;
 
-/// The most checks in one pass. `PASS_DELAY` follows each pass.
-const PASS_MAX: usize = 1_000;
-const PASS_DELAY: Duration = Duration::from_secs(5);
+const BATCH_MAX: usize = 1_000;
+const BATCH_DELAY: Duration = Duration::from_secs(5);
 
 /// The time of the last check, by [`Awaited::id`].
 type Checked = HashMap<String, Timestamp>;
@@ -37,7 +36,7 @@ pub(crate) trait Awaited: Sized + Send + 'static {
 
     fn since(&self) -> Timestamp;
 
-    /// Asks the DNS, and proposes what follows.
+    /// Looks up the record, and proposes the resulting commands.
     fn check(self, cluster: &Cluster) -> impl Future<Output = ()> + Send;
 }
 
@@ -46,7 +45,7 @@ pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
         let mut checked = Checked::new();
         let mut ticker = Ticker::of("awaited records");
         loop {
-            ticker.after(sleep(PASS_DELAY)).await;
+            ticker.after(sleep(BATCH_DELAY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
@@ -63,7 +62,9 @@ pub(crate) async fn run<A: Awaited>(cluster: Cluster, stop: CancellationToken) {
                         awaited
                     });
                     paced
-                        .for_each_concurrent(CHECKS_MAX, |awaited| awaited.check(&cluster))
+                        .for_each_concurrent(CONCURRENT_CHECKS_MAX, |awaited| {
+                            awaited.check(&cluster)
+                        })
                         .await;
                 }
                 Err(error) => tracing::error!(%error, "the awaited DNS records cannot be read"),
@@ -87,7 +88,7 @@ fn due<A: Awaited>(
         (checked.get(&awaited.id())).is_none_or(|at| now.since(*at) >= delay)
     });
     all.sort_by_cached_key(|it| checked.get(&it.id()).copied());
-    all.truncate(PASS_MAX);
+    all.truncate(BATCH_MAX);
     checked.extend(all.iter().map(|it| (it.id(), now)));
     Ok(all)
 }

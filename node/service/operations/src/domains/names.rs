@@ -34,7 +34,7 @@ pub fn record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Error> {
     query::domain(&view, &domain)?.ok_or_else(|| Refusal::UnknownDomain.into())
 }
 
-/// Like [`record`]. But a node that has just started catches up before it says that there is no such domain.
+/// Like [`record`]. But if the domain is not found, catches up with the leader and looks again.
 pub async fn current_record(cluster: &Cluster, name: &str) -> Result<DomainRecord, Error> {
     if let Ok(record) = record(cluster, name) {
         return Ok(record);
@@ -122,7 +122,7 @@ pub(super) async fn checked_primary(
     Ok((primary, by_mx))
 }
 
-/// Whether a primary is a private address. A name that leads to one is refused when a node connects.
+/// Whether a primary is a private IP literal. Host names are checked when a node connects.
 pub fn is_private_primary(text: &str) -> bool {
     parse_primary(text).is_ok_and(|primary| literal(&primary.host).is_some_and(|ip| !is_public(ip)))
 }

@@ -135,17 +135,17 @@ impl Plan<'_> {
             (None, Some(record)) => record.primary.port,
             (None, None) => return Err(Refusal::UnknownDomain.into()),
         };
-        // Below level 8, the ledger would refuse the primary, and take the route all the same.
+        // Below level 8, the ledger would refuse the primary, but still apply the route.
         if self.primary.is_some() && query::is_erasing(view, domain)? {
             return Err(Refusal::Erasing.into());
         }
         if self.must_be_new && record.is_some() {
             return Err(Refusal::DomainExists.into());
         }
-        let is_named = !self.route.is_empty();
+        let has_route_change = !self.route.is_empty();
         let route = self.route.applied_to(old.clone())?;
         // RFC 2033 section 5: LMTP "MUST NOT be used on TCP port 25".
-        if is_named && route.lmtp && port == PORT {
+        if has_route_change && route.lmtp && port == PORT {
             return Err(Error::wrong(format!(
                 "{port} is the port of SMTP, and LMTP never goes there (RFC 2033); name the primary's LMTP port"
             )));

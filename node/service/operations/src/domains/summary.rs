@@ -89,7 +89,7 @@ impl Summary {
         })
     }
 
-    /// An order has no mail. Mail that is queued for its name was sent there by other customers.
+    /// Counts no mail for the order. Mail that is queued for its name was sent there by other customers.
     pub fn of_order(view: &dyn KvRead, order: &Order) -> Result<Self, KvError> {
         let terms = &order.terms;
         Ok(Self {

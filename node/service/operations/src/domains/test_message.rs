@@ -1,8 +1,8 @@
-//! A test message to one mailbox of a domain, by way of the cluster: whether its primary takes it, and what it says.
+//! Sends a test message through the cluster to one mailbox of a domain, and reports the primary's reply.
 //!
 //! The message is accepted like any other, and the node with the domain's lease delivers it. It has the null sender, so
-//! that no notification is sent about it. Where people may write in inboxes, a second one follows in the mailbox's own
-//! name, as their mail would. If the primary does not take that one, it is removed again.
+//! that no notification is sent about it. If the domain is allowed inboxes, a second one follows with the mailbox as
+//! its sender, like mail written in an inbox. If the primary does not accept that one, it is removed again.
 
 use std::time::Duration;
 
@@ -35,10 +35,10 @@ const DOWN_TIME_MAX: Duration = Duration::from_secs(8);
 /// How long a node may take to write the answer into its history.
 const HISTORY_TIME_MAX: Duration = Duration::from_secs(5);
 
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+const POLL_EVERY: Duration = Duration::from_millis(250);
 
 /// The search for the answer allows for this difference between the nodes' clocks.
-const CLOCKS_APART_MAX_MS: u64 = 60_000;
+const CLOCK_SKEW_MAX_MS: u64 = 60_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
@@ -89,11 +89,11 @@ pub async fn send(
             "the cluster accepts no mail now: no quorum of its nodes answers",
         ));
     }
-    let mut tested = send_one(cluster, record, &to, Writer::Stranger).await?;
+    let mut tested = send_one(cluster, record, &to, Writer::External).await?;
     let id = tested.message;
     let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
     if tested.outcome == Outcome::Accepted && may_write && cluster.level() >= level::FATES {
-        let own = send_one(cluster, record, &to, Writer::Colleague).await?;
+        let own = send_one(cluster, record, &to, Writer::Internal).await?;
         if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {
             remove(cluster, person, record, own.message).await?;
         }
@@ -114,8 +114,8 @@ pub async fn send(
 /// The kind of sender that a test message imitates: an external one, or a person in the domain itself.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Writer {
-    Stranger,
-    Colleague,
+    External,
+    Internal,
 }
 
 async fn send_one(
@@ -132,7 +132,7 @@ async fn send_one(
     let at = cluster.time();
     let written = draft.write(Bytes::from(text(&branding, &host, &to, writer, id, at)));
     written.map_err(|error| Error::unavailable(NotAccepted::NotStored(error)))?;
-    // The acceptor goes on if the person does not wait.
+    // The commit has its own task, so that it finishes even if the request is cancelled.
     let commit = draft.commit(Sender::default(), move |body| {
         envelope(&host, to, writer, body, at)
     });
@@ -211,11 +211,11 @@ fn text(
     at: Timestamp,
 ) -> Vec<u8> {
     let (subject, from) = match writer {
-        Writer::Stranger => (
+        Writer::External => (
             "Test of your backup mail servers",
             format!("postmaster@{host}"),
         ),
-        Writer::Colleague => (
+        Writer::Internal => (
             "Test of mail that your people write in an outage",
             to.to_string(),
         ),
@@ -238,7 +238,7 @@ fn text(
 }
 
 fn envelope(host: &str, to: Address, writer: Writer, body: BodyRef, at: Timestamp) -> Envelope {
-    let is_own = writer == Writer::Colleague;
+    let is_own = writer == Writer::Internal;
     let recipient = Recipient {
         notify: is_own.then(Notify::default),
         ..Recipient::new(to.clone())
@@ -272,12 +272,12 @@ async fn wait(
     let began = Instant::now();
     loop {
         let view = cluster.view();
-        let is_over = query::marked_at(&view, id)?.is_some();
+        let is_done = query::marked_at(&view, id)?.is_some();
         let place = mail_search::places(&view, id)?.into_iter().next();
-        let is_over = is_over || place.is_none() && !query::finished_message(&view, id)?.is_empty();
+        let is_done = is_done || place.is_none() && !query::finished_message(&view, id)?.is_empty();
         // Mail that was written in the domain's own name stays queued after a 5xx reply.
         let is_kept =
-            |mail: &Listed| writer == Writer::Colleague && mail.row.last_reply.starts_with('5');
+            |mail: &Listed| writer == Writer::Internal && mail.row.last_reply.starts_with('5');
         let is_refused = place
             .as_ref()
             .is_some_and(|(_, mail)| mail.state == State::Refused || is_kept(mail));
@@ -286,11 +286,11 @@ async fn wait(
             Some(_) => DOWN_TIME_MAX,
             None => ANSWER_TIME_MAX,
         };
-        if !is_over && !is_refused && began.elapsed() < wait_max {
-            sleep(LOOK_EVERY).await;
+        if !is_done && !is_refused && began.elapsed() < wait_max {
+            sleep(POLL_EVERY).await;
             continue;
         }
-        let answered = is_over || place.is_some_and(|(_, mail)| mail.row.attempts > 0);
+        let answered = is_done || place.is_some_and(|(_, mail)| mail.row.attempts > 0);
         let answer = if answered {
             last_answer(cluster, id).await
         } else {
@@ -298,7 +298,7 @@ async fn wait(
         };
         let mut tested = Tested {
             message: id,
-            outcome: if is_over {
+            outcome: if is_done {
                 Outcome::Unknown
             } else {
                 Outcome::Queued
@@ -324,7 +324,7 @@ async fn wait(
 async fn last_answer(cluster: &Cluster, id: MessageId) -> Option<(String, TraceEvent)> {
     let asked = TraceRequest {
         messages: vec![id.to_bytes().to_vec().into()],
-        since_ms: id.at().0.saturating_sub(CLOCKS_APART_MAX_MS),
+        since_ms: id.at().0.saturating_sub(CLOCK_SKEW_MAX_MS),
         ..TraceRequest::default()
     };
     let until = Instant::now() + HISTORY_TIME_MAX;
@@ -339,7 +339,7 @@ async fn last_answer(cluster: &Cluster, id: MessageId) -> Option<(String, TraceE
         if last.is_some() || Instant::now() >= until {
             return last;
         }
-        sleep(LOOK_EVERY).await;
+        sleep(POLL_EVERY).await;
     }
 }
 
@@ -355,7 +355,7 @@ mod tests {
             &Branding::default(),
             "mx1.ours.example",
             &to,
-            Writer::Stranger,
+            Writer::External,
             id,
             Timestamp(1_709_210_096_789),
         );
@@ -374,7 +374,7 @@ mod tests {
             len: text.len() as u64,
             digest: [0; 32],
         };
-        let envelope = envelope("mx1.ours.example", to, Writer::Stranger, body, Timestamp(1));
+        let envelope = envelope("mx1.ours.example", to, Writer::External, body, Timestamp(1));
         assert_eq!(envelope.reverse_path, ReversePath::Null);
         assert_eq!(envelope.id, id);
         assert!(!envelope.smtputf8);

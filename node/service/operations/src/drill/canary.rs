@@ -28,7 +28,7 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(3);
 const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The delay after all nodes have failed.
-const AGAIN_AFTER: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_millis(500);
 
 /// How long the open canaries are tried after the last one was sent.
 const LATE_TIME_MAX: Duration = Duration::from_secs(45);
@@ -54,7 +54,7 @@ impl CanarySender {
             tokio::select! {
                 () = stop.cancelled() => break,
                 _ = ticks.tick() => {
-                    let number = self.count(Tally::send);
+                    let number = self.with_tally(Tally::send);
                     sending.spawn(self.clone().send(number));
                 }
                 Some(_) = sending.join_next(), if !sending.is_empty() => {}
@@ -65,7 +65,7 @@ impl CanarySender {
         let _late = timeout(LATE_TIME_MAX, ending).await;
     }
 
-    fn count<T>(&self, entry: impl FnOnce(&mut Tally) -> T) -> T {
+    fn with_tally<T>(&self, entry: impl FnOnce(&mut Tally) -> T) -> T {
         entry(&mut self.tally.lock())
     }
 
@@ -79,11 +79,11 @@ impl CanarySender {
                 match offered.unwrap_or_else(|_| Err("it took too long".to_owned())) {
                     Ok(()) => {
                         let at = u64::try_from(self.began.elapsed().as_millis());
-                        self.count(|tally| tally.accept(number, at.unwrap_or(u64::MAX)));
+                        self.with_tally(|tally| tally.accept(number, at.unwrap_or(u64::MAX)));
                         return;
                     }
                     Err(why) => {
-                        self.count(|tally| tally.put_off(number));
+                        self.with_tally(|tally| tally.put_off(number));
                         tracing::debug!(
                             node = member.name,
                             number,
@@ -92,7 +92,7 @@ impl CanarySender {
                     }
                 }
             }
-            sleep(AGAIN_AFTER).await;
+            sleep(RETRY_AFTER).await;
         }
     }
 

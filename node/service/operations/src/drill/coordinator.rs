@@ -25,7 +25,7 @@ const WARM_UP_TIME_MAX: Duration = Duration::from_secs(20);
 const WARM_UP_CANARIES: usize = 5;
 
 /// How often to look which node leads and which one delivers. The measured times are as exact as this.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_EVERY: Duration = Duration::from_millis(20);
 
 /// How often the other members are asked whether they answer, and how often in a row one may be silent. A real failure
 /// ends the drill.
@@ -38,15 +38,13 @@ const AFTERMATH: Duration = Duration::from_secs(3);
 /// How long the delivery of queued canaries may take afterwards.
 const DRAIN_TIME_MAX: Duration = Duration::from_secs(90);
 
-/// How long an entry about the drill may wait for a quorum.
-const TELL_TIME_MAX: Duration = Duration::from_secs(60);
+const COMMIT_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// How often members are asked to prolong the failure: several times within [`DRILL_LEASE`].
 const RENEW_EVERY: Duration = Duration::from_secs(3);
 
-/// How many times a member is asked to begin or end the failure.
-const ASKS: u32 = 5;
-const ASK_AGAIN: Duration = Duration::from_millis(300);
+const INJECT_ATTEMPTS: u32 = 5;
+const INJECT_RETRY_AFTER: Duration = Duration::from_millis(300);
 
 /// Canaries that are not delivered are dropped after this time.
 const LIFETIME_MS: u64 = 3_600_000;
@@ -87,14 +85,14 @@ impl Coordinator {
 
     pub(super) async fn run(mut self) {
         let report = match self.prepare().await {
-            Ok(to) => self.play(to).await,
+            Ok(to) => self.run_phases(to).await,
             Err(why) => {
                 self.timeline.stopped = Some(format!("nothing failed: {why}"));
                 self.tally().report(&[], &self.timeline)
             }
         };
         let stored = async { while self.noting.join_next().await.is_some() {} };
-        let _late = timeout(TELL_TIME_MAX, stored).await;
+        let _late = timeout(COMMIT_TIME_MAX, stored).await;
         tracing::info!(
             drill = %self.drill.id,
             verdict = report.verdict().as_str_name(),
@@ -165,7 +163,7 @@ impl Coordinator {
         (lease.until > now()).then_some(lease.node)
     }
 
-    async fn play(&mut self, to: Address) -> DrillReport {
+    async fn run_phases(&mut self, to: Address) -> DrillReport {
         let stop = CancellationToken::new();
         let sender = CanarySender {
             cluster: self.cluster.clone(),
@@ -178,12 +176,12 @@ impl Coordinator {
         let sending = tokio::spawn(sender.run(self.drill.plan.rate, stop.clone()));
         match self.warm_up().await {
             Ok(()) => {
-                self.fail().await;
+                self.simulate_failure().await;
                 self.heal().await;
                 let until = Instant::now() + AFTERMATH;
                 while Instant::now() < until {
                     self.count_queued();
-                    sleep(LOOK_EVERY).await;
+                    sleep(POLL_EVERY).await;
                 }
             }
             Err(why) => self.timeline.stopped = Some(format!("nothing failed: {why}")),
@@ -222,12 +220,12 @@ impl Coordinator {
                     queued.messages
                 ));
             }
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
 
-    /// Keeps the failure up until its time is over, or there is a reason to end it.
-    async fn fail(&mut self) {
+    /// Injects the failure. Returns when its time is over, an operator stops it, or a node really fails.
+    async fn simulate_failure(&mut self) {
         let failing: Vec<NodeId> = self.drill.plan.nodes.iter().copied().map(NodeId).collect();
         let fails = |node: &NodeId| failing.contains(node);
         let lasts = Duration::from_millis(self.drill.plan.duration_ms);
@@ -250,12 +248,12 @@ impl Coordinator {
         let renewing = renew(self.cluster.clone(), self.drill.id, all, injected + lasts);
         let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
         self.timeline.injected = Some(self.elapsed());
-        self.note_event(self.begins(&lost));
+        self.note_event(self.failure_text(&lost));
         let mut silences = vec![0_u32; stay.len()];
         let mut ask_at = Instant::now() + ASK_EVERY;
         while injected.elapsed() < lasts {
-            sleep(LOOK_EVERY).await;
-            self.look(&failing, holder_is_lost);
+            sleep(POLL_EVERY).await;
+            self.note_failover(&failing, holder_is_lost);
             if let Some(node) = self.blocked_node() {
                 self.follow_refusal(node).await;
             }
@@ -281,7 +279,7 @@ impl Coordinator {
         }
     }
 
-    fn begins(&self, lost: &[(NodeId, String)]) -> String {
+    fn failure_text(&self, lost: &[(NodeId, String)]) -> String {
         let names: Vec<&str> = lost.iter().map(|(_, name)| name.as_str()).collect();
         let names = names.join(", ");
         match self.timeline.kind {
@@ -296,7 +294,7 @@ impl Coordinator {
     }
 
     /// Notes when another node leads, and when another node delivers.
-    fn look(&mut self, failing: &[NodeId], holder_is_lost: bool) {
+    fn note_failover(&mut self, failing: &[NodeId], holder_is_lost: bool) {
         if self.timeline.leader_failed
             && self.timeline.led.is_none()
             && let Some(leader) = self.cluster.leader()
@@ -376,7 +374,7 @@ impl Coordinator {
         // This node may not have applied the last accepted canaries yet. They would count as lost.
         self.cluster.read_barrier().await;
         while (self.count_queued() > 0 || self.holder().is_some()) && Instant::now() < deadline {
-            sleep(LOOK_EVERY).await;
+            sleep(POLL_EVERY).await;
         }
     }
 
@@ -424,12 +422,12 @@ impl Coordinator {
     async fn inject(&self, nodes: &[(NodeId, String)], lasts: Duration) -> Result<(), String> {
         let asks = nodes.iter().map(|(node, name)| async move {
             let mut why = String::new();
-            for _ in 0..ASKS {
+            for _ in 0..INJECT_ATTEMPTS {
                 match self.cluster.inject_at(*node, self.drill.id, lasts).await {
                     Ok(()) => return Ok(()),
                     Err(error) => why = error,
                 }
-                sleep(ASK_AGAIN).await;
+                sleep(INJECT_RETRY_AFTER).await;
             }
             Err(format!("{name}: {why}"))
         });
@@ -465,7 +463,7 @@ impl Coordinator {
         let cluster = self.cluster.clone();
         let id = self.drill.id;
         self.noting.spawn(async move {
-            let until = Instant::now() + TELL_TIME_MAX;
+            let until = Instant::now() + COMMIT_TIME_MAX;
             let stored = cluster
                 .propose(Command::NoteDrill { id, event }, until)
                 .await;
@@ -501,7 +499,7 @@ pub(super) async fn end(cluster: &Cluster, drill: &Drill, report: DrillReport) {
     let id = drill.id;
     let propose = async |command: Command| {
         let verb = command.verb();
-        let until = Instant::now() + TELL_TIME_MAX;
+        let until = Instant::now() + COMMIT_TIME_MAX;
         match cluster.propose(command, until).await {
             Ok(Reply::Refused(refusal)) => tracing::debug!(drill = %id, verb, "{refusal}"),
             Ok(Reply::Disposed { more, .. }) => return more,

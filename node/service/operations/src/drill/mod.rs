@@ -20,8 +20,8 @@
 //! Canaries go to `drill.invalid`, a domain that exists while the drill lasts, with one recipient that only the
 //! coordinator knows. The domain's primary is on the loopback address of the node that delivers (`sink.rs`).
 //!
-//! A node that is to be refused gets the domain's lease before the first canary, whatever its rank is. From then on the
-//! delivery is left alone: it must move to another node by itself.
+//! In `node-blocked`, the target gets the domain's lease before the first canary, whatever its rank is. From then on
+//! the delivery is left alone: it must move to another node by itself.
 //!
 //! The leader begins the drills of schedules (`schedule.rs`).
 
@@ -59,7 +59,7 @@ use plan::DrillRequest;
 /// How often to look for drills that are due, or whose coordinator has failed.
 const TICK: Duration = Duration::from_secs(1);
 
-/// A coordinator that begins later has restarted, and would measure nonsense.
+/// A coordinator that first sees its drill later than this has restarted, and abandons the drill.
 const BEGIN_TIME_MAX: Duration = Duration::from_secs(10);
 
 const COMMAND_TIME_MAX: Duration = Duration::from_secs(10);
@@ -102,14 +102,14 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
                 Err(RecvError::Closed) => return,
             },
         }
-        if let Err(error) = scheduler.look().await {
+        if let Err(error) = scheduler.poll().await {
             tracing::error!("cannot read the drills: {}", error.0);
         }
     }
 }
 
 impl DrillScheduler {
-    async fn look(&mut self) -> Result<(), KvError> {
+    async fn poll(&mut self) -> Result<(), KvError> {
         let view = self.cluster.view();
         let all = drills(&view)?;
         let open = all.iter().filter(|drill| drill.report.is_none());
@@ -180,7 +180,7 @@ impl DrillScheduler {
     /// Begins a scheduled drill, if it is safe now.
     async fn begin(&self, name: &str, schedule: DrillSchedule, past: &[Drill]) {
         if let Some(why) = schedule::obstacle(&schedule, now()) {
-            return self.put_off(name, schedule, why).await;
+            return self.postpone(name, schedule, why).await;
         }
         let request = DrillRequest {
             kind: schedule.kind(),
@@ -193,10 +193,10 @@ impl DrillScheduler {
         let request = DrillRequest { region, ..request };
         let plan = match plan::make(&self.cluster, &request).await {
             Ok(plan) => plan,
-            Err(why) => return self.put_off(name, schedule, why.to_string()).await,
+            Err(why) => return self.postpone(name, schedule, why.to_string()).await,
         };
         // The next time is stored first, so that the next leader does not begin the drill again.
-        if !self.move_on(name, schedule.clone(), None).await {
+        if !self.reschedule(name, schedule.clone(), None).await {
             return;
         }
         let id = MessageId::new(now(), random_id());
@@ -205,7 +205,7 @@ impl DrillScheduler {
             .cluster
             .propose(Command::BeginDrill { id, plan }, until);
         match begun.await {
-            Ok(Reply::Refused(why)) => self.put_off(name, schedule, why.to_string()).await,
+            Ok(Reply::Refused(why)) => self.postpone(name, schedule, why.to_string()).await,
             Ok(_) => {}
             Err(error) => {
                 tracing::warn!(
@@ -216,9 +216,13 @@ impl DrillScheduler {
         }
     }
 
-    /// Sets the next time, and stores the reason if the drill that was due did not run. Returns whether it is
-    /// committed.
-    async fn move_on(&self, name: &str, schedule: DrillSchedule, not_run: Option<String>) -> bool {
+    /// Commits the schedule's next time and `not_run`, the reason for a skipped drill. Returns whether that succeeded.
+    async fn reschedule(
+        &self,
+        name: &str,
+        schedule: DrillSchedule,
+        not_run: Option<String>,
+    ) -> bool {
         // Older versions do not store the reason.
         let not_run_is_stored = self.cluster.level() >= level::DRILL_TIMES;
         let mut next = schedule::moved_on(schedule, now(), not_run);
@@ -243,7 +247,7 @@ impl DrillScheduler {
     }
 
     /// Postpones a drill that cannot run now. Operators read the reason in the list of schedules and in the audit.
-    async fn put_off(&self, name: &str, schedule: DrillSchedule, why: String) {
+    async fn postpone(&self, name: &str, schedule: DrillSchedule, why: String) {
         let person = Person {
             who: format!("schedule {name}"),
             from: self.cluster.me().name.clone(),
@@ -252,7 +256,7 @@ impl DrillScheduler {
             "the drill did not run: {}",
             why.lines().next().unwrap_or_default()
         );
-        if self.move_on(name, schedule, Some(why)).await {
+        if self.reschedule(name, schedule, Some(why)).await {
             person.notes(&self.cluster, note).await;
         }
     }

@@ -39,7 +39,7 @@ struct Candidate {
     fault: Option<String>,
 }
 
-/// Makes the plan of a drill. This node coordinates the drill, unless it fails in it.
+/// Makes the plan of a drill. This node coordinates the drill, unless it is one of the failing nodes.
 pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
     let reports = cluster.reports().await;
     if let Some(link) = holdfast_cluster::broken_links(&reports).first() {

@@ -103,8 +103,9 @@ pub fn first(time: &DrillTime, from: Timestamp) -> Result<Timestamp, Error> {
     }
 }
 
-/// Why a drill that is due must not begin at `now`. `None`: it may. People choose a time of day at which a failure
-/// disturbs little. So a drill that was missed, for instance during an outage, does not begin as soon as it can.
+/// Why a drill that is due must not begin at `now`. `None`: it can begin. People choose a time of day at which a
+/// failure disturbs little. So a drill that was missed, for instance during an outage, does not begin as soon as it
+/// can.
 pub(super) fn obstacle(schedule: &DrillSchedule, now: Timestamp) -> Option<String> {
     let time = schedule.time.as_ref()?;
     let late_ms = u64::try_from(LATE_MAX.as_millis()).unwrap_or(u64::MAX);
@@ -143,7 +144,7 @@ pub(super) fn moved_on(
             }
         }
     };
-    let reason = not_run.as_deref().map(short);
+    let reason = not_run.as_deref().map(first_line);
     DrillSchedule {
         next_at_ms: next.0,
         not_run_at_ms: if reason.is_some() { now.0 } else { 0 },
@@ -153,7 +154,7 @@ pub(super) fn moved_on(
 }
 
 /// The first line of a reason, short enough for the ledger.
-fn short(why: &str) -> String {
+fn first_line(why: &str) -> String {
     let line = why.lines().next().unwrap_or_default();
     line[..line.floor_char_boundary(DRILL_EVENT_OCTETS_MAX)].to_owned()
 }

@@ -26,7 +26,7 @@ use tokio::sync::watch;
 pub(super) const FIELD: &str = "Holdfast-Canary: ";
 
 /// Octets of a message that are searched for the field. Trace fields come before it.
-const LOOKED_AT_MAX: usize = 8 << 10;
+const SEARCHED_OCTETS_MAX: usize = 8 << 10;
 
 /// The largest message, octets. A canary has some hundred.
 const MESSAGE_BYTES_MAX: u64 = 1 << 20;
@@ -92,7 +92,7 @@ impl SessionHandler for CanarySession {
 
     async fn ask(&mut self, question: Question, _session: &Session) -> Option<Reply> {
         Some(match question {
-            Question::Rcpt(_) if self.cluster.fault_injector().is_blocked() => listed(),
+            Question::Rcpt(_) if self.cluster.fault_injector().is_blocked() => blocklist_reply(),
             Question::Mail(_) | Question::Rcpt(_) | Question::Content => {
                 Reply::new(250, 0, 0, "Ok")
             }
@@ -113,7 +113,7 @@ impl SessionHandler for CanarySession {
     }
 
     async fn body(&mut self, bytes: Vec<u8>) {
-        let room = LOOKED_AT_MAX.saturating_sub(self.content.len());
+        let room = SEARCHED_OCTETS_MAX.saturating_sub(self.content.len());
         self.content.extend(bytes.iter().take(room));
     }
 
@@ -124,8 +124,7 @@ impl SessionHandler for CanarySession {
     }
 }
 
-/// What a server answers to a client on a blocklist.
-fn listed() -> Reply {
+fn blocklist_reply() -> Reply {
     Reply::new(554, 7, 1, "this address is on a blocklist, in a drill")
 }
 
@@ -147,7 +146,7 @@ mod tests {
 
     #[test]
     fn the_refusal_is_about_the_node_and_ends_no_canary() {
-        let subject = Subject::of_recorded(&listed().to_string(), false);
+        let subject = Subject::of_recorded(&blocklist_reply().to_string(), false);
         assert_eq!(subject, Some(Subject::Us(Demand::Reputation)));
     }
 

@@ -1,4 +1,4 @@
-//! What became of the canaries, and what that says of the drill.
+//! Counts a drill's canaries, and derives its report and verdict.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub(super) struct Timeline {
     pub(super) kind: DrillKind,
     pub(super) injected: Option<u64>,
     pub(super) healed: Option<u64>,
-    /// When another node led.
+    /// When a new leader was first seen.
     pub(super) led: Option<u64>,
     /// A new leader was needed.
     pub(super) leader_failed: bool,

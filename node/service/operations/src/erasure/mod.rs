@@ -1,4 +1,4 @@
-//! Erases a customer. The ledger decides what goes (`ledger/src/customers/erasure/`).
+//! Erases a customer. The ledger decides what is deleted (`ledger/src/customers/erasure/`).
 //!
 //! 1. A person begins the erasure (`request.rs`).
 //! 2. The leader proposes its steps, until the state has nothing of the customer.
@@ -22,7 +22,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use request::{Erasure, erase};
 
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_EVERY: Duration = Duration::from_secs(1);
 
 /// How long after the end of an erasure a wipe begins. Sessions and deliveries that were under way end in this time,
 /// and erasures that follow each other share a wipe.
@@ -33,14 +33,14 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
 
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let work = async { tokio::join!(lead(&cluster), follow(&cluster)) };
+    let work = async { tokio::join!(erase_loop(&cluster), wipe_loop(&cluster)) };
     stop.run_until_cancelled(work).await;
 }
 
-async fn lead(cluster: &Cluster) {
+async fn erase_loop(cluster: &Cluster) {
     let mut ticker = Ticker::of("erasure");
     loop {
-        ticker.after(sleep(LOOK_EVERY)).await;
+        ticker.after(sleep(POLL_EVERY)).await;
         if let Err(error) = take_steps(cluster).await {
             tracing::info!("an erasure cannot go on now; trying again: {error}");
         }
@@ -57,10 +57,10 @@ async fn take_steps(cluster: &Cluster) -> io::Result<()> {
     Ok(())
 }
 
-async fn follow(cluster: &Cluster) {
+async fn wipe_loop(cluster: &Cluster) {
     let mut ticker = Ticker::of("wipe");
     loop {
-        ticker.after(sleep(LOOK_EVERY)).await;
+        ticker.after(sleep(POLL_EVERY)).await;
         if let Err(error) = wipe_if_due(cluster).await {
             tracing::warn!("erased data is still on this node's disk; trying again: {error}");
             sleep(RETRY_AFTER).await;
@@ -69,11 +69,11 @@ async fn follow(cluster: &Cluster) {
 }
 
 async fn wipe_if_due(cluster: &Cluster) -> io::Result<()> {
-    if due(cluster)?.is_none() {
+    if due_wipe(cluster)?.is_none() {
         return Ok(());
     }
     sleep(WIPE_DELAY).await;
-    let Some((wiped, last)) = due(cluster)? else {
+    let Some((wiped, last)) = due_wipe(cluster)? else {
         return Ok(());
     };
     let began = Instant::now();
@@ -100,7 +100,7 @@ async fn wipe_if_due(cluster: &Cluster) -> io::Result<()> {
 }
 
 /// If a wipe is due, returns the log index that the last wipe covered, and the end of the last erasure.
-fn due(cluster: &Cluster) -> io::Result<Option<(u64, LogPoint)>> {
+fn due_wipe(cluster: &Cluster) -> io::Result<Option<(u64, LogPoint)>> {
     let view = cluster.view();
     let wiped = query::wiped(&view, cluster.me().id).map_err(io::Error::other)?;
     let wiped = wiped.map_or(0, |it| it.index);

@@ -1,4 +1,4 @@
-//! Begins the erasure of a customer, and says how far it is.
+//! Begins the erasure of a customer, and reports its progress.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ pub async fn erase(
     let domain = names::parse(cluster, name)?;
     cluster.read_barrier().await;
     let name = domain.clone();
-    let found = cluster.read_long(move |kv| what_goes(kv, &name)).await?;
+    let found = cluster.read_long(move |kv| inventory(kv, &name)).await?;
     if dry_run && found.is_none() {
         return Err(Refusal::UnknownDomain.into());
     }
@@ -59,7 +59,7 @@ pub async fn erase(
 }
 
 /// `None`: the cluster has no trace of the domain.
-fn what_goes(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Erasure>, KvError> {
+fn inventory(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Erasure>, KvError> {
     let Some(traces) = query::traces(kv, domain)? else {
         return Ok(None);
     };

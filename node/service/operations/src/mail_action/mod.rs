@@ -1,4 +1,4 @@
-//! What a person does with mail. The command line, the portal and the API all call [`run`].
+//! Actions on mail, such as hold, bounce or redeliver. The command line, the portal and the API all call [`run`].
 //!
 //! An action changes the rows that a list shows for the same selection, and no others: a message that is refused for
 //! one recipient may be queued for another. `plan.rs` decides which commands that takes.
@@ -48,7 +48,7 @@ pub struct Done {
     pub forged: u64,
 }
 
-/// Below [`level::FATES`], there is no finished mail.
+/// The error for an action on finished mail below [`level::FATES`], where none is kept.
 #[must_use]
 pub fn needs_upgrade() -> Error {
     Error::conflict("the cluster keeps finished mail only after its upgrade is finalized")

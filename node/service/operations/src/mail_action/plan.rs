@@ -131,7 +131,7 @@ impl Plan {
         Ok(Some(pieces.into_iter().map(piece).collect()))
     }
 
-    /// The selected rows of at most [`DISPOSE_MAX`] messages. Those of one message and domain are neighbours.
+    /// The selected rows of at most [`DISPOSE_MAX`] messages. Those of one message and domain are adjacent.
     fn selected(&mut self, view: &dyn KvRead) -> Result<Option<Vec<Row>>, KvError> {
         let (left, only) = match &mut self.source {
             Source::Search(walk) => {
@@ -178,8 +178,8 @@ impl Plan {
         } else {
             self.how.states()
         };
-        let spares = hidden.iter().all(|state| !changed.contains(state));
-        Ok(spares.then_some(Scope {
+        let spares_hidden = hidden.iter().all(|state| !changed.contains(state));
+        Ok(spares_hidden.then_some(Scope {
             states: Vec::new(),
             queued,
         }))

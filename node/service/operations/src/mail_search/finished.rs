@@ -64,7 +64,7 @@ pub struct Page {
     pub looked_at: usize,
 }
 
-/// About `limit` of the finished messages of the domain and its hosts, behind `after`.
+/// About `limit` of the finished messages of the domain and its subdomains, after the cursor.
 pub fn page(
     view: &dyn KvRead,
     domain: &Domain,

@@ -23,9 +23,9 @@ const LOOKED_AT_MAX: usize = 8 * PAGE;
 pub struct Wanted {
     /// Empty: the open states. Finished mail is listed only on request.
     pub states: Vec<State>,
-    /// Part of the reverse-path, in any case.
+    /// Part of the reverse-path, case-insensitive.
     pub from: String,
-    /// Part of a recipient's address, in any case.
+    /// Part of a recipient's address, case-insensitive.
     pub to: String,
     /// Part of the reverse-path or of a recipient's address.
     pub text: String,
@@ -35,7 +35,7 @@ pub struct Wanted {
     pub larger_than: u64,
     /// A size in bytes.
     pub smaller_than: Option<u64>,
-    /// Part of the primary's last reply, in any case.
+    /// Part of the primary's last reply, case-insensitive.
     pub reply: String,
     /// For finished mail: it got its fate at this time or later.
     pub ended_after: Option<Timestamp>,
@@ -102,7 +102,7 @@ pub struct Page {
     pub looked_at: usize,
 }
 
-/// At most `limit` of the domain's messages behind `after`.
+/// At most `limit` of the domain's open messages after the cursor.
 pub fn page(
     view: &dyn KvRead,
     domain: &Domain,

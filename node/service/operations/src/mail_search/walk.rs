@@ -43,17 +43,17 @@ pub struct Walk {
 
 #[derive(Clone, Debug)]
 enum Cursor {
-    /// In this domain, behind this message.
+    /// In this domain's open mail, after this message.
     In(Domain, Option<Seq>),
     /// At the next domain.
-    Behind(Option<Domain>),
+    After(Option<Domain>),
     Notifications(Option<Seq>),
     /// At the notifications that are not written yet.
     PendingDsn(Option<(MessageId, Kind)>),
-    /// In the finished mail of this domain, behind this message.
+    /// In the finished mail of this domain, after this message.
     FinishedIn(Domain, Option<Seq>),
     /// At the next domain with finished mail.
-    FinishedBehind(Option<Domain>),
+    FinishedAfter(Option<Domain>),
     End,
 }
 
@@ -61,9 +61,9 @@ impl Walk {
     #[must_use]
     pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
         let cursor = match &only {
-            _ if !wanted.has_open_states() => Cursor::FinishedBehind(None),
+            _ if !wanted.has_open_states() => Cursor::FinishedAfter(None),
             Some(domain) => Cursor::In(domain.clone(), None),
-            None => Cursor::Behind(None),
+            None => Cursor::After(None),
         };
         Self {
             wanted,
@@ -101,14 +101,14 @@ impl Walk {
     /// Skips the remaining open mail of the domain that the last page was from.
     pub fn skip_domain(&mut self) {
         if let Cursor::In(domain, Some(_)) = &self.cursor {
-            self.cursor = self.behind(domain.clone());
+            self.cursor = self.cursor_after(domain.clone());
         }
     }
 
-    fn behind(&self, domain: Domain) -> Cursor {
+    fn cursor_after(&self, domain: Domain) -> Cursor {
         match self.only {
             Some(_) => Cursor::Notifications(None),
-            None => Cursor::Behind(Some(domain)),
+            None => Cursor::After(Some(domain)),
         }
     }
 
@@ -149,7 +149,7 @@ impl Walk {
                 self.searched += found.looked_at as u64;
                 self.cursor = match found.next {
                     Some(seq) => Cursor::In(domain.clone(), Some(seq)),
-                    None => self.behind(domain.clone()),
+                    None => self.cursor_after(domain.clone()),
                 };
                 let of = |mail| Found::Mail {
                     domain: domain.clone(),
@@ -157,7 +157,7 @@ impl Walk {
                 };
                 Ok(Some(found.mail.into_iter().map(of).collect()))
             }
-            Cursor::Behind(domain) => {
+            Cursor::After(domain) => {
                 let next = query::domains_with_mail(view, domain.as_ref(), 1)?.pop();
                 self.cursor = match next {
                     Some(domain) => Cursor::In(domain, None),
@@ -166,7 +166,7 @@ impl Walk {
                 Ok(Some(Vec::new()))
             }
             Cursor::Notifications(_) if self.wanted.has_finished_states() => {
-                self.cursor = Cursor::FinishedBehind(None);
+                self.cursor = Cursor::FinishedAfter(None);
                 Ok(Some(Vec::new()))
             }
             // Notifications have none of the states of a search.
@@ -176,7 +176,7 @@ impl Walk {
             Cursor::FinishedIn(domain, after) => {
                 self.finished(view, domain, after, limit).map(Some)
             }
-            Cursor::FinishedBehind(domain) => {
+            Cursor::FinishedAfter(domain) => {
                 let next = match &self.only {
                     Some(only) => Some(finished::owner(view, only)?),
                     None => (query::domains_with_finished_mail(view, domain.as_ref(), 1)?.pop())
@@ -216,7 +216,7 @@ impl Walk {
         self.cursor = match (page.next, &self.only) {
             (Some(seq), _) => Cursor::FinishedIn(domain, Some(seq)),
             (None, Some(_)) => Cursor::End,
-            (None, None) => Cursor::FinishedBehind(Some(domain)),
+            (None, None) => Cursor::FinishedAfter(Some(domain)),
         };
         Ok(found)
     }

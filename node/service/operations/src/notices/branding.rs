@@ -35,7 +35,7 @@ struct Html<'a> {
 }
 
 impl Branding {
-    /// The name in the field From. `otherwise` is for a provider without a name.
+    /// The display name for the From field. `otherwise` is for a provider without a name.
     pub(crate) fn sender(&self, otherwise: &str) -> String {
         match self.brand.name.as_str() {
             "" => otherwise.to_owned(),

@@ -1,5 +1,5 @@
-//! The mail that brings a person the link to an inbox. It goes to an address that a customer has chosen, so it has no
-//! text of the customer. Its body names the domain, and only the links have the name of the mailbox.
+//! Mails the sign-in link of an inbox. It goes to an address that a customer has chosen, so it has no text of the
+//! customer. Its body names the domain, and only the links have the name of the mailbox.
 
 use bytes::Bytes;
 use holdfast_cluster::acceptor::{NotAccepted, Outcome, Sender};

@@ -79,7 +79,7 @@ impl NoticeMail<'_> {
     }
 }
 
-/// The value of an unstructured header field.
+/// Encodes the value of an unstructured header field (RFC 2047), unless it is ASCII.
 pub(super) fn encoded(text: &str) -> String {
     if text.is_ascii() {
         return text.to_owned();

@@ -77,16 +77,16 @@ pub fn kind_of(target: &Target) -> &'static str {
 
 /// The target with this id or address.
 pub fn find(view: &dyn KvRead, owner: Option<&Domain>, name: &str) -> Result<Target, Error> {
-    let is_it = |target: &Target| {
+    let is_match = |target: &Target| {
         let is_mailbox =
             target.kind() == TargetKind::Mail && target.address.eq_ignore_ascii_case(name);
         id_of(target) == name || target.address == name || is_mailbox
     };
-    let found = query::targets(view, owner)?.into_iter().find(is_it);
+    let found = query::targets(view, owner)?.into_iter().find(is_match);
     Ok(found.ok_or(Refusal::UnknownTarget)?)
 }
 
-/// Whether this is the code of the mailbox, however it was typed.
+/// Whether `code` is the mailbox's confirmation code, ignoring case and surrounding spaces.
 pub fn has_code(target: &Target, code: &str) -> bool {
     let code = code.trim().to_ascii_uppercase();
     // Hashes are compared in constant time.
@@ -139,14 +139,14 @@ pub fn lines(view: &dyn KvRead, owner: Option<&Domain>) -> Result<Vec<Line>, KvE
 }
 
 impl Targets<'_> {
-    /// A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
+    /// Adds a target. A mailbox is asked for confirmation. A webhook's `secret` is shown only now.
     pub async fn add(&self, new: &NewTarget<'_>) -> Result<Target, Error> {
         let target = checked(new, self.owner)?;
         // `find` also matches a mailbox that differs only in case.
         if find(&self.cluster.view(), self.owner, &target.address).is_ok() {
             return Err(Refusal::TargetExists.into());
         }
-        self.may_ask(&target)?;
+        self.check_confirmation_allowed(&target)?;
         let command = Command::AddTarget {
             domain: self.owner.cloned(),
             target: target.clone(),
@@ -188,7 +188,7 @@ impl Targets<'_> {
     pub async fn test(&self, name: &str) -> Result<Line, Error> {
         crate::is_no_rehearsal(self.cluster)?;
         let target = find(&self.cluster.view(), self.owner, name)?;
-        self.may_ask(&target)?;
+        self.check_confirmation_allowed(&target)?;
         let event = self.new_id();
         self.propose(Command::TestTarget {
             domain: self.owner.cloned(),
@@ -236,8 +236,8 @@ impl Targets<'_> {
         }
     }
 
-    /// Whether a mailbox may get a request for confirmation. Below level 8, the ledger does not look at a suspension.
-    fn may_ask(&self, target: &Target) -> Result<(), Error> {
+    /// Fails if the mailbox must not get a confirmation mail. Below level 8, the ledger does not look at a suspension.
+    fn check_confirmation_allowed(&self, target: &Target) -> Result<(), Error> {
         let is_asked = target.kind() == TargetKind::Mail && !target.confirmed;
         let Some(domain) = self.owner.filter(|_| is_asked) else {
             return Ok(());
@@ -279,7 +279,7 @@ fn checked(new: &NewTarget<'_>, owner: Option<&Domain>) -> Result<Target, Error>
         let url: Uri = address.parse().map_err(|_| {
             Error::wrong("the URL is not valid; it must be in ASCII, without blanks")
         })?;
-        let host = webhook::place(&url, new.is_private)
+        let host = webhook::checked_origin(&url, new.is_private)
             .map_err(Error::wrong)?
             .host;
         // A name is checked at each attempt, because its address can change.

@@ -1,4 +1,4 @@
-//! What people read in a notice.
+//! The subject and the text of a notice, for each kind of event.
 
 use holdfast_ledger::Primary;
 use holdfast_ledger::customers::notice::{Event, EventKind};

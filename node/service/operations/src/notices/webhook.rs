@@ -44,10 +44,10 @@ pub(super) fn new_secret() -> String {
     )
 }
 
-/// Where the URL leads, or why no notice goes there.
-pub(super) fn place(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_>, String> {
+/// The URL's origin. Fails if webhooks must not use its port.
+pub(super) fn checked_origin(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_>, String> {
     let place = UrlOrigin::of(url).map_err(|error| error.to_string())?;
-    // Other services, such as SMTP, could take a request for commands.
+    // Other services, such as SMTP, could interpret an HTTP request as commands.
     if !is_private && !matches!(place.port, 80 | 443 | 1024..) {
         return Err(format!(
             "port {} is not for webhooks; use 443, 80, or one from 1024 on",
@@ -82,7 +82,7 @@ pub async fn send(
     let payload = Payload::of(target.kind(), events, portal, brand);
     let answer = post(&client, target, &payload).await;
     if let Ok(answer) = &answer {
-        heed(cluster, owner, target, answer).await;
+        record_backoff(cluster, owner, target, answer).await;
     }
     match answer.map(|it| it.status()) {
         Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
@@ -99,7 +99,7 @@ pub async fn send(
 }
 
 /// Records a Retry-After or a 410. If that fails, the receiver's next answer repeats it.
-async fn heed(
+async fn record_backoff(
     cluster: &Cluster,
     owner: Option<&Domain>,
     target: &Target,
@@ -157,7 +157,7 @@ async fn post(
         .parse()
         .map_err(|_| unusable("the URL is not valid"))?;
     for _ in 0..=REDIRECTS_MAX {
-        place(&url, target.private).map_err(Failure::Url)?;
+        checked_origin(&url, target.private).map_err(Failure::Url)?;
         let request = payload.request(&url, &target.secret, holdfast_system::now());
         let answer = client.send(request.map_err(Failure::Url)?).await?;
         // Other redirects turn the request into a GET, which would lose the notice.
@@ -202,7 +202,7 @@ impl Payload {
             TargetKind::Teams => (as_json(), card(&text).to_string()),
             TargetKind::Chat => {
                 let text = format!("{}\n{}", text.subject, text.body().replace("\n\n", "\n"));
-                (as_json(), json!({"text": inert(&text)}).to_string())
+                (as_json(), json!({"text": escape_chat(&text)}).to_string())
             }
             _ => {
                 let timestamp = Timestamp(event.at_ms).rfc3339();
@@ -272,7 +272,7 @@ fn card(text: &Text) -> Value {
 }
 
 /// Escapes a text for a chat, so that a quoted SMTP reply cannot mention a whole channel or disguise a link.
-fn inert(text: &str) -> String {
+fn escape_chat(text: &str) -> String {
     let text = text
         .replace('&', "&amp;")
         .replace('<', "&lt;")
@@ -339,7 +339,8 @@ mod tests {
 
     #[test]
     fn a_url_has_a_host_a_web_port_and_no_login() {
-        let is_good = |url: &str, is_private| place(&url.parse().unwrap(), is_private).is_ok();
+        let is_good =
+            |url: &str, is_private| checked_origin(&url.parse().unwrap(), is_private).is_ok();
         for url in ["https://hooks.example/a?b", "http://[2001:db8::1]:8080"] {
             assert!(is_good(url, false), "{url}");
         }

@@ -39,7 +39,7 @@ use tokio_util::sync::CancellationToken;
 use crate::accounts::{Authenticator, Credentials, NotSignedIn};
 use crate::pickup::receive_session::{RENEW_EVERY, ReceiveSession};
 
-/// Customers at a time. Each has a session, and a delivery while mail is sent.
+/// Concurrent connections. Each has a session, and a delivery while mail is sent.
 const CUSTOMERS_MAX: usize = 500;
 
 /// Connections of one client at a time. A customer needs one, and an office with several servers a few. Without this
@@ -54,8 +54,8 @@ const CLIENT_PERIOD: Duration = Duration::from_secs(60);
 /// and a wrong password or two.
 const LOGIN_TIME_MAX: Duration = Duration::from_secs(60);
 
-/// How long the server waits for the first octet before it sends the greeting. A client that begins TLS at once, as
-/// fetchmail does, sends it. Others wait for the greeting.
+/// How long the server waits for the first octet before it sends the greeting. A client with implicit TLS, such as
+/// fetchmail, speaks first. Others wait for the greeting.
 const TLS_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// The first octet of a TLS handshake (RFC 8446 section 5.1).
@@ -96,7 +96,7 @@ pub async fn run(service: OnDemand, listener: Listener, stop: CancellationToken)
 struct Port {
     service: OnDemand,
     closing: watch::Receiver<bool>,
-    /// Clients that connected a moment ago.
+    /// The connection rate of each client.
     calls: Mutex<RateLimit<Network>>,
     connections: ConnectionCounter,
 }
@@ -162,7 +162,7 @@ async fn serve_one(
     };
     let connection = tokio::select! {
         served = server::serve(stream, session, Some(tls), &mut handler, stopped) => served?,
-        () = login_is_late(login) => return Err(io::ErrorKind::TimedOut.into()),
+        () = login_timeout(login) => return Err(io::ErrorKind::TimedOut.into()),
     };
     if let (Some(mut connection), Some(customer)) = (connection, handler.customer) {
         if handler.reads_by_line {
@@ -180,7 +180,7 @@ async fn begins_tls(stream: &TcpStream) -> bool {
 }
 
 /// Resolves if the client does not log in in time. The other end of `login` is dropped at the login.
-async fn login_is_late(login: oneshot::Receiver<Infallible>) {
+async fn login_timeout(login: oneshot::Receiver<Infallible>) {
     if timeout(LOGIN_TIME_MAX, login).await.is_ok() {
         std::future::pending().await
     }
@@ -189,7 +189,7 @@ async fn login_is_late(login: oneshot::Receiver<Infallible>) {
 struct AtrnSession<'a> {
     service: &'a OnDemand,
     peer: SocketAddr,
-    /// Dropping this sender at the login cancels the timeout in [`login_is_late`].
+    /// Dropping this sender at the login cancels the timeout in [`login_timeout`].
     login_pending: Option<oneshot::Sender<Infallible>>,
     customer: Option<Customer>,
     /// The client logged in with CRAM-MD5, so it is fetchmail, which reads one line at a time.
@@ -215,13 +215,13 @@ impl server::SessionHandler for AtrnSession<'_> {
                 let authenticator = &self.service.authenticator;
                 let cluster = &self.service.cluster;
                 let customer =
-                    authenticator.program(cluster, &login, self.peer.ip(), self.wanted());
+                    authenticator.program(cluster, &login, self.peer.ip(), self.scopes());
                 self.log_in(customer.await)
             }
             Question::Proof(proof) => {
                 let authenticator = &self.service.authenticator;
                 let cluster = &self.service.cluster;
-                let customer = authenticator.proof(cluster, &proof, self.peer.ip(), self.wanted());
+                let customer = authenticator.proof(cluster, &proof, self.peer.ip(), self.scopes());
                 self.reads_by_line = true;
                 self.log_in(customer.await)
             }
@@ -290,7 +290,7 @@ impl Customer {
 }
 
 impl AtrnSession<'_> {
-    fn wanted(&self) -> Scopes {
+    fn scopes(&self) -> Scopes {
         Scopes {
             fetch: true,
             ..Scopes::default()
@@ -482,13 +482,13 @@ mod tests {
     async fn only_a_client_without_a_login_is_disconnected() {
         let begun = Instant::now();
         let (login_pending, login) = oneshot::channel();
-        login_is_late(login).await;
+        login_timeout(login).await;
         assert_eq!(begun.elapsed(), LOGIN_TIME_MAX);
         drop(login_pending);
 
         let (login_pending, login) = oneshot::channel();
         drop(login_pending);
-        let late = timeout(2 * LOGIN_TIME_MAX, login_is_late(login));
+        let late = timeout(2 * LOGIN_TIME_MAX, login_timeout(login));
         assert!(late.await.is_err());
     }
 }

@@ -30,7 +30,7 @@ pub struct ReceiveSession {
 }
 
 impl ReceiveSession {
-    /// Begins a session. `over`: the node whose connection with the customer is used.
+    /// Begins a session. `over` is the node that has the customer's ATRN connection, if there is one.
     pub async fn begin(
         cluster: Cluster,
         domain: Domain,

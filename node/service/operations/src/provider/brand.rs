@@ -81,14 +81,14 @@ pub fn name(brand: &Brand) -> &str {
     }
 }
 
-/// The last line of a message.
+/// The signature line of a notice: name and contact.
 pub fn signature(brand: &Brand) -> Option<String> {
     let parts = [brand.name.as_str(), &brand.contact];
     let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     (!parts.is_empty()).then(|| parts.join(", "))
 }
 
-/// Where the contact leads, if it is one address or URL.
+/// The contact as a link, if it is one address or URL.
 pub fn contact_link(brand: &Brand) -> Option<String> {
     match brand.contact.as_str() {
         text if text.contains(' ') => None,

@@ -105,8 +105,8 @@ fn check(name: &str, change: &PlanChange, known: Option<&Plan>) -> Result<(), Er
     }
 }
 
-/// The command that changes the domain's plan, if the change does. What the ledger would refuse is refused here, so
-/// that no domain is added without its plan.
+/// The command that changes the domain's plan, if `change` asks for that. What the ledger would refuse is refused here,
+/// so that no domain is added without its plan.
 pub fn subscription(
     view: &dyn KvRead,
     domain: &Domain,

@@ -1,4 +1,4 @@
-//! Invites and removes colleagues.
+//! Invites and removes *colleagues*: further portal accounts for a domain, which its customer creates by invitation.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -28,7 +28,7 @@ pub fn invitation(cluster: &Cluster, domain: &Domain, code: &str) -> Result<Invi
 }
 
 impl Act<'_> {
-    /// `typed` is an address in the domain, or its local part.
+    /// `typed` is an address in the domain, or its local part. `may_read` lets the colleague read the content of mail.
     pub async fn invite(&self, typed: &str, may_read: bool) -> Result<NewInvitation, Error> {
         let mailbox = mailbox(typed, self.domain).map_err(Error::wrong)?;
         let name = format!("{mailbox}@{}", self.domain);

@@ -1,7 +1,7 @@
 //! What customers do without their provider: pause delivery, change their server's address, invite colleagues.
 //!
 //! The command line, the portal and the API all call these operations. The ledger has the rules. Here is what only a
-//! node can do: read what people type, ask the DNS, draw secrets, and notice that a time has come.
+//! node can do: read what people type, ask the DNS, generate secrets, and find the timers that are due.
 
 mod colleagues;
 mod pause;
@@ -17,7 +17,7 @@ use crate::domains::state::{DomainState, Kind};
 use crate::{Error, Person};
 pub use colleagues::{NewInvitation, invitation};
 
-/// One person acts on one domain. The caller has checked that the domain is theirs.
+/// The context of a self-service operation. The caller has checked that the domain belongs to the person.
 pub struct Act<'a> {
     cluster: &'a Cluster,
     person: &'a Person,

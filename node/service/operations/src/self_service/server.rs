@@ -1,4 +1,4 @@
-//! A customer asks for another primary.
+//! Validates, requests and cancels a customer's change of the primary.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
 const SERVER_OCTETS_MAX: usize = 1_100;
 
 impl Act<'_> {
-    /// The server that the person has typed, if the person may send the domain's mail there.
+    /// Parses the new primary, and checks that the person is allowed to send the domain's mail there.
     pub async fn check_server(&self, text: &str) -> Result<Primary, Error> {
         let who = &self.person.who;
         let now = self.cluster.time();

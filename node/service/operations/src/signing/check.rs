@@ -1,5 +1,4 @@
-//! Whether the mail that a customer sends through the cluster will be taken: SPF must not forbid it, and DMARC must
-//! pass, by the key or else by SPF.
+//! Checks whether a customer's outgoing mail is authenticated: SPF must not fail, and DMARC must pass by DKIM or SPF.
 
 use std::net::IpAddr;
 use std::sync::LazyLock;
@@ -69,7 +68,7 @@ pub struct Check {
 /// The name of a key's record, and what the DNS has there.
 pub(super) type Record = (String, Result<Found, DnsFailed>);
 
-/// What SPF says about the node that fares worst.
+/// The worst SPF result of all nodes: `Allows` is pass, `Forbids` is fail, and `Silent` is any other final result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Spf {
     Allows,
@@ -101,7 +100,7 @@ impl Evidence {
     }
 }
 
-/// Asks the DNS. A waiting key that is ready begins to sign.
+/// Activates a waiting key that is ready, and then calls [`judge`].
 ///
 /// # Errors
 /// The domain was checked too often, the state cannot be read, or a key that was found cannot be recorded.
@@ -115,7 +114,7 @@ pub async fn check(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
     judge(cluster, domain).await
 }
 
-/// Asks the DNS, and changes nothing.
+/// Evaluates the domain's DKIM, SPF and DMARC records, and changes nothing.
 pub async fn judge(cluster: &Cluster, domain: &Domain) -> Result<Check, Error> {
     let nodes = Published::look_up(cluster).await;
     let keys = query::signing_keys(&cluster.view(), domain)?;
@@ -143,7 +142,7 @@ async fn record(dns: &impl Dns, domain: &Domain, key: Option<Key>) -> Option<Rec
     Some((key.selector + "._domainkey", found))
 }
 
-/// Any node may deliver a message, so all must be allowed.
+/// Evaluates SPF for each node. Any node can deliver a message, so all must be allowed.
 async fn spf_allows(dns: &impl Dns, domain: &Domain, nodes: &Published) -> Result<Spf, DnsFailed> {
     let mut senders: Vec<(&str, IpAddr)> = Vec::new();
     for node in &nodes.nodes {

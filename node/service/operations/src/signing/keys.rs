@@ -1,4 +1,4 @@
-//! Makes a domain's keys, lists them, and deletes them.
+//! Generates, lists and deletes a domain's DKIM keys.
 
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use super::Error;
 use crate::Person;
 
-static MAKING: Pool = Pool::new(1, 8);
+static KEYGEN: Pool = Pool::new(1, 8);
 
 /// Keys of one domain that this node makes within [`MADE_PERIOD`].
 static MADE: LazyLock<Mutex<RateLimit<Domain>>> = LazyLock::new(Mutex::default);
@@ -130,7 +130,7 @@ pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Re
             "too many keys were made for the domain; try again in an hour",
         ));
     }
-    let (public_key, private_key) = MAKING
+    let (public_key, private_key) = KEYGEN
         .run(generate)
         .await?
         .map_err(|_| Error::broken("no key could be made"))?;
@@ -150,7 +150,7 @@ pub async fn stop(cluster: &Cluster, person: &Person, domain: &Domain) -> Result
     person.execute(cluster, command).await
 }
 
-/// The public key as the DNS has it, and the private key.
+/// Generates an RSA key pair: the public key in base64 for the DNS, and the private key as PKCS #8.
 pub(super) fn generate() -> Result<(String, Vec<u8>), Unspecified> {
     let pair = KeyPair::generate(KeySize::Rsa2048)?;
     let public: PublicKeyX509Der<'_> = pair.public_key().as_der()?;

@@ -1,4 +1,4 @@
-//! Looks for a key in the DNS. A waiting key signs only after it was found there.
+//! Looks for a DKIM key in the DNS. A waiting key signs only after it was found there.
 
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::{Key, WaitingKey};

@@ -29,12 +29,12 @@ pub use survey::{StateFilter, Survey, Surveyed};
 const ASK_EVERY: Duration = Duration::from_secs(3);
 
 /// The delay between two surveys is so many times as long as a survey, within limits. Events wait for it.
-const SURVEY_SHARE: u32 = 25;
+const DELAY_FACTOR: u32 = 25;
 const SURVEY_DELAY_MIN: Duration = Duration::from_secs(2);
 const SURVEY_DELAY_MAX: Duration = Duration::from_secs(30);
 
 /// If the last survey took at most this long, `status` makes a new one.
-const QUICK: Duration = Duration::from_millis(10);
+const QUICK_SURVEY_MAX: Duration = Duration::from_millis(10);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -69,14 +69,14 @@ async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
         let known = announces.then(|| news.take().unwrap_or_default());
         match survey(cluster, surveys, known).await {
             Ok((survey, found)) => {
-                delay = (survey.took * SURVEY_SHARE).clamp(SURVEY_DELAY_MIN, SURVEY_DELAY_MAX);
+                delay = (survey.took * DELAY_FACTOR).clamp(SURVEY_DELAY_MIN, SURVEY_DELAY_MAX);
                 news = found;
             }
             Err(error) => tracing::error!(%error, "the states of the domains cannot be read"),
         }
         if let Some(news) = &mut news {
             announce(cluster, news).await;
-            review(cluster, std::mem::take(&mut news.due)).await;
+            propose_due(cluster, std::mem::take(&mut news.due)).await;
         }
     }
 }
@@ -116,7 +116,7 @@ async fn announce(cluster: &Cluster, news: &mut News) {
 }
 
 /// A failed proposal needs no retry, because the next survey finds the same work again.
-async fn review(cluster: &Cluster, due: Vec<Command>) {
+async fn propose_due(cluster: &Cluster, due: Vec<Command>) {
     for command in due {
         if let Err(error) = cluster
             .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
@@ -136,7 +136,7 @@ impl Surveys {
     /// A new survey if the domains are few, and else the last one.
     pub async fn recent(&self, cluster: &Cluster) -> Result<Option<Arc<Survey>>, KvError> {
         let is_quick = match self.last() {
-            Some(last) => last.took <= QUICK,
+            Some(last) => last.took <= QUICK_SURVEY_MAX,
             None => survey::is_small(&cluster.view())?,
         };
         if is_quick {

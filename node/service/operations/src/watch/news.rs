@@ -1,4 +1,4 @@
-//! Decides which changes of a domain are worth an event for its customer.
+//! Decides which changes of a domain's state become events for its customer.
 //!
 //! The ledger remembers what was announced, so another leader goes on where this one stops. Only the time for which
 //! a problem has lasted is kept here. A new leader waits that time again.
@@ -124,7 +124,7 @@ impl News {
             let kind = LASTING[at];
             let problem = match change {
                 Change::Began(problem) => Some(problem),
-                Change::Ended if may_last(kind, state) => continue,
+                Change::Ended if may_be_masked(kind, state) => continue,
                 Change::Ended => None,
             };
             let key = (new.domain.clone(), kind);
@@ -180,7 +180,7 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
 }
 
 /// Whether the problem of this event may still exist, hidden behind another problem.
-fn may_last(kind: EventKind, state: &DomainState) -> bool {
+fn may_be_masked(kind: EventKind, state: &DomainState) -> bool {
     match kind {
         EventKind::Unprotected => state.has(|problem| {
             matches!(

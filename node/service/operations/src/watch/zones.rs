@@ -26,25 +26,24 @@ use crate::domains::{self, check};
 
 const CHECK_GOOD_EVERY: Duration = Duration::from_secs(86_400);
 
-/// A zone that is wrong or silent is checked again after a quarter of the time that it has been as it is, within
-/// these limits. A new customer is probably editing it.
+/// A zone that is wrong or unreadable is checked again after a quarter of the age of that state, within these limits. A
+/// new customer is probably editing it.
 const RECHECK_MIN: Duration = Duration::from_secs(60);
 const RECHECK_MAX: Duration = Duration::from_secs(6 * 3600);
 
 /// The time between the beginnings of two checks. Three nodes read 100,000 zones in half an hour.
 const CHECK_EVERY: Duration = Duration::from_millis(50);
-const CHECKS_MAX: usize = 64;
+const CONCURRENT_CHECKS_MAX: usize = 64;
 const CHECK_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// The most checks in one pass.
-const PASS_MAX: usize = 1_000;
+const BATCH_MAX: usize = 1_000;
 
 /// Each node waits this much longer than the node that ranks before it.
 const RANK_DELAY: Duration = Duration::from_secs(60);
 
 /// The search for due zones reads all domains. If it finds none, the next one waits this many times its duration,
 /// within the limits below.
-const SEARCH_SHARE: u32 = 50;
+const SEARCH_DELAY_FACTOR: u32 = 50;
 const SEARCH_DELAY_MIN: Duration = Duration::from_secs(2);
 const SEARCH_DELAY_MAX: Duration = Duration::from_secs(60);
 
@@ -100,7 +99,7 @@ fn can_record(cluster: &Cluster) -> bool {
     cluster.has_quorum() && cluster.is_current() && cluster.level() >= level::EVENTS
 }
 
-/// Checks the zones that are due. Returns the delay until the next pass.
+/// Checks the zones that are due. Returns the delay until the next batch.
 async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -> Duration {
     if !can_record(cluster) {
         return Duration::ZERO;
@@ -117,7 +116,7 @@ async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -
         Vec::new()
     });
     if due.is_empty() {
-        return began.elapsed() * SEARCH_SHARE;
+        return began.elapsed() * SEARCH_DELAY_FACTOR;
     }
     if !cluster.resolver().answers(RESOLVER_TIME_MAX).await {
         tracing::debug!("no zone is checked, because the name servers do not answer");
@@ -128,7 +127,7 @@ async fn check_due_zones(cluster: &Cluster, resolver: &Resolver, names: Names) -
         domain
     });
     let checks = paced.map(|domain| check(cluster, resolver, domain));
-    let mut checks = Box::pin(checks.buffer_unordered(CHECKS_MAX));
+    let mut checks = Box::pin(checks.buffer_unordered(CONCURRENT_CHECKS_MAX));
     let mut is_done = false;
     while !is_done && can_record(cluster) {
         // Results share a command, and none waits long for the others.
@@ -206,12 +205,12 @@ fn due(
         }
         let rank = rank(&record.name, me, members).and_then(|it| u32::try_from(it).ok());
         if let Some(rank) = rank.filter(|rank| at.plus(RANK_DELAY * *rank) <= now) {
-            // A new domain does not wait for all others.
+            // Within a rank, domains that were never checked come first.
             found.push((rank, at != record.created_at, at, record.name));
         }
     }
     found.sort_unstable();
-    Ok(found.into_iter().take(PASS_MAX).map(|it| it.3).collect())
+    Ok(found.into_iter().take(BATCH_MAX).map(|it| it.3).collect())
 }
 
 fn next_check(record: &ZoneRecord, names: Names) -> Timestamp {

@@ -1,4 +1,4 @@
-//! JSON, as panels and directories serve it. An address counts whatever its key, and each list is read as a table.
+//! Reads recipients from JSON. An address counts whatever its key, and each list is read as a table.
 
 mod outline;
 mod row;
@@ -57,7 +57,8 @@ impl<'a> Document<'a> {
         Outline::of(&self.values, signs)
     }
 
-    /// Whether a file says clearly that it lacks pages. A person sees what an upload changes, so a doubt is not enough.
+    /// Whether a file says clearly that it lacks pages. A person sees what an upload changes, so weak signs are
+    /// ignored.
     pub(crate) fn lacks_pages(&self) -> bool {
         let is_alone = self.values.len() == 1;
         let is_page =
@@ -172,7 +173,7 @@ impl Strings {
         if self.records.len() == RECORDS_MAX {
             return Err(Unusable::TooLong);
         }
-        // At the beginning of a line, `@shop.example` stands for everyone.
+        // At the beginning of a line, `@shop.example` is a catch-all.
         let line = if self.is_flat
             || columns::may_have_everyone(key) && !text.contains(char::is_whitespace)
         {

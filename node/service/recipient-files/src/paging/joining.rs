@@ -98,7 +98,7 @@ impl Pages {
         self.step(signs, tally.records)
     }
 
-    /// `end`: why the last page may not have come.
+    /// Returns the joined list. `end` is the reason if the last page was possibly not reached.
     ///
     /// # Errors
     /// All pages together may be an error message, or have no name.
@@ -119,9 +119,9 @@ impl Pages {
             self.guessed_for = None;
             return Step::Ask(next);
         }
-        // A server that names its next pages ends by naming none.
-        let was_named = self.pages > 1 && self.guessed_for.is_none();
-        let can_go_on = !was_named && records > 0;
+        // If the server gave a link or cursor for this page and gives none now, this page is the last.
+        let was_linked = self.pages > 1 && self.guessed_for.is_none();
+        let can_go_on = !was_linked && records > 0;
         let open_end = self.open_end(&signs, records).filter(|_| can_go_on);
         let more = signs
             .more

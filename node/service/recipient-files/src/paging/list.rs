@@ -60,7 +60,7 @@ pub enum Gap {
 }
 
 impl Gap {
-    /// Whether the fetch broke off. The other gaps are doubts about answers that came.
+    /// Whether the fetch was aborted. The other gaps come from the content of the responses.
     #[must_use]
     pub fn is_failure(&self) -> bool {
         match self {

@@ -1,5 +1,5 @@
-//! What a URL answers, and whether that is the whole list. Mail for a name that a whole list lacks is rejected for
-//! good, and no person checks the answers. So a list is whole only if nothing in them can mean more.
+//! Reads paginated HTTP responses, and decides whether the list is *whole* (complete). Mail for a name that a whole
+//! list lacks is rejected permanently, without review. So any possible sign of further pages makes it incomplete.
 //!
 //! | question | file |
 //! |---|---|

@@ -1,4 +1,4 @@
-//! What an answer says about its list, outside the records.
+//! Collects the pagination and error metadata of a response, the *signs*, from headers and fields outside the records.
 
 use serde::{Deserialize, Serialize};
 
@@ -238,7 +238,7 @@ impl Signs {
         }
     }
 
-    /// Beside other numbers of paging, `size` is that of a page. Otherwise it may be that of the list.
+    /// Interprets `size`: as the page size if there are other paging numbers, and otherwise as a possible total.
     pub(crate) fn settle_size(&mut self) {
         // Recognize a page number and a page count in another language, such as `"seite": 1, "seiten": 3`.
         let one = self.one.take();

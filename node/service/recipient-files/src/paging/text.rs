@@ -1,4 +1,4 @@
-//! The records of an answer in lines, and what its other lines say: `total: 250`, `# page 1 of 3`.
+//! Counts the records of a plain-text response, and reads signs from its other lines: `total: 250`, `# page 1 of 3`.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Has every node check a domain.
+//! Runs a domain's check on every node. Also has the DNS checks of a new primary, such as for a mail loop.
 
 use std::time::Duration;
 
@@ -14,10 +14,9 @@ use tokio::time::timeout;
 use super::findings;
 
 /// How long a node's check may take. DNS servers that do not answer need most of this time.
-const LOOK_TIME_MAX: Duration = Duration::from_secs(40);
+const CHECK_TIME_MAX: Duration = Duration::from_secs(40);
 
-/// How long the DNS may take to say where a new primary is.
-const LOOP_TIME_MAX: Duration = Duration::from_secs(5);
+const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Asks another node for its findings about a domain.
 pub(super) struct Check;
@@ -26,7 +25,7 @@ impl PeerRequest for Check {
     type Message = CheckRequest;
     type Reply = CheckReply;
     const METHOD: &'static str = "Check";
-    const TIME_MAX: Duration = LOOK_TIME_MAX;
+    const TIME_MAX: Duration = CHECK_TIME_MAX;
 
     fn envelope(message: &mut Self::Message) -> &mut Option<wire::Envelope> {
         &mut message.envelope
@@ -41,7 +40,11 @@ pub(super) fn answer_others(cluster: &Cluster) {
 }
 
 async fn check_here(cluster: &Cluster, domain: &Domain) -> Result<Vec<Finding>, String> {
-    let looked = timeout(LOOK_TIME_MAX, findings(cluster, cluster.resolver(), domain)).await;
+    let looked = timeout(
+        CHECK_TIME_MAX,
+        findings(cluster, cluster.resolver(), domain),
+    )
+    .await;
     looked.unwrap_or_else(|_| Err("it took too long".to_owned()))
 }
 
@@ -49,7 +52,7 @@ async fn check_here(cluster: &Cluster, domain: &Domain) -> Result<Vec<Finding>, 
 /// If the DNS does not answer, the result is false: each delivery checks it again.
 pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Primary>) -> bool {
     let resolver = cluster.resolver();
-    let looked = timeout(LOOP_TIME_MAX, async {
+    let looked = timeout(DNS_TIME_MAX, async {
         match primary {
             Some(Primary { host, port }) => {
                 hosts::leads_to_us(cluster, resolver, host, *port).await
@@ -62,7 +65,7 @@ pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Pr
 
 /// Whether the DNS says that the host has no address. False if the DNS does not answer.
 pub async fn has_no_address(cluster: &Cluster, host: &str) -> bool {
-    let found = timeout(LOOP_TIME_MAX, cluster.resolver().addresses(host)).await;
+    let found = timeout(DNS_TIME_MAX, cluster.resolver().addresses(host)).await;
     matches!(found, Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound)
 }
 

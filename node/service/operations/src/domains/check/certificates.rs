@@ -1,4 +1,4 @@
-//! Whether senders that heed MTA-STS or DANE accept the certificates of the nodes in a domain's MX records.
+//! Whether senders that enforce MTA-STS or DANE accept the certificates of the nodes in a domain's MX records.
 
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -30,7 +30,7 @@ pub fn answer_others(cluster: &Cluster) {
     certificates::answer_others(cluster);
 }
 
-/// What the DNS says about the domain, and which certificates of the nodes it admits. The primary is not asked.
+/// Looks up the domain's records, and checks the nodes' certificates by MTA-STS and DANE. Does not probe the primary.
 ///
 /// # Errors
 /// The domain's record cannot be read, or there is none.

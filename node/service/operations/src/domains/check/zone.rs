@@ -1,4 +1,4 @@
-//! A domain's DNS: what it should say, and what all nodes find that it says.
+//! Recommends a domain's DNS records, and merges the findings of all nodes about its present ones.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +75,7 @@ pub async fn advice(
             others.push(mx);
         }
     }
-    let ours = spread(domain, members, &named, count);
+    let ours = choose_mx_hosts(domain, members, &named, count);
     let our_best = named.iter().map(|mx| mx.preference).min();
     let policy = query::policy(&view, domain)?;
     let primary = (!by_mx).then_some(primary);
@@ -93,8 +93,8 @@ pub async fn advice(
     };
     let Preferences { primary, ours: at } = zone.preferences;
     in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
-    let is_too_good = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
-    in_the_way.extend(others.into_iter().filter(is_too_good));
+    let outranks_us = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
+    in_the_way.extend(others.into_iter().filter(outranks_us));
     let remove = |Exchanger { preference, host }: &Exchanger| {
         let host = host.trim_end_matches('.');
         format!("; remove this record: {domain}. MX {preference} {host}.\n")
@@ -135,7 +135,7 @@ async fn present_records(cluster: &Cluster, domain: &Domain) -> Option<Vec<Excha
 /// Chooses `count` nodes for the MX records: first those that are `named` already, then others from as many regions as
 /// possible. Each domain has an order of the nodes of its own (rendezvous hashing), so a new node changes the choice
 /// for few domains.
-fn spread(
+fn choose_mx_hosts(
     domain: &Domain,
     mut members: Vec<Member>,
     named: &[Exchanger],
@@ -207,7 +207,7 @@ mod tests {
         };
         let domain = Domain::parse(&format!("d{domain}.example")).unwrap();
         let named: Vec<Exchanger> = named.iter().map(record).collect();
-        spread(&domain, nodes.iter().map(member).collect(), &named, count)
+        choose_mx_hosts(&domain, nodes.iter().map(member).collect(), &named, count)
     }
 
     const NODES: [&str; 4] = ["a1", "a2", "b1", "c1"];

@@ -17,10 +17,9 @@ use crate::audit::{commit, deadline};
 use crate::domains::names;
 use crate::{Error, Person};
 
-/// The name of this service in the audit. No account can have such a name.
-const ENDER: &str = "end of cancellation";
+const AUDIT_NAME: &str = "end of cancellation";
 
-const PASS_DELAY: Duration = Duration::from_secs(5);
+const POLL_EVERY: Duration = Duration::from_secs(5);
 
 /// Hosts below a domain have queues of their own. The search for them reads at most this many queues.
 const SEARCHED_MAX: usize = 100_000;
@@ -35,7 +34,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let ending = async {
         let mut ticker = Ticker::of("cancellations");
         loop {
-            ticker.after(sleep(PASS_DELAY)).await;
+            ticker.after(sleep(POLL_EVERY)).await;
             if !cluster.is_acting_leader() {
                 continue;
             }
@@ -46,7 +45,7 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
             );
             let due = due.unwrap_or_default();
             for domain in due.cancelled {
-                if let Err(error) = end(&cluster, &domain).await {
+                if let Err(error) = end_cancellation(&cluster, &domain).await {
                     tracing::warn!(%error, %domain, "a cancelled domain is not removed yet");
                 }
             }
@@ -85,8 +84,8 @@ impl Due {
 }
 
 /// Expires the mail on hold of a cancelled domain. If no mail is open, ends the cancellation.
-async fn end(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
-    let person = Person::service(ENDER, cluster);
+async fn end_cancellation(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
+    let person = Person::service(AUDIT_NAME, cluster);
     let has_open_mail = query::charged(&cluster.view(), domain)?.messages > 0;
     if cluster.level() < level::RETIREMENT {
         // The removal would delete undelivered mail, so the domain stays cancelled until the upgrade is finalized.
@@ -111,8 +110,7 @@ async fn end(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
     person.execute(cluster, command).await
 }
 
-/// The commands for the mail on hold of a domain and its hosts. Damaged mail waits for a person, and all other mail
-/// ends by itself.
+/// The commands that expire the mail on hold of a domain and its subdomains, except deleted and damaged mail.
 fn expiries(view: &dyn KvRead, owner: &Domain) -> Result<Vec<Command>, KvError> {
     let mut domains = vec![owner.clone()];
     if query::charged(view, owner)?.messages > query::counts(view, owner)?.messages {

@@ -136,7 +136,7 @@ pub(crate) async fn change(
     Ok(order)
 }
 
-/// Makes a domain of an order, if its DNS has the proof or the person trusts it. A domain stays as it is.
+/// Turns an order into a domain, if the DNS has the proof or `is_trusted`. Without an order, does nothing.
 pub async fn prove(
     cluster: &Cluster,
     person: &Person,

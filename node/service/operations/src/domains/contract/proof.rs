@@ -1,4 +1,4 @@
-//! An ordered domain proves itself with a TXT record that has the order's code.
+//! The customer proves ownership of an ordered domain with a TXT record that has the order's code.
 //!
 //! MX records prove nothing: they may be left over from a former customer, and any person can order the name.
 
@@ -74,7 +74,7 @@ pub(crate) async fn look_up(
     }
 }
 
-/// The leader checks all orders, and ends the old ones. Returns when `stop` is cancelled.
+/// The leader checks all orders, and expires old unproven ones. Returns when `stop` is cancelled.
 pub async fn run(cluster: Cluster, stop: CancellationToken) {
     awaited::run::<Order>(cluster, stop).await;
 }

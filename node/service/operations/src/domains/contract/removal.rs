@@ -37,7 +37,7 @@ pub async fn remove(
     }
     let counts = query::finished_counts(&cluster.view(), &domain)?;
     if dry_run {
-        is_removable(cluster, &domain)?;
+        ensure_removable(cluster, &domain)?;
     } else {
         purge(cluster, person, &domain).await?;
         let command = Command::RemoveDomain { domain };
@@ -46,7 +46,7 @@ pub async fn remove(
     Ok(counts.delivered + counts.bounced + counts.dropped + counts.discarded)
 }
 
-fn is_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
+fn ensure_removable(cluster: &Cluster, domain: &Domain) -> Result<(), Error> {
     let view = cluster.view();
     if query::domain(&view, domain)?.is_none() {
         return Err(Refusal::UnknownDomain.into());
@@ -79,7 +79,7 @@ pub(crate) async fn purge(
         if oldest.len() <= BATCH {
             return Ok(());
         }
-        is_removable(cluster, domain)?;
+        ensure_removable(cluster, domain)?;
         if after.is_none() {
             // An entry for each command would push all others out of the audit.
             let what = format!("finished mail of {domain} purged, to remove the domain");

@@ -66,7 +66,7 @@ pub async fn revive_or_resume(cluster: &Cluster, person: &Person, name: &str) ->
     })
 }
 
-/// Purges a retired domain, or does [`removal::remove`]. If the name has an order, only the order goes.
+/// Purges a retired domain, or does [`removal::remove`]. If the name has an order, only the order is removed.
 pub async fn purge_or_remove(
     cluster: &Cluster,
     person: &Person,
@@ -84,7 +84,7 @@ pub async fn purge_or_remove(
     Ok(messages)
 }
 
-/// An import adds whatever is missing, and may run by a schedule. So it must not purge a retired domain.
+/// Fails if the name is retired. An import can run unattended, and adding the name would purge its finished mail.
 pub(crate) fn refuse_import(cluster: &Cluster, name: &Domain) -> Result<(), Error> {
     if query::retired(&cluster.view(), name)?.is_none() {
         return Ok(());

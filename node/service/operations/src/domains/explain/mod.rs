@@ -21,7 +21,7 @@ use super::state::quota::is_full;
 pub const BY_MX: &str = "mx";
 
 /// Messages whose last reply is read to find out what the primary demands.
-const DEMANDS_AMONG: usize = 64;
+const REPLIES_READ_MAX: usize = 64;
 
 /// The count of refused messages stops here.
 pub const REFUSED_MAX: usize = 10_000;
@@ -68,7 +68,7 @@ pub fn sentences(
 
 /// What the primary demands of the nodes before it takes queued mail, and its reply. The oldest mail counts first.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
-    let oldest = query::queued(view, domain, None, DEMANDS_AMONG)?.into_iter();
+    let oldest = query::queued(view, domain, None, REPLIES_READ_MAX)?.into_iter();
     let has_login = query::route(view, domain)?.login.is_some();
     let mut guess = None;
     for QueueEntry {
@@ -96,7 +96,7 @@ pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, Stri
     Ok(guess)
 }
 
-/// Whether the reply shows that the primary's owner must act. Otherwise it may be about one message.
+/// Whether the reply shows that the primary's owner must act. Otherwise the reply can be about just one message.
 pub(super) fn is_firm(demand: Demand, reply: &str) -> bool {
     match demand {
         Demand::Unclear => false,
@@ -188,9 +188,9 @@ struct Facts<'a> {
     pickup_acl: &'a PickupAcl,
     /// One if the list of recipients has a name, zero if it is empty.
     listed: usize,
-    /// The primary accepts mail for invented names.
+    /// The primary is a catch-all.
     takes_anyone: bool,
-    /// The customer who is signed in to receive mail.
+    /// The open receive session: ATRN, or "Receive mail here" in the portal.
     session: Option<&'a ReceiveSession>,
     /// Whether the primary can be reached. `None`: it was not checked yet.
     reach: Option<&'a Reach>,
@@ -235,7 +235,7 @@ fn explain(facts: &Facts<'_>) -> Vec<String> {
         kept(facts),
         refusal(facts),
         delay(facts),
-        asking(facts),
+        pickup(facts),
         senders(facts.policy.sender_check).to_owned(),
     ]);
     says.extend(filters(facts.policy));
@@ -365,7 +365,7 @@ fn arrival(facts: &Facts<'_>) -> String {
     format!("A message for {to} is accepted now and {then}; {room}.")
 }
 
-/// What counts against the quota. Nothing is said where there is none.
+/// What counts against the quota. `None`: there is no quota.
 fn quota(facts: &Facts<'_>) -> Option<String> {
     facts.policy.quota_bytes.or(facts.policy.quota_messages)?;
     let open = "The quota counts mail that is queued, refused, on hold or deleted";
@@ -486,7 +486,7 @@ fn kept(facts: &Facts<'_>) -> String {
     )
 }
 
-fn asking(facts: &Facts<'_>) -> String {
+fn pickup(facts: &Facts<'_>) -> String {
     let who = match facts.pickup_acl {
         PickupAcl::Anybody => "Any client".to_owned(),
         PickupAcl::Networks(networks) if networks.is_empty() => {
@@ -576,7 +576,7 @@ fn senders(check: SenderCheck) -> &'static str {
     }
 }
 
-/// What becomes of spam. Nothing is said where no filter is asked.
+/// What becomes of spam. `None`: filtering is off.
 fn filters(policy: &Policy) -> Option<String> {
     let fate = match policy.filter {
         Filter::Off => return None,

@@ -170,7 +170,7 @@ fn a_new_domain_is_told_of_in_words() {
         let networks = list.iter().map(|text| Network::parse(text).unwrap());
         let pickup_acl = &PickupAcl::Networks(networks.collect());
         assert!(
-            asking(&Facts {
+            pickup(&Facts {
                 pickup_acl,
                 ..facts
             })

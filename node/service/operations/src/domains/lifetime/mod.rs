@@ -26,7 +26,7 @@ pub enum Scope {
     Plan(String),
 }
 
-/// The queued and refused mail that came under a longer lifetime.
+/// The queued and refused mail that was accepted under a longer lifetime.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shortened {
     pub messages: u64,
@@ -123,7 +123,7 @@ impl Shortened {
             grace: None,
             ..*new
         };
-        waiting(view, queue, |row| {
+        visit_expirable(view, queue, |row| {
             // A message's id contains the time at which its content began to arrive, so no envelope has to be read.
             let received_at = row.message.at();
             if received_at > since {
@@ -236,7 +236,7 @@ fn queues(view: &dyn KvRead, scope: &Scope) -> Result<Vec<(Domain, Domain)>, KvE
 }
 
 /// Visits each message that can expire once, also if it is queued for one recipient and refused for another.
-fn waiting(
+fn visit_expirable(
     view: &dyn KvRead,
     queue: &Domain,
     mut visit: impl FnMut(&QueueEntry),

@@ -1,6 +1,6 @@
-//! The time and the memory of one fetch.
+//! The time limit and the memory limit of one fetch.
 //!
-//! A fetch may take half an hour, so many run at once. Only those that use much memory take turns.
+//! A fetch may take half an hour, so many run at once. Only large fetches need one of the limited slots.
 
 use std::time::Duration;
 

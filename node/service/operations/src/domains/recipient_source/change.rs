@@ -90,7 +90,7 @@ impl Shown {
     }
 }
 
-/// A new source also turns the list on. A removed one leaves the list as it is.
+/// Sets or removes the source. Setting one also selects `Mode::Listed`. Removing it leaves the list as it is.
 pub async fn set(
     cluster: &Cluster,
     person: &Person,
@@ -114,7 +114,7 @@ pub async fn set(
     Ok(())
 }
 
-/// `is_confirmed`: the list may lose most of its names.
+/// Fetches the list now. `is_confirmed` allows the removal of most of its names.
 pub async fn fetch(
     cluster: &Cluster,
     person: &Person,

@@ -1,5 +1,4 @@
-//! Asks for one page of a list after the other, as `holdfast_recipient_files::paging` says. The names that have come
-//! count also if a later page fails.
+//! Fetches all pages of a list. If a later page fails, the result has the names so far, and a [`Gap`].
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! A list of recipients at a URL, in any form that a person could upload, and in one page or several.
+//! Fetches a list of recipients over HTTPS, in any format that a person could upload, and in one page or several.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
 use super::follow::{self, Answer, Server, is_same_server};
-use super::{check_host, identity, trust};
+use super::{check_ip_literal, identity, trust};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;
@@ -32,7 +32,7 @@ pub(super) fn check(source: &Source) -> Result<(), String> {
     if source.plain {
         return Err("only LDAP can go without TLS".to_owned());
     }
-    place(source, &url(source)?)
+    check_url(source, &url(source)?)
 }
 
 fn url(source: &Source) -> Result<Uri, String> {
@@ -42,10 +42,10 @@ fn url(source: &Source) -> Result<Uri, String> {
         .map_err(|_| "the source is not a URL".to_owned())
 }
 
-fn place(source: &Source, url: &Uri) -> Result<(), String> {
+fn check_url(source: &Source, url: &Uri) -> Result<(), String> {
     match UrlOrigin::of(url) {
         Ok(place) if place.is_secure && (source.private || matches!(place.port, 443 | 1024..)) => {
-            check_host(source, place.host)
+            check_ip_literal(source, place.host)
         }
         Ok(place) if place.is_secure => Err(format!(
             "port {} is not for lists; use 443, or one from 1024 on",
@@ -108,7 +108,7 @@ impl Server for Site<'_> {
             first: first.cloned(),
         };
         let body = receive(answer.into_body(), budget).await?;
-        if is_page(&body) {
+        if is_html(&body) {
             return Err("the source answers with a web page, not a list".to_owned());
         }
         let done = holdfast_decoder::run(self.domain.as_str(), job, &[&body]).await;
@@ -123,7 +123,7 @@ impl Server for Site<'_> {
     }
 }
 
-/// Follows redirects. Returns the URL that has answered too.
+/// Sends a GET, follows redirects, and retries after 429. Returns the final URL and its response.
 async fn get(
     client: &Client<'_>,
     source: &Source,
@@ -132,7 +132,7 @@ async fn get(
     let first = self::url(source)?;
     let (mut redirects, mut retries) = (0, 0);
     while redirects <= REDIRECTS_MAX {
-        place(source, &url)?;
+        check_url(source, &url)?;
         let mut request = Request::get(&url);
         if let Some(login) = authorization(source).filter(|_| is_same_server(&url, &first)) {
             request = request.header(header::AUTHORIZATION, login);
@@ -148,7 +148,7 @@ async fn get(
             return Ok((url, answer));
         }
         if let Some(delay) =
-            wanted_delay(answer.status(), answer.headers()).filter(|_| retries < RETRIES_MAX)
+            retry_after(answer.status(), answer.headers()).filter(|_| retries < RETRIES_MAX)
         {
             drop(answer);
             retries += 1;
@@ -171,7 +171,7 @@ async fn get(
 }
 
 /// The Retry-After of a 429, if it is short. Hundreds of pages in a row meet the rate limit of many servers.
-fn wanted_delay(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
+fn retry_after(status: StatusCode, headers: &HeaderMap) -> Option<Duration> {
     let seconds = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
     let delay = Duration::from_secs(seconds.parse().ok()?);
     (status == StatusCode::TOO_MANY_REQUESTS && delay <= ANSWER_TIME_MAX).then_some(delay)
@@ -215,7 +215,7 @@ fn authorization(source: &Source) -> Option<String> {
 
 /// Whether the body is a web page. An error page or a sign-in page often contains an address of the domain.
 /// Content-Type does not tell, because scripts label any text `text/html`.
-fn is_page(file: &[u8]) -> bool {
+fn is_html(file: &[u8]) -> bool {
     let begin = String::from_utf8_lossy(&file[..file.len().min(1024)]).to_ascii_lowercase();
     ["<!doctype html", "<html", "<body", "<br", "<h1"]
         .iter()
@@ -246,7 +246,7 @@ mod tests {
     fn a_server_with_a_rate_limit_is_waited_for_but_not_for_an_hour() {
         let delay = |seconds: u16| {
             let headers = HeaderMap::from_iter([(header::RETRY_AFTER, seconds.into())]);
-            wanted_delay(StatusCode::TOO_MANY_REQUESTS, &headers)
+            retry_after(StatusCode::TOO_MANY_REQUESTS, &headers)
         };
         assert_eq!(
             [delay(5), delay(3600)],
@@ -256,10 +256,10 @@ mod tests {
 
     #[test]
     fn a_page_that_comes_with_200_is_no_list() {
-        assert!(is_page(b"\n<!DOCTYPE html><p>Write to webmaster@a.example"));
-        assert!(is_page(
+        assert!(is_html(b"\n<!DOCTYPE html><p>Write to webmaster@a.example"));
+        assert!(is_html(
             b"<br />\n<b>Warning</b>: no database\nann@a.example"
         ));
-        assert!(!is_page(b"Bruno <bruno@a.example>\nH <html@a.example>\n"));
+        assert!(!is_html(b"Bruno <bruno@a.example>\nH <html@a.example>\n"));
     }
 }

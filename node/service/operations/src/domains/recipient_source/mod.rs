@@ -1,10 +1,10 @@
 //! Lists of recipients that are updated automatically: the leader fetches each from a URL (`https.rs`) or a directory
 //! (`ldap/`).
 //!
-//! A rejected message does not come again. So a fetch that fails, or that would remove most names, changes nothing. One
-//! that lacks a part removes no name. In all these cases, mail for names that the list lacks is deferred until a fetch
-//! succeeds. The customer runs the server, so it obeys the address rules of primaries, and all that it sends has a
-//! limit.
+//! Senders do not retry after a rejection. So a fetch that fails, or that would remove most names, changes nothing, and
+//! an incomplete list only adds names. In these cases, mail for unlisted names is deferred until a fetch succeeds. The
+//! server is untrusted: its answers are limited in size and time. Unless the source is `private`, its address must be
+//! public and not that of a node.
 
 mod budget;
 pub mod change;
@@ -38,7 +38,7 @@ pub(crate) const FETCH_EVERY_DEFAULT: Duration = Duration::from_secs(3600);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// The records of all pages, or the entries of a directory. Many may be of other domains, or have no mail.
+/// The most records or LDAP entries in a fetch. It exceeds the limit of names, because many are not recipients.
 const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
 
 /// Checks the settings of a source, without connecting to it.
@@ -101,7 +101,7 @@ fn check_length(names: usize, domain: &Domain) -> Result<(), String> {
     Ok(())
 }
 
-/// The URL for people. Its path or query may be a password.
+/// The URL for display. Path and query of an HTTPS URL are hidden, because they can contain a secret.
 pub fn shown_url(source: &Source) -> String {
     let end = source
         .url
@@ -121,8 +121,8 @@ fn is_directory(source: &Source) -> bool {
         .is_some_and(|scheme| scheme.eq_ignore_ascii_case("ldap"))
 }
 
-/// A name that leads to a private address is refused when a node connects.
-fn check_host(source: &Source, host: &str) -> Result<(), String> {
+/// Refuses a private IP literal, unless the source allows it. Host names are checked when a node connects.
+fn check_ip_literal(source: &Source, host: &str) -> Result<(), String> {
     match literal(host) {
         Some(address) if !source.private && !is_public(address) => {
             Err(format!("{address} is a private address"))
@@ -148,7 +148,7 @@ fn trust(source: &Source) -> Trust {
     source.key[..].try_into().map_or(Trust::Roots, Trust::Key)
 }
 
-/// Changes the list by what was fetched, and records how that went. `is_confirmed`: it may lose most of its names.
+/// Applies a fetched list, and records the outcome in the ledger. `is_confirmed` allows the removal of most names.
 async fn store(
     cluster: &Cluster,
     person: &Person,
@@ -209,7 +209,7 @@ async fn fetch(
         Scope::PublicExcept(&nodes)
     };
     let mut errors = Vec::new();
-    let mut broken_off = None;
+    let mut partial = None;
     for source in servers(&record.source)? {
         let fetched = if is_directory(&source) {
             ldap::fetch(resolver, scope, &source, domain, budget).await
@@ -218,7 +218,7 @@ async fn fetch(
         };
         match fetched {
             Ok(list) if list.gap.as_ref().is_some_and(Gap::is_failure) => {
-                broken_off = broken_off.or(Some(list))
+                partial = partial.or(Some(list))
             }
             Ok(list) if source.whole => return Ok(list.declared_whole()),
             Ok(list) => return Ok(list),
@@ -226,11 +226,11 @@ async fn fetch(
         }
     }
     errors.dedup();
-    broken_off.ok_or_else(|| errors.join("; next server: "))
+    partial.ok_or_else(|| errors.join("; next server: "))
 }
 
 /// Fails if the source was changed during the fetch. The domain may even have another owner by now.
-async fn is_still_wanted(cluster: &Cluster, record: &SourceRecord) -> Result<(), Error> {
+async fn ensure_same_source(cluster: &Cluster, record: &SourceRecord) -> Result<(), Error> {
     cluster.read_barrier().await;
     match query::source(&cluster.view(), &record.domain)? {
         Some(current) if current.version == record.version => Ok(()),
@@ -250,13 +250,13 @@ async fn add(
         add: Vec::from_iter(names),
         ..Change::default()
     };
-    let is_news = !change.add.is_empty()
+    let adds_names = !change.add.is_empty()
         && recipients::preview(cluster, &record.domain, &change)
             .await?
             .added
             > 0;
-    is_still_wanted(cluster, record).await?;
-    if is_news {
+    ensure_same_source(cluster, record).await?;
+    if adds_names {
         recipients::change(cluster, person, &record.domain, change).await?;
     }
     Err(Error::conflict(format!(
@@ -280,14 +280,14 @@ async fn replace(
         is_confirmed,
     };
     cluster.read_barrier().await;
-    let foreseen = recipients::preview(cluster, domain, &change).await?;
-    is_still_wanted(cluster, record).await?;
+    let preview = recipients::preview(cluster, domain, &change).await?;
+    ensure_same_source(cluster, record).await?;
     let Changed {
         added,
         removed,
         kept,
         ..
-    } = foreseen;
+    } = preview;
     // No person reviews this change, so even a short list must not lose most of its names.
     if removed > kept && !is_confirmed {
         return Err(Error::conflict(format!(
@@ -295,8 +295,8 @@ async fn replace(
             removed + kept
         )));
     }
-    if added + removed + foreseen.confirmed == 0 {
-        return Ok(foreseen);
+    if added + removed + preview.confirmed == 0 {
+        return Ok(preview);
     }
     recipients::change(cluster, person, domain, change).await
 }

@@ -24,7 +24,7 @@ const FETCHES_MAX: usize = 256;
 const STARTING_MAX: usize = 32;
 const START_TIME: Duration = Duration::from_secs(1);
 
-const PASS_DELAY: Duration = Duration::from_secs(3);
+const POLL_EVERY: Duration = Duration::from_secs(3);
 
 const PAGE: usize = 256;
 
@@ -32,18 +32,18 @@ pub async fn run(cluster: Cluster, stop: CancellationToken) {
     let fetching = async {
         let mut ticker = Ticker::of("sources of recipients");
         let mut fetches = Fetches::new();
-        let mut next_pass = Instant::now() + PASS_DELAY;
+        let mut next_poll = Instant::now() + POLL_EVERY;
         loop {
             let is_busy = !fetches.tasks.is_empty();
             tokio::select! {
                 () = ticker.asked(is_busy) => {}
-                () = sleep_until(next_pass) => {}
+                () = sleep_until(next_poll) => {}
                 Some(_ended) = fetches.tasks.join_next() => continue,
             }
             if cluster.is_acting_leader() {
                 start_those_due(&cluster, &mut fetches).await;
             }
-            next_pass = Instant::now() + PASS_DELAY;
+            next_poll = Instant::now() + POLL_EVERY;
         }
     };
     stop.run_until_cancelled(fetching).await;
@@ -67,7 +67,7 @@ async fn start_those_due(cluster: &Cluster, fetches: &mut Fetches) {
     }
 }
 
-/// Sources that have failed come last, so that they delay no others.
+/// The sources that are due. Those that have failed come last, so that they delay no others.
 fn due(view: &dyn KvRead, now: Timestamp) -> Result<Vec<SourceRecord>, KvError> {
     let mut due = Vec::new();
     let mut after = None;
@@ -88,7 +88,7 @@ async fn refresh(cluster: Cluster, record: SourceRecord) {
     }
     let mut budget = Budget::new();
     let fetched = fetch(&cluster, &record, &mut budget).await;
-    if !is_overtaken(&cluster, &record).await {
+    if !is_superseded(&cluster, &record).await {
         let person = Person::service(FETCHER, &cluster);
         let _recorded = store(&cluster, &person, &record, fetched, false).await;
     }
@@ -109,7 +109,7 @@ async fn begin(cluster: &Cluster, record: &SourceRecord) -> bool {
 }
 
 /// Whether a person or a new leader has fetched the list since this fetch began. That list may have newer mailboxes.
-async fn is_overtaken(cluster: &Cluster, record: &SourceRecord) -> bool {
+async fn is_superseded(cluster: &Cluster, record: &SourceRecord) -> bool {
     cluster.read_barrier().await;
     let current = query::source(&cluster.view(), &record.domain);
     matches!(current, Ok(Some(now)) if now.attempts == 0 && now.fetched_at != record.fetched_at)

@@ -91,7 +91,7 @@ pub struct Changed {
     /// The names that a mass removal took off the list, now or earlier. Their mail is accepted until a person confirms
     /// the removal.
     pub lost: u64,
-    /// The lost names that are no longer accepted, because the change is confirmed.
+    /// The names of a mass removal that this change confirms. Their mail is no longer accepted.
     pub confirmed: u64,
 }
 

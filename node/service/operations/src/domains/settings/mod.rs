@@ -24,7 +24,7 @@ pub use values::{parse_size, size};
 pub struct Setting {
     /// Its name in files: `quota-messages`. [`Self::flag`] is its name for people.
     pub name: &'static str,
-    /// What stands for the value in the help: `N`.
+    /// The placeholder for the value in the help: `N`.
     pub value: &'static str,
     /// What it does, with its default.
     pub help: &'static str,
@@ -34,17 +34,17 @@ pub struct Setting {
 }
 
 /// Selects the field of a policy that stores a setting.
-type At<T> = fn(&mut PolicyChange) -> &mut Option<T>;
+type FieldOf<T> = fn(&mut PolicyChange) -> &mut Option<T>;
 
 enum Kind {
     Time(Time),
     /// Bytes; zero: no limit.
-    Size(At<u64>),
+    Size(FieldOf<u64>),
     /// Zero: no limit.
-    Count(At<u64>),
+    Count(FieldOf<u64>),
     /// A code point; zero: none.
-    Character(At<u32>),
-    YesNo(At<bool>),
+    Character(FieldOf<u32>),
+    YesNo(FieldOf<bool>),
     Word {
         words: &'static [&'static str],
         of: fn(&PolicyChange) -> Option<&'static str>,
@@ -54,7 +54,7 @@ enum Kind {
 
 /// A time in milliseconds.
 struct Time {
-    at: At<u64>,
+    at: FieldOf<u64>,
     /// Words that stand for special values, such as `never` for zero.
     words: &'static [(&'static str, u64)],
     least: Duration,
@@ -443,7 +443,7 @@ impl Setting {
         }
     }
 
-    /// The change that a person means by this text.
+    /// Parses a value of this setting into a change of the policy.
     ///
     /// # Errors
     /// What the setting takes instead, with an example.
@@ -553,7 +553,7 @@ pub fn together(changes: impl IntoIterator<Item = PolicyChange>) -> PolicyChange
     all
 }
 
-/// What a change names, as people type it: `lifetime 10d, recipients listed`.
+/// The settings in a change, as people type them: `lifetime 10d, recipients listed`.
 #[must_use]
 pub fn sentence(change: &PolicyChange) -> String {
     let named = SETTINGS

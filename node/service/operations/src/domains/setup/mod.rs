@@ -1,7 +1,7 @@
 //! The steps at a customer's own mail server, so that it accepts mail from this cluster.
 //!
 //! Each product has one text in `setup/`. A paragraph is a step, and an indented paragraph after it is what to paste.
-//! The paragraphs behind `---` say what to look for in the header of a message. These words are replaced:
+//! The paragraphs after `---` say what to look for in the header of a message. These words are replaced:
 //!
 //! | word | with |
 //! |---|---|
@@ -118,7 +118,7 @@ impl Step {
 
 #[must_use]
 pub fn guide(product: Product, domain: &Domain, published: &Published) -> Guide {
-    let words = Words::of(domain, published);
+    let words = Placeholders::of(domain, published);
     let (steps, signs) = product
         .text()
         .split_once("\n---\n")
@@ -142,7 +142,7 @@ pub fn guide(product: Product, domain: &Domain, published: &Published) -> Guide 
 /// How each line begins that is to be pasted.
 const INDENT: &str = "    ";
 
-/// The word whose line is repeated.
+/// The placeholder whose line is repeated for each address.
 const EACH: &str = "%each%";
 
 fn paragraphs(text: &str) -> impl Iterator<Item = &str> {
@@ -150,13 +150,12 @@ fn paragraphs(text: &str) -> impl Iterator<Item = &str> {
     all.filter(|text| !text.is_empty())
 }
 
-/// The placeholders of the texts, and their values.
-struct Words {
+struct Placeholders {
     all: [(&'static str, String); 7],
     each: Vec<String>,
 }
 
-impl Words {
+impl Placeholders {
     fn of(domain: &Domain, published: &Published) -> Self {
         let addresses = published.addresses();
         let joined = |write: fn(&IpAddr) -> Option<String>, between: &str| {

@@ -4,7 +4,7 @@
 //! record instead of each address. A node's addresses are those that its name has in the DNS.
 //!
 //! When a node comes or goes, these records and servers have to change. The cluster cannot know every such server. It
-//! names those that it does know: Microsoft's and Google's, and those that learn which client sent a message.
+//! names those that it does know: Microsoft's and Google's, and those that get XCLIENT or PROXY.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -179,7 +179,7 @@ pub fn are_known_to(view: &dyn KvRead, record: &DomainRecord) -> Result<bool, Kv
     Ok(is_hosted || route.client_info != ClientInfo::None)
 }
 
-/// A node that comes or goes, by the name in its greeting.
+/// A node that joins or leaves, by the name in its greeting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NodeChange<'a> {
     /// A node is invited. Its name is not known yet.

@@ -13,7 +13,7 @@ use crate::domains::check::zone::{self, Advice, Found};
 pub const WHY: &str =
     "the backup servers are being restored, so the records should stay as they are";
 
-/// Whether the domain's zone is not judged now. A domain that came after the restore needs its records as always.
+/// Whether the checks of this zone are suspended after a restore. Never true for a domain that was added later.
 pub(crate) fn leaves_zone_alone(
     view: &dyn KvRead,
     record: &DomainRecord,

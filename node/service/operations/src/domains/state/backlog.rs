@@ -11,13 +11,13 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 use crate::mail_search::finished;
 
 /// Operators are warned this long before mail expires. If the queue lifetime is short, after half of it.
-const NOTICE: Duration = Duration::from_secs(86_400);
+const WARN_BEFORE: Duration = Duration::from_secs(86_400);
 
 /// A count that must read each message stops at this number. Texts then say "or more".
 pub const COUNTED_MAX: u64 = 1_000;
 
 /// Rows of one queue that the search for expiring mail reads. A grace or a redelivery can keep old ones.
-const LOOKED_AT_MAX: usize = 10_000;
+const SCANNED_MAX: usize = 10_000;
 
 /// Rows of one queue that are checked for a grace.
 const PAGE: usize = 100;
@@ -69,14 +69,14 @@ pub fn expiring(
     let Some(lifetime) = policy.hold else {
         return Ok(None);
     };
-    let until = now.plus(NOTICE.min(lifetime / 2));
+    let until = now.plus(WARN_BEFORE.min(lifetime / 2));
     // A message may be queued for one recipient and refused for another.
     let mut found = BTreeMap::<MessageId, Timestamp>::new();
     let mut unnotified = BTreeSet::new();
     let mut age = Duration::ZERO;
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
-        for row in rows.take(LOOKED_AT_MAX) {
+        for row in rows.take(SCANNED_MAX) {
             let row = row?;
             let Some(envelope) = query::envelope(view, row.message)? else {
                 continue;

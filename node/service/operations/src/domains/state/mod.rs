@@ -55,7 +55,7 @@ const QUOTA_HIGH_PERCENT: u64 = 80;
 const PAGE: usize = 256;
 
 /// The rows of outgoing mail that are read to find the oldest one that is not on hold.
-const SENT_AMONG: usize = 16;
+const SENT_ROWS_MAX: usize = 16;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DomainState {
@@ -175,10 +175,10 @@ impl<'a> States<'a> {
             let why = holdfast_mail::released::down_reason(why).cause;
             state.add(Some(*since), Kind::Down { why });
         }
-        let cannot_ask = down_since.is_some() || policy.signed_in_only;
+        let cannot_verify = down_since.is_some() || policy.signed_in_only;
         if policy.verify
             && policy.stop.is_none()
-            && cannot_ask
+            && cannot_verify
             && !self.knows_a_recipient(domain)?
         {
             state.add(down_since, Kind::RecipientsUnknown);
@@ -338,11 +338,11 @@ impl<'a> States<'a> {
             return Ok(());
         }
         // Other mail may move while the oldest is deferred. That is normal for a moment after an outage.
-        let is_passed_by = first.attempts > 0
+        let is_left_behind = first.attempts > 0
             && state
                 .progress
                 .is_none_or(|it| now.since(it.since) >= STALLED_AFTER);
-        if is_passed_by
+        if is_left_behind
             || !state.is_moving && (first.attempts > 0 || now.since(oldest) >= QUEUED_AFTER)
         {
             state.add(Some(oldest), Kind::Waiting { reply });
@@ -389,7 +389,7 @@ impl<'a> States<'a> {
     }
 
     fn sent_mail(&self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
-        let oldest = query::waiting_outside(self.view, domain, SENT_AMONG)?
+        let oldest = query::waiting_outside(self.view, domain, SENT_ROWS_MAX)?
             .into_iter()
             .next();
         if let Some(late) =
@@ -446,7 +446,7 @@ impl<'a> States<'a> {
         Ok(())
     }
 
-    /// Mail for a host below the domain is in a queue of its own.
+    /// Adds the problems of mail for subdomains, each of which has its own queue.
     fn mail_of_hosts(&mut self, domain: &Domain, state: &mut DomainState) -> Result<(), KvError> {
         let mut waiting = Vec::new();
         let mut expiring = None;
@@ -538,7 +538,7 @@ impl DomainState {
         })
     }
 
-    /// What becomes of the queued mail, for a table. The reason comes last, because tables cut long lines.
+    /// A one-line summary for a table. The reason comes last, because tables cut long lines.
     #[must_use]
     pub fn brief(&self, tally: &Tally, now: Timestamp) -> String {
         let mut says = Vec::new();

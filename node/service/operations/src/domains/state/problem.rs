@@ -21,7 +21,7 @@ pub enum Colour {
     Grey,
     /// Mail waits, and is safe.
     Yellow,
-    /// Mail is turned away, or is about to be lost.
+    /// Mail is deferred or rejected, or is about to be lost.
     Red,
 }
 
@@ -298,7 +298,7 @@ impl Kind {
                 span(*lifetime)
             ),
             Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
-            Self::BoundReached(bound) => reached(*bound),
+            Self::BoundReached(bound) => bound_text(*bound),
             Self::Unchecked { why } => {
                 format!("It is not known whether the MX records name a node: {why}.")
             }
@@ -340,7 +340,7 @@ impl Kind {
                 format!("Try it now: `holdfast domain source {name} --fetch`"),
                 "Make sure that the source answers with all recipients, or ask your provider",
             ),
-            Self::BoundReached(bound) => relief(*bound, &name),
+            Self::BoundReached(bound) => bound_advice(*bound, &name),
             Self::NotAccepting(Obstacle::LargeUser) => (
                 format!(
                     "Give the nodes more disk space, or end some of its mail: `holdfast mail list --domain {name}`"
@@ -403,7 +403,7 @@ impl Kind {
     }
 }
 
-fn reached(bound: Bound) -> String {
+fn bound_text(bound: Bound) -> String {
     match bound {
         Bound::SentInHour => "The domain has sent nearly as much as it may in this hour.".to_owned(),
         Bound::SentMail => {
@@ -423,7 +423,7 @@ fn reached(bound: Bound) -> String {
 }
 
 /// The advice about a reached limit: first for an operator, then for a customer.
-fn relief(bound: Bound, name: &str) -> (String, &'static str) {
+fn bound_advice(bound: Bound, name: &str) -> (String, &'static str) {
     match bound {
         Bound::SentInHour => (
             format!(
@@ -450,7 +450,7 @@ fn relief(bound: Bound, name: &str) -> (String, &'static str) {
     }
 }
 
-/// The advice of a check or of a server's answer names commands, which customers do not have.
+/// Words `fix` as a sentence for the audience. It can name commands, which customers cannot run.
 fn advice(fix: &str, domain: &Domain, audience: Audience) -> String {
     let words = match audience {
         Audience::Operator => for_operators(fix, domain),

@@ -7,8 +7,8 @@ use holdfast_ledger::query::Counts;
 /// Hardly any real message is smaller, with its header and signatures.
 const SMALL_MESSAGE_BYTES: u64 = 4_000;
 
-/// Whether senders are turned away. A quota in bytes is hardly ever used to the last byte, so it is full when no small
-/// message fits. `used` is `query::quota_used`.
+/// Whether the quota is reported as full. A quota in bytes is hardly ever used to the last byte, so it is full when no
+/// small message fits. `used` is `query::quota_used`.
 #[must_use]
 pub fn is_full(policy: &Policy, used: Counts) -> bool {
     // An empty quota is not full, however small it is.

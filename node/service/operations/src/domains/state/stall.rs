@@ -42,7 +42,7 @@ pub(super) fn evidence(
         };
         let deferral = Deferral::of(&row.last_reply);
         let is_enough = if row.attempts == 0 {
-            // Mail for a busy mailbox waits for its turn.
+            // Untried mail proves a stall, unless it waits behind deferred mail for the same mailbox.
             let mailbox = case(Deferral::BusyMailbox, &row, &envelope, &history);
             mailbox.is_none_or(|mailbox| !cases.contains(&mailbox))
         } else {

@@ -1,7 +1,7 @@
-//! The recipients in a directory: every address of the domain that an entry has, be it a person, a group or an alias.
+//! Fetches recipients over LDAP: every address of the domain that a person, a group or an alias has.
 //!
 //! The source is an LDAP URL (RFC 4516). Results come in pages (RFC 2696), because Active Directory sends no more than
-//! 1,000 at once. References to other servers are not followed, but named.
+//! 1,000 at once. Referrals are not followed, but reported as a gap in the list.
 
 mod request;
 
@@ -20,10 +20,10 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
-use super::{ENTRIES_MAX, check_host, check_length, identity, trust};
+use super::{ENTRIES_MAX, check_ip_literal, check_length, identity, trust};
 use request::Search;
 
-const LATE: &str = "the directory does not answer in time";
+const TIMED_OUT: &str = "the directory does not answer in time";
 
 /// The time for TLS and the login at one address. After it, the next address is tried.
 const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
@@ -48,7 +48,7 @@ pub(super) fn check(source: &Source) -> Result<(), String> {
             search.port
         ));
     }
-    check_host(source, &search.host)
+    check_ip_literal(source, &search.host)
 }
 
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -72,7 +72,7 @@ pub(super) async fn fetch(
     Ok(list)
 }
 
-/// Asks one address of the host after the other. The error is that of the first one that was reached.
+/// Tries each IP address of the host until a search succeeds. The error is that of the first one that connected.
 async fn search_host(
     resolver: &Resolver,
     scope: Scope<'_>,
@@ -90,11 +90,10 @@ async fn search_host(
             Ok(connected) => connected,
             Err(error) => return Err(first_error.unwrap_or_else(|| error.to_string())),
         };
-        let found = match timeout(GREETING_TIME_MAX, sign_in(stream, source, &search, domain)).await
-        {
+        let found = match timeout(GREETING_TIME_MAX, bind(stream, source, &search, domain)).await {
             Ok(Ok(stream)) => names(stream, &search, domain, budget, list).await,
             Ok(Err(why)) => Err(why),
-            Err(_) => Err(LATE.to_owned()),
+            Err(_) => Err(TIMED_OUT.to_owned()),
         };
         match found {
             Ok(()) => return Ok(()),
@@ -103,7 +102,7 @@ async fn search_host(
     }
 }
 
-async fn sign_in(
+async fn bind(
     mut stream: TcpStream,
     source: &Source,
     search: &Search,
@@ -196,7 +195,7 @@ async fn names(
     for _ in 0..ENTRIES_MAX {
         tokio::task::consume_budget().await;
         let goes_on = timeout(ANSWER_TIME_MAX, read_message(&mut stream, &mut batch)).await;
-        if goes_on.map_err(|_| LATE)?? && batch.len() < BATCH_OCTETS {
+        if goes_on.map_err(|_| TIMED_OUT)?? && batch.len() < BATCH_OCTETS {
             continue;
         }
         let part = decode(&std::mem::take(&mut batch), domain, "the search").await?;

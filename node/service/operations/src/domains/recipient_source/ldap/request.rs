@@ -72,7 +72,7 @@ impl Search {
         let operation = vec![
             octets(asked.base.as_bytes()),
             enumerated(asked.scope as i64),
-            // Aliases of entries are not followed. There is no limit for size or time, and the values are wanted.
+            // derefAliases: never. sizeLimit and timeLimit: none. typesOnly: false.
             enumerated(0),
             integer(0),
             integer(0),
