@@ -1,4 +1,4 @@
-//! The certificate that senders, customers, browsers and primaries are shown. Another program renews it in files, or
+//! Loads the node's TLS certificate for SMTP and HTTPS. Another program renews it in files, or
 //! the cluster renews it in its ledger. The node notices a new one by itself.
 
 use std::fs;
@@ -17,8 +17,8 @@ use holdfast_operations::acme::tlsa_record;
 use super::error::ServeError;
 use super::permissions;
 
-/// How often the node looks for a new certificate. A renewal has weeks, but an operator waits for the first one.
-pub(super) const LOOK_EVERY: Duration = Duration::from_secs(10);
+/// How often the node looks for a new certificate. A renewal is not urgent, but an operator waits for the first one.
+pub(super) const POLL_EVERY: Duration = Duration::from_secs(10);
 
 /// The certificate and its key. Without a public certificate, it is self-signed.
 pub(super) fn identity(config: &Config, cluster: Option<&Cluster>) -> Result<Identity, ServeError> {
@@ -104,7 +104,7 @@ pub(super) struct CertificateWatch {
 }
 
 impl CertificateWatch {
-    /// The files are in use as they are now.
+    /// For a node that has loaded the current certificate files.
     pub(super) fn new(config: &Config) -> Self {
         Self {
             in_use: Version::now(config, None),
@@ -112,7 +112,7 @@ impl CertificateWatch {
         }
     }
 
-    /// The files cannot be used as they are now, and the node uses another certificate.
+    /// For a node that could not load the current files, and uses a fallback certificate.
     pub(super) fn with_unusable_files(config: &Config) -> Self {
         Self {
             in_use: Version::default(),

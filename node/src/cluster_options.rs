@@ -52,18 +52,18 @@ pub fn offline_options(config: &Config) -> Options {
     }
 }
 
-/// Ends the process at once, and starts it again if the fault may be temporary. No mail is lost: senders still have the
+/// Ends the process at once, and restarts it if the fault may be temporary. No mail is lost: senders still have the
 /// messages that were not acknowledged.
 fn end_process(data_dir: &Path, why: &str) {
-    static TURN: Mutex<()> = Mutex::new(());
-    // A second thread that fails must not end the process that the first one starts.
-    let _turn = TURN.lock();
+    static EXIT_LOCK: Mutex<()> = Mutex::new(());
+    // A second thread that fails must not exit while the first one restarts the process.
+    let _exit_lock = EXIT_LOCK.lock();
     let data_dir = data_dir.display();
     if Severity::of(why) == Severity::Final {
         tracing::error!(%data_dir, "this node stops at once: {why}");
     } else {
         tracing::error!(%data_dir, "this node stops at once and starts again; no mail is lost: {why}");
-        supervisor::start_again();
+        supervisor::restart();
     }
     holdfast_system::log::flush();
     std::process::exit(EXIT_UNSAFE);

@@ -112,7 +112,6 @@ impl ServeError {
         }
     }
 
-    /// What the operator should do.
     #[must_use]
     pub fn fix(&self) -> Option<String> {
         Some(match self {

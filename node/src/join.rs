@@ -19,7 +19,7 @@ use super::error::ServeError;
 use super::node::Node;
 use super::permissions;
 use super::settings::ClientSettings;
-use crate::services::{Ready, RunningMember};
+use crate::services::{Prerequisites, RunningMember};
 
 /// How long the name servers of a new member may take to answer.
 const DNS_TIME_MAX: Duration = Duration::from_secs(5);
@@ -37,10 +37,10 @@ impl Node {
         match request {
             // Two operators may have asked at the same time.
             MembershipRequest::Init { done } if member.is_some() => {
-                let _is_gone = done.send(Err(admin::taken()));
+                let _is_gone = done.send(Err(admin::already_member()));
             }
             MembershipRequest::Join { progress, .. } if member.is_some() => {
-                let _is_gone = progress.send(Err(admin::taken())).await;
+                let _is_gone = progress.send(Err(admin::already_member())).await;
             }
             MembershipRequest::Init { done } => {
                 let founded = self.found().await;
@@ -60,8 +60,8 @@ impl Node {
     }
 
     pub(super) async fn found(&mut self) -> Result<RunningMember, Error> {
-        let ready = self.ready_to_join().await;
-        let ready = ready.map_err(|error| not_begun(&error))?;
+        let ready = self.check_before_joining().await;
+        let ready = ready.map_err(|error| failed_check(&error))?;
         let options = self.cluster_options();
         let founded = async {
             let (identity, bootstrap) = holdfast_cluster::found(&options.member)?;
@@ -78,8 +78,8 @@ impl Node {
     }
 
     async fn join(&mut self, token: &str) -> Result<(RunningMember, Vec<wire::Member>), Error> {
-        let ready = self.ready_to_join().await;
-        let ready = ready.map_err(|error| not_begun(&error))?;
+        let ready = self.check_before_joining().await;
+        let ready = ready.map_err(|error| failed_check(&error))?;
         let options = self.cluster_options();
         let (identity, members) =
             membership::redeem(token, &options.member, options.profile, &options.finder).await?;
@@ -101,17 +101,17 @@ impl Node {
     }
 
     /// Gathers what a member needs. Changes nothing, so it can be repeated. `read` reads the settings for clients.
-    pub(super) fn ready(
+    pub(super) fn prerequisites(
         &mut self,
         read: impl FnOnce(&Config) -> Result<(ClientSettings, Config), ServeError>,
-    ) -> Result<Ready, ServeError> {
+    ) -> Result<Prerequisites, ServeError> {
         let config = self.config.load_full();
         let resolver = |memory| Resolver::new(&config.dns.servers, memory).map_err(ServeError::Dns);
         let uncached = resolver(Memory::None)?;
         let resolver = resolver(Memory::Kept)?;
         let (clients, config) = read(&config)?;
         self.listeners.reopen_cluster(&config)?;
-        Ok(Ready {
+        Ok(Prerequisites {
             uncached,
             resolver,
             clients,
@@ -120,7 +120,7 @@ impl Node {
     }
 
     /// Checks in advance everything that a new member needs, so that a mistake shows before anything is changed.
-    async fn ready_to_join(&mut self) -> Result<Ready, ServeError> {
+    async fn check_before_joining(&mut self) -> Result<Prerequisites, ServeError> {
         let config = self.config.load_full();
         let dir = &config.data_dir;
         // The disk may have been mounted since the start.
@@ -132,7 +132,7 @@ impl Node {
             error,
         })?;
         let ready =
-            self.ready(|config| Ok((ClientSettings::read(config, None)?, config.clone())))?;
+            self.prerequisites(|config| Ok((ClientSettings::read(config, None)?, config.clone())))?;
         let address = &config.cluster.address;
         let found = NodeFinder::new(&config.dns.servers).find(address).await;
         found.map_err(|error| ServeError::Address {
@@ -151,7 +151,7 @@ impl Node {
 }
 
 /// The error for a check that failed before anything was changed.
-fn not_begun(error: &ServeError) -> Error {
+fn failed_check(error: &ServeError) -> Error {
     let advised = Advised {
         why: error.why(),
         fix: error.fix(),

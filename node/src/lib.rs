@@ -58,12 +58,12 @@ pub async fn serve(path: &Path) -> Result<(), ServeError> {
 }
 
 async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
-    supervisor::wait_if_again().await;
+    supervisor::wait_if_restarted().await;
     if let Err(error) = open_files::raise_limit() {
         tracing::warn!("the limit of open files stays as it is: {error}");
     }
     open_files::have_room_for(config.limits.connections_max)?;
-    follow_the_sandbox(&config)?;
+    apply_sandbox_settings(&config)?;
     let outcome = match Node::prepare(path, config) {
         Ok(node) => node.run().await,
         Err(error) => Err(error),
@@ -72,13 +72,12 @@ async fn run(path: &Path, config: Config) -> Result<(), ServeError> {
         && let Severity::Waits(what) = Severity::of(&error.to_string())
     {
         tracing::error!("this node starts again: {what}. {error}");
-        supervisor::start_again();
+        supervisor::restart();
     }
     outcome
 }
 
-/// Applies the settings that only a sandbox has.
-fn follow_the_sandbox(config: &Config) -> Result<(), ServeError> {
+fn apply_sandbox_settings(config: &Config) -> Result<(), ServeError> {
     if let Some(path) = config.sandbox_clock.clone() {
         holdfast_cluster::follow_clock(path.clone())
             .map_err(|error| ServeError::Clock { path, error })?;

@@ -66,7 +66,7 @@ impl Listeners {
         }
     }
 
-    /// Opens the cluster's port again, if a cluster that did not start has closed it.
+    /// Opens the cluster's port again, if a failed `init` or `join` has closed it.
     pub(super) fn reopen_cluster(&mut self, config: &Config) -> Result<(), ServeError> {
         if self.cluster.is_none() {
             let mut inherited = InheritedSockets::default();
@@ -92,7 +92,7 @@ impl Listeners {
             .collect()
     }
 
-    /// Rejects clients while the node belongs to no cluster. SMTP clients are sent to another mail exchanger, and other
+    /// Rejects clients while the node belongs to no cluster. SMTP clients get a temporary error, and other
     /// clients are disconnected. Never returns: a member's services take the listeners.
     pub(super) async fn reject_clients(&self) {
         let smtp = [&self.smtp, &self.submission, &self.submissions, &self.atrn];

@@ -1,4 +1,4 @@
-//! A node from the moment when its ports are open until its process ends.
+//! The life cycle of a node: opening its ports and data, the main loop, and the shutdown.
 
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
@@ -30,8 +30,8 @@ use super::{certificate, permissions, readiness};
 use crate::services::RunningMember;
 use crate::services::stages::{Services, Stage};
 
-/// How soon a node tries again what it could not open.
-const OPEN_EVERY: Duration = Duration::from_secs(2);
+/// The retry interval for databases or an admin socket that cannot be opened yet.
+const RETRY_OPEN_EVERY: Duration = Duration::from_secs(2);
 
 pub(super) struct Node {
     pub(super) path: PathBuf,
@@ -51,7 +51,7 @@ pub(super) struct Node {
 }
 
 impl Node {
-    /// Opens the ports, and begins to answer operators and the programs that watch the node.
+    /// Opens the ports, and starts the admin socket, the metrics and the health checks.
     pub(super) fn prepare(path: &Path, config: Config) -> Result<Self, ServeError> {
         prepare_data_dir(&config.data_dir)?;
         let mut listeners = Listeners::open(&config)?;
@@ -86,7 +86,7 @@ impl Node {
             authenticator: authenticator.clone(),
             surveys: Arc::default(),
         };
-        answer_operators(&config, &admin)?;
+        open_admin_socket(&config, &admin)?;
         Ok(Self {
             path: path.to_owned(),
             config: Arc::new(ArcSwap::from_pointee(config)),
@@ -119,17 +119,17 @@ impl Node {
         };
         let mut member = None;
         if let Some(stores) = stores {
-            let ready = self.ready(ClientSettings::read_or_do_without)?;
+            let ready = self.prerequisites(ClientSettings::read_with_fallback)?;
             member = Some(self.start_member(stores, None, ready).await?);
         } else {
             let missing = Missing::disk_of(&self.config.load().data_dir);
             if missing.is_none() {
-                // An operator who sets up a node learns of the mistake now, and not when the node is to join.
+                // A new node fails at once with an unusable certificate, and not only when it joins.
                 certificate?;
             }
-            self.has_no_data(missing);
+            self.set_no_data(missing);
         }
-        supervisor::started(self.consensus.handle());
+        supervisor::notify_ready(self.consensus.handle());
         let outcome = self.main_loop(hangup, watch, &mut member).await;
         self.shut_down(member).await;
         outcome
@@ -142,8 +142,8 @@ impl Node {
         mut watch: CertificateWatch,
         member: &mut Option<RunningMember>,
     ) -> Result<(), ServeError> {
-        let mut look = tokio::time::interval(certificate::LOOK_EVERY);
-        look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut certificate_poll = tokio::time::interval(certificate::POLL_EVERY);
+        certificate_poll.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
             let membership_ended = async {
                 match member.as_mut() {
@@ -155,14 +155,14 @@ impl Node {
                 () = self.stop.cancelled() => return Ok(()),
                 error = membership_ended => return Err(error),
                 _ = hangup.recv() => self.reload(member.as_ref()),
-                _ = look.tick() => self.renew_certificate(&mut watch, member.as_ref()),
+                _ = certificate_poll.tick() => self.renew_certificate(&mut watch, member.as_ref()),
                 Some(request) = self.requests.recv() => self.answer(request, member).await,
                 // The last two branches are for a node that belongs to no cluster.
                 node = node_wanted(self.listeners.cluster.as_ref()),
                     if matches!(**self.node_state.load(), NodeState::NoCluster) =>
                 {
                     let dir = self.config.load().data_dir.clone();
-                    self.has_no_data(Some(Missing::Member { node, dir }));
+                    self.set_no_data(Some(Missing::Member { node, dir }));
                 }
                 () = self.listeners.reject_clients() => {}
             }
@@ -172,7 +172,7 @@ impl Node {
     /// Stops everything in order. Metrics and health checks are served until the end.
     async fn shut_down(self, member: Option<RunningMember>) {
         self.stop.cancel();
-        supervisor::stops();
+        supervisor::notify_stopping();
         tracing::info!("stopping: messages under way are finished first");
         if let Some(member) = member {
             self.stop_member(member).await;
@@ -213,13 +213,12 @@ impl Node {
                 tracing::warn!("cannot look for half-written files that take disk space: {error}");
             }
             // The node answers operators, so systemd need not wait.
-            supervisor::started(self.consensus.handle());
-            tokio::time::sleep(OPEN_EVERY).await;
+            supervisor::notify_ready(self.consensus.handle());
+            tokio::time::sleep(RETRY_OPEN_EVERY).await;
         }
     }
 
-    /// The node is new, or its data is missing.
-    fn has_no_data(&self, missing: Option<Missing>) {
+    fn set_no_data(&self, missing: Option<Missing>) {
         self.node_state.store(Arc::new(match missing {
             Some(missing) => {
                 tracing::error!("{missing}. To do: {}", missing.fix());
@@ -232,7 +231,7 @@ impl Node {
         }));
     }
 
-    /// The history of what this node does. Mail does not depend on it.
+    /// Opens the history for `mail trace`. A failure is only logged, because mail does not depend on the history.
     pub(super) fn history(&self, data_dir: &Path) -> Option<History> {
         let dir = data_dir.join("history");
         let keep = self.config.load().history.keep;
@@ -265,7 +264,7 @@ fn prepare_data_dir(dir: &Path) -> Result<(), ServeError> {
 }
 
 /// Opens the admin socket. If that fails for lack of space, say, it tries again in the background.
-fn answer_operators(config: &Config, admin: &Admin) -> Result<(), ServeError> {
+fn open_admin_socket(config: &Config, admin: &Admin) -> Result<(), ServeError> {
     let socket = config.admin_socket();
     let path = socket.clone();
     let admin = admin.clone();
@@ -279,7 +278,7 @@ fn answer_operators(config: &Config, admin: &Admin) -> Result<(), ServeError> {
             );
             tokio::spawn(async move {
                 while open().is_err() {
-                    tokio::time::sleep(OPEN_EVERY).await;
+                    tokio::time::sleep(RETRY_OPEN_EVERY).await;
                 }
             });
         }

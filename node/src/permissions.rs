@@ -33,7 +33,7 @@ impl User {
         }
     }
 
-    /// `None` if there is nothing at `path`, or if this process may not look.
+    /// `None` if there is nothing at `path`, or if this process has no permission to stat it.
     #[must_use]
     pub fn owner_of(path: &Path) -> Option<Self> {
         let found = fs::metadata(path).ok()?;
@@ -51,11 +51,11 @@ impl User {
     /// The name as commands accept it. A user without a name has a number.
     #[must_use]
     pub fn name(self) -> String {
-        named("/etc/passwd", self.uid)
+        name_of_id("/etc/passwd", self.uid)
     }
 
     fn group(self) -> String {
-        named("/etc/group", self.gid)
+        name_of_id("/etc/group", self.gid)
     }
 
     /// The first of the node's files in a data directory that belongs to another user.
@@ -94,27 +94,27 @@ impl User {
     /// The command with which root lets this user read the certificate's files.
     #[must_use]
     pub fn to_read(self, cert: &Path, key: &Path) -> String {
-        let mut closed = BTreeSet::new();
+        let mut inaccessible = BTreeSet::new();
         for file in [cert, key] {
             // The target of a link is in other folders.
             let real = fs::canonicalize(file).ok();
             for path in [Some(file.to_owned()), real].into_iter().flatten() {
                 let folders = path.ancestors().skip(1);
                 let folders = folders.filter(|folder| folder.exists() && !self.may_use(folder));
-                closed.extend(folders.map(Path::to_owned));
+                inaccessible.extend(folders.map(Path::to_owned));
             }
         }
         // Certbot's links lead from `live` to `archive`.
-        let live = closed.iter().find(|folder| folder.ends_with("live"));
+        let live = inaccessible.iter().find(|folder| folder.ends_with("live"));
         let archive = live.map(|live| live.with_file_name("archive"));
-        closed.extend(archive);
-        // A file in a closed folder cannot be checked. Usually only root may read keys.
-        closed.insert(key.to_owned());
+        inaccessible.extend(archive);
+        // A file in an inaccessible folder cannot be checked. Usually only root may read keys.
+        inaccessible.insert(key.to_owned());
         if cert.exists() && !self.may_use(cert) {
-            closed.insert(cert.to_owned());
+            inaccessible.insert(cert.to_owned());
         }
         let mut paths = String::new();
-        for path in closed {
+        for path in inaccessible {
             let _infallible = write!(paths, " {}", path.display());
         }
         format!(
@@ -124,8 +124,7 @@ impl User {
     }
 }
 
-/// The name that a file such as /etc/passwd has for a number.
-fn named(file: &str, number: u32) -> String {
+fn name_of_id(file: &str, number: u32) -> String {
     let text = fs::read_to_string(file).unwrap_or_default();
     let number = number.to_string();
     let mut lines = text.lines().map(|line| line.split(':'));
@@ -136,7 +135,6 @@ fn named(file: &str, number: u32) -> String {
     found.unwrap_or(number)
 }
 
-/// Why a node cannot use its files.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PermissionError {
     #[error(
@@ -163,7 +161,6 @@ pub enum PermissionError {
 }
 
 impl PermissionError {
-    /// What the operator should do.
     #[must_use]
     pub fn fix(&self) -> String {
         match self {
@@ -207,7 +204,6 @@ pub fn check_data(dir: &Path) -> Result<(), PermissionError> {
     }
 }
 
-/// Checks that this process can create files in a folder.
 pub fn check_writable(dir: &Path) -> io::Result<()> {
     let wanted = Access::WRITE_OK | Access::EXEC_OK;
     Ok(access(dir, wanted)?)

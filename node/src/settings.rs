@@ -49,8 +49,8 @@ impl ClientSettings {
     }
 
     /// Reads the settings at the start, and returns the configuration that was used. Unusable certificate files are
-    /// left out until they are mended, so that mail is still accepted.
-    pub(super) fn read_or_do_without(config: &Config) -> Result<(Self, Config), ServeError> {
+    /// ignored, so that mail is still accepted with the ACME certificate or a self-signed one.
+    pub(super) fn read_with_fallback(config: &Config) -> Result<(Self, Config), ServeError> {
         let error = match Self::read(config, None) {
             Ok(settings) => return Ok((settings, config.clone())),
             Err(error) => error,
@@ -67,7 +67,6 @@ impl ClientSettings {
     }
 }
 
-/// The settings in force.
 pub(super) struct LiveSettings {
     pub(super) inbound: Arc<ArcSwap<inbound::Options>>,
     pub(super) atrn_tls: Arc<ArcSwap<SmtpServer>>,

@@ -28,7 +28,7 @@ impl Longest {
 }
 
 impl Page<'_, '_> {
-    /// A node that has just started has no survey.
+    /// `survey` has the numbers of domains by state. A node that has just started has none yet.
     pub(super) fn domains(&mut self, survey: Option<&Survey>, longest: &Longest) -> fmt::Result {
         let words = Kind::WORDS
             .into_iter()

@@ -1,4 +1,4 @@
-//! The metrics of finished mail, and of changes that may be mistaken. They come from the ledger, so all nodes agree.
+//! The metrics of finished mail, shortened queue lifetimes and mass removals of recipients. All come from the ledger.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -36,7 +36,7 @@ impl Fates {
     }
 }
 
-/// Looks at the oldest mail of each domain, and counts only in the domains that get a label.
+/// Counts the messages that only a grace period keeps, for the first [`LABELLED_MAX`] domains that have some.
 fn in_grace(view: &dyn KvRead, now: Timestamp) -> Result<Vec<(String, f64)>, KvError> {
     let mut owners = BTreeSet::new();
     let mut after = None;

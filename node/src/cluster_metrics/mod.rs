@@ -1,6 +1,6 @@
-//! The metrics that alerts depend on. They are read from the cluster when Prometheus asks.
+//! The metrics that alerts depend on. They are read from the cluster at each scrape.
 //!
-//! The number of labels is bounded, because there may be any number of domains. So only the first domains with a
+//! Label cardinality is bounded, because there may be any number of domains. So only the first domains with a
 //! problem have a label. `holdfast events` has the others.
 
 mod copies;
@@ -252,7 +252,6 @@ impl Page<'_, '_> {
         )
     }
 
-    /// A gauge that only some nodes have.
     fn gauge_if_known(&mut self, name: &str, help: &str, value: Option<f64>) -> fmt::Result {
         let encoder = self
             .0

@@ -42,7 +42,6 @@ impl Logins for SmtpLogins {
     }
 }
 
-/// Writes notices under the provider's brand.
 pub(super) struct BrandedNotifier {
     pub(super) resolver: Arc<Resolver>,
     /// The URL of the portal, for links.

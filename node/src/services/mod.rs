@@ -36,7 +36,7 @@ use stages::{MemberServices, Services, Stage};
 pub(super) const LEAVE_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// What a member needs to start. Whatever is missing is found before consensus starts.
-pub(super) struct Ready {
+pub(super) struct Prerequisites {
     pub(super) uncached: Resolver,
     pub(super) resolver: Resolver,
     pub(super) clients: ClientSettings,
@@ -57,7 +57,7 @@ impl Node {
         &mut self,
         stores: Stores,
         bootstrap: Option<Command>,
-        ready: Ready,
+        ready: Prerequisites,
     ) -> Result<RunningMember, ServeError> {
         let config = self.config.load_full();
         let listener = self.listeners.cluster.take().ok_or_else(|| {
@@ -165,7 +165,7 @@ impl Node {
             delivery::run(options, cluster.clone(), dns, stop)
         });
 
-        // In a rehearsal of a restore, port 25 sends every client to the other mail exchangers.
+        // In a rehearsal of a restore, port 25 stays open and gives every client a temporary error.
         services.start(Stage::Clients, "inbound", Runs, |stop| {
             let dependencies = inbound::Dependencies {
                 cluster: cluster.clone(),
@@ -253,7 +253,7 @@ async fn membership_ended(cluster: Cluster, services: Services, config: Arc<Conf
 }
 
 /// Stops the services when this node is about to be removed. Returns if the node is still a member long after that:
-/// its services do not start again, so the whole process has to.
+/// stopped services cannot be restarted, so the whole process must restart.
 async fn removal_interrupted(cluster: &Cluster, services: &Services) {
     cluster.retiring().await;
     tracing::info!("this node is being removed: it accepts no new mail, and gives its leases back");

@@ -27,11 +27,11 @@ pub(crate) enum Stage {
     Clients,
     /// Stops next, while the node is still a member: delivers mail and does other work of the cluster.
     Cluster,
-    /// Stops last: answers the programs that watch the node.
+    /// Stops last: serves metrics and health checks.
     Watchers,
 }
 
-/// How often a node that has just joined looks whether the state has come.
+/// How often a node that has just joined checks whether it has the replicated state.
 const STATE_POLL: Duration = Duration::from_millis(20);
 
 /// What a service does in a cluster that is a rehearsal of a restore.

@@ -20,7 +20,7 @@ use super::Call;
 /// The shortest time between the announcement of a key and its use: a day is a usual TTL of TLSA records.
 const ANNOUNCED_MIN: Duration = Duration::from_secs(24 * 3600);
 
-/// Checks the request before anything is changed, also in a dry run.
+/// Sets the ACME directory, or stops the orders if the request has none. A dry run only validates the request.
 pub(super) async fn set(call: &Call, request: wire::AcmeSetRequest) -> Result<wire::Empty, Error> {
     is_no_rehearsal(&call.cluster()?)?;
     let view = call.cluster()?.view();
@@ -78,7 +78,7 @@ fn directory_from(asked: wire::AcmeDirectory) -> Result<AcmeDirectory, Error> {
     })
 }
 
-/// Announces another key, and returns its TLSA records.
+/// Schedules a rollover of the certificate's private key, and returns the TLSA records to publish before it.
 pub(super) async fn new_key(
     call: &Call,
     request: &wire::AcmeNewKeyRequest,

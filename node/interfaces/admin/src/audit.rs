@@ -1,4 +1,4 @@
-//! The list of who changed what.
+//! Streams the audit log: who changed what.
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::query;

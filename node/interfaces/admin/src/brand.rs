@@ -1,4 +1,4 @@
-//! The provider, as customers see it.
+//! Sets the provider's brand that customers see: name, colour, contact and logo.
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Brand, Command};

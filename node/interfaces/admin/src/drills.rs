@@ -1,4 +1,4 @@
-//! `holdfast drill`.
+//! `holdfast drill`: runs, stops and schedules simulated failures.
 
 use std::time::Duration;
 
@@ -68,7 +68,7 @@ pub(super) async fn set_schedule(
 ) -> Result<(), Error> {
     let schedule = match set.every_ms {
         0 => None,
-        _ => Some(scheduled(cluster, &set)?),
+        _ => Some(schedule_from_wire(cluster, &set)?),
     };
     let name = set.name;
     let is_removed = schedule.is_none();
@@ -90,7 +90,10 @@ pub(super) async fn set_schedule(
 }
 
 /// Checks a schedule as a single drill is checked. The failing nodes are chosen at each run.
-fn scheduled(cluster: &Cluster, set: &wire::DrillSchedule) -> Result<DrillSchedule, Error> {
+fn schedule_from_wire(
+    cluster: &Cluster,
+    set: &wire::DrillSchedule,
+) -> Result<DrillSchedule, Error> {
     check_schedule(&set.name, set.every_ms)?;
     let drill_request = drill_request(&wire::DrillRunRequest {
         kind: set.kind.clone(),

@@ -2,7 +2,7 @@
 //! with a certificate of the cluster. Any node answers for the whole cluster.
 //!
 //! An operator's certificate and a node's come from one authority, and differ in name and use. The ledger says which
-//! certificate of a name is valid, and for what. Every call is checked against it.
+//! certificate of an operator is valid, and with which role. Every call is checked against it.
 //!
 //! `service.rs` has one line for each call, `error.rs` turns an error into a gRPC status, and `pages.rs` streams long
 //! replies. `access/` authenticates callers. `members/` has the steps of changing and maintaining nodes, which only
@@ -143,7 +143,7 @@ impl Call {
     /// The cluster that this node belongs to. `None`: it belongs to none.
     fn member_of(&self) -> Result<Option<Cluster>, Error> {
         match self.admin.node_state.load().as_ref() {
-            // With `None`, an operator or a script could found a second cluster over the first.
+            // Not `None`, because then an operator or a script could found a second cluster over the first.
             NodeState::Opening => Err(Error::unavailable(
                 "this node is still opening its data directory; try again in a moment",
             )),
@@ -175,15 +175,14 @@ impl Call {
     fn may_join(&self) -> Result<(), Error> {
         match self.admin.node_state.load().as_ref() {
             NodeState::Missing(Missing::Member { .. }) => Ok(()),
-            _ => self.must_be_free(),
+            _ => self.check_not_member(),
         }
     }
 
-    /// Fails if this node belongs to a cluster.
-    fn must_be_free(&self) -> Result<(), Error> {
+    fn check_not_member(&self) -> Result<(), Error> {
         match self.member_of()? {
             None => Ok(()),
-            Some(_) => Err(taken()),
+            Some(_) => Err(already_member()),
         }
     }
 
@@ -192,8 +191,7 @@ impl Call {
     }
 }
 
-/// The answer to `init` or `join` at a member.
-pub fn taken() -> Error {
+pub fn already_member() -> Error {
     let why = "this node belongs to a cluster already; nothing was changed";
     let fix = "see `holdfast status`. If that cluster was created by mistake, and has no other node and no mail: \
                stop the node, empty its data_dir, start it, and join";

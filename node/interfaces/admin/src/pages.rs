@@ -12,7 +12,7 @@ const PAGES_AHEAD: usize = 4;
 /// Octets of the rows of one page. By default, gRPC clients accept 4 MiB.
 const PAGE_OCTETS: usize = 1 << 20;
 
-/// Sends the rows that `next` reads, until it finds none or the client has gone.
+/// Sends the rows that `next` reads, until it finds none or the client disconnects.
 pub(super) fn send<T, P>(
     mut next: impl FnMut() -> Result<Vec<T>, Error> + Send + 'static,
     page: impl Fn(Vec<T>) -> P + Send + 'static,
@@ -35,7 +35,7 @@ where
                 Ok(rows) => rows,
                 Err(error) => break error,
             };
-            for rows in cut(rows) {
+            for rows in paginate(rows) {
                 if out.send(Ok(page(rows))).await.is_err() {
                     return;
                 }
@@ -92,7 +92,7 @@ pub(super) fn whole<T>(mut next: impl FnMut() -> Result<Vec<T>, Error>) -> Resul
 }
 
 /// The rows in order, in pages of [`PAGE_OCTETS`]. A longer row has a page of its own.
-pub(super) fn cut<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
+pub(super) fn paginate<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
     let mut pages: Vec<Vec<T>> = Vec::new();
     let mut room = 0;
     for row in rows {
@@ -138,11 +138,11 @@ mod tests {
     #[test]
     fn a_page_is_as_long_as_any_client_takes_however_long_its_rows_are() {
         let third = PAGE_OCTETS / 3 - 10;
-        let pages = cut([third; 7].map(account).to_vec());
+        let pages = paginate([third; 7].map(account).to_vec());
         assert_eq!(sizes(&pages), [3, 3, 1]);
-        let pages = cut([1, 2 * PAGE_OCTETS, 1, 1].map(account).to_vec());
+        let pages = paginate([1, 2 * PAGE_OCTETS, 1, 1].map(account).to_vec());
         assert_eq!(sizes(&pages), [1, 1, 2]);
-        assert!(cut(Vec::<Account>::new()).is_empty());
+        assert!(paginate(Vec::<Account>::new()).is_empty());
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! Plans, and what domains used of them.
+//! The calls for plans (prices, quotas and default settings), and for the domains' monthly usage, for billing.
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{Plan, PlanChange, PlanDays, Refusal, Usage, query};
@@ -13,6 +13,7 @@ use super::{Call, domains, pages};
 
 const PAGE: usize = 256;
 
+/// Adds or changes a plan. The reply describes the queued mail whose lifetime the change shortens.
 pub(super) async fn set(
     call: &Call,
     request: wire::PlanSetRequest,
@@ -75,7 +76,7 @@ fn to_wire(plan: Plan) -> wire::Plan {
     with_plan_settings!(plan, settings)
 }
 
-/// What one domain, or all of them, used in a month. The first page comes also if it is empty.
+/// Streams a month's usage of one domain or of all. Even without usage there is one page, which describes the month.
 pub(super) fn usage(
     call: &Call,
     request: &wire::UsageRequest,
@@ -100,13 +101,13 @@ pub(super) fn usage(
             is_over,
             since_ms,
             days_in_month: month.days(),
-            usages: found.into_iter().map(used).collect(),
+            usages: found.into_iter().map(usage_to_wire).collect(),
         };
         Ok((page, last))
     }))
 }
 
-fn days(period: PlanDays) -> wire::PlanDays {
+fn plan_days_to_wire(period: PlanDays) -> wire::PlanDays {
     let bill = period.bill;
     wire::PlanDays {
         first_day: period.first_day,
@@ -118,14 +119,14 @@ fn days(period: PlanDays) -> wire::PlanDays {
     }
 }
 
-fn used(usage: Usage) -> wire::Usage {
+fn usage_to_wire(usage: Usage) -> wire::Usage {
     let (plan, extra_steps, currency, amount) = usage.bill.map_or_else(Default::default, |bill| {
         (bill.plan, bill.extra_steps, bill.currency, bill.amount)
     });
     wire::Usage {
         domain: usage.domain.to_string(),
         reference: usage.reference,
-        days: usage.days.into_iter().map(days).collect(),
+        days: usage.days.into_iter().map(plan_days_to_wire).collect(),
         plan,
         extra_steps,
         currency,

@@ -221,7 +221,6 @@ async fn state_hash(call: &Call) -> Result<StateHashReply, Error> {
     })
 }
 
-/// Reads all bodies of this node.
 async fn check_bodies(cluster: &Cluster) -> Result<CheckBodiesReply, Error> {
     let checked = cluster
         .check_bodies()

@@ -1,4 +1,4 @@
-//! Refuses settings that cannot work.
+//! Validates the settings after parsing: names, ranges, and settings that need each other.
 
 use std::net::SocketAddr;
 
@@ -37,8 +37,8 @@ impl Invalid {
 
 impl Config {
     pub(super) fn check(&self) -> Result<(), Invalid> {
-        label("name", &self.name)?;
-        label("region", &self.region)?;
+        check_label("name", &self.name)?;
+        check_label("region", &self.region)?;
         self.check_sandbox()?;
         self.check_sandbox_key()?;
         self.check_relay()?;
@@ -67,7 +67,7 @@ impl Config {
                 let why = "is for sandboxes, which have a sandbox_clock; remove it";
                 Err(Invalid::new(key, why))
             }
-            Some(value) => between(key, value, least, most),
+            Some(value) => check_range(key, value, least, most),
         };
         let level = self.sandbox_level.map(u64::from);
         check("sandbox_level", level, FIRST.into(), NEWEST.into())?;
@@ -95,7 +95,7 @@ impl Config {
     }
 
     fn check_hosts(&self) -> Result<(), Invalid> {
-        host_name("smtp.name", &self.smtp.name)?;
+        check_host_name("smtp.name", &self.smtp.name)?;
         if let Some(url) = &self.portal.url
             && !url.parse().is_ok_and(|url| is_https_root(&url))
         {
@@ -109,7 +109,7 @@ impl Config {
             ("cluster.address", Some(&self.cluster.address)),
         ] {
             if let Some(address) = address {
-                host_and_port(key, address)?;
+                check_host_and_port(key, address)?;
             }
         }
         Ok(())
@@ -184,27 +184,27 @@ impl Config {
         let limits = &self.limits;
         let courier = &self.courier;
         let connections_max = u64::from(limits.connections_max);
-        between("limits.connections_max", connections_max, 1, 1 << 20)?;
-        between(
+        check_range("limits.connections_max", connections_max, 1, 1 << 20)?;
+        check_range(
             "limits.connections_per_client_max",
             limits.connections_per_client_max.into(),
             1,
             connections_max,
         )?;
-        between(
+        check_range(
             "limits.message_bytes_max",
             limits.message_bytes_max,
             MESSAGE_BYTES_MIN,
             MESSAGE_BYTES_MAX,
         )?;
-        between(
+        check_range(
             "courier.connections_max",
             courier.connections_max.into(),
             1,
             1_000,
         )?;
         let per_minute = courier.mailbox_per_minute.unwrap_or(1);
-        between("courier.mailbox_per_minute", per_minute.into(), 1, 60_000)
+        check_range("courier.mailbox_per_minute", per_minute.into(), 1, 60_000)
     }
 }
 
@@ -212,8 +212,7 @@ fn needs(key: &'static str, other: &str) -> Result<(), Invalid> {
     Err(Invalid::new(key, format!("needs {other} beside it")))
 }
 
-/// Checks the name of a node or region.
-pub(super) fn label(key: &'static str, text: &str) -> Result<(), Invalid> {
+pub(super) fn check_label(key: &'static str, text: &str) -> Result<(), Invalid> {
     let is_good = !text.is_empty()
         && text.len() <= LABEL_BYTES_MAX
         && text
@@ -234,7 +233,7 @@ pub(super) fn label(key: &'static str, text: &str) -> Result<(), Invalid> {
     ))
 }
 
-pub(super) fn host_name(key: &'static str, text: &str) -> Result<(), Invalid> {
+pub(super) fn check_host_name(key: &'static str, text: &str) -> Result<(), Invalid> {
     match Domain::parse(text) {
         Ok(domain) if !domain.is_literal() => Ok(()),
         _ => Err(Invalid::new(
@@ -245,7 +244,7 @@ pub(super) fn host_name(key: &'static str, text: &str) -> Result<(), Invalid> {
 }
 
 /// `host:port`, with an IPv6 address in brackets.
-pub(super) fn host_and_port(key: &'static str, text: &str) -> Result<(), Invalid> {
+pub(super) fn check_host_and_port(key: &'static str, text: &str) -> Result<(), Invalid> {
     let is_good = text.parse::<SocketAddr>().is_ok_and(|a| a.port() != 0)
         || text.rsplit_once(':').is_some_and(|(host, port)| {
             port.parse::<u16>().is_ok_and(|port| port != 0)
@@ -262,7 +261,12 @@ pub(super) fn host_and_port(key: &'static str, text: &str) -> Result<(), Invalid
     ))
 }
 
-pub(super) fn between(key: &'static str, value: u64, least: u64, most: u64) -> Result<(), Invalid> {
+pub(super) fn check_range(
+    key: &'static str,
+    value: u64,
+    least: u64,
+    most: u64,
+) -> Result<(), Invalid> {
     if (least..=most).contains(&value) {
         return Ok(());
     }

@@ -1,4 +1,4 @@
-//! Fills in what people leave out of the file, and normalises the values.
+//! Normalises the settings after parsing: default ports, lower case, paths and A-labels.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -6,11 +6,10 @@ use std::path::{Path, PathBuf};
 use holdfast_mail::{Address, Domain};
 use holdfast_smtp::PORT;
 
-use super::check::{Invalid, label};
+use super::check::{Invalid, check_label};
 use super::{Config, Listen};
 use crate::notation;
 
-/// The usual port between nodes.
 const CLUSTER_PORT: u16 = 7400;
 
 /// The usual port for OTLP over gRPC.
@@ -30,11 +29,11 @@ impl Config {
         })
     }
 
-    /// Adds ports, addresses and lower case where they were left out.
+    /// Adds default ports and listen addresses, and converts the names of node and region to lower case.
     pub(super) fn complete(&mut self) {
         for name in [&mut self.name, &mut self.region] {
             let lower = name.to_ascii_lowercase();
-            if label("name", &lower).is_ok() {
+            if check_label("name", &lower).is_ok() {
                 *name = lower;
             }
         }
@@ -80,7 +79,7 @@ impl Config {
         for (key, path) in paths {
             let Some(path) = path else { continue };
             if path.to_string_lossy().starts_with('~') {
-                *path = below_home(key, path)?;
+                *path = expand_tilde(key, path)?;
             }
             // `join` leaves an absolute path as it is.
             *path = directory.join(&*path);
@@ -111,7 +110,7 @@ impl Config {
 }
 
 /// `~/holdfast` is in the home of the user that runs this process.
-fn below_home(key: &'static str, path: &Path) -> Result<PathBuf, Invalid> {
+fn expand_tilde(key: &'static str, path: &Path) -> Result<PathBuf, Invalid> {
     let home = std::env::var_os("HOME").filter(|home| !home.is_empty());
     match (path.strip_prefix("~"), home) {
         (Ok(rest), Some(home)) => Ok(Path::new(&home).join(rest)),

@@ -1,11 +1,11 @@
-//! The filters that a node asks about mail that arrives.
+//! The settings of the spam filters for incoming mail: rspamd and DNS blocklists.
 
 use std::path::PathBuf;
 
 use holdfast_mail::ip::blocklist::Blocklist;
 use serde::{Deserialize, Serialize};
 
-use super::check::{Invalid, between, host_and_port};
+use super::check::{Invalid, check_host_and_port, check_range};
 use super::values;
 use crate::notation;
 
@@ -48,9 +48,9 @@ impl Filters {
 
     pub(super) fn check(&self) -> Result<(), Invalid> {
         if let Some(rspamd) = &self.rspamd {
-            host_and_port("filters.rspamd", rspamd)?;
+            check_host_and_port("filters.rspamd", rspamd)?;
         }
-        between(
+        check_range(
             "filters.rspamd_seconds_max",
             self.rspamd_seconds_max.into(),
             1,

@@ -1,7 +1,7 @@
 //! The TOML file of one node.
 //!
 //! The file is checked completely before anything starts. An error names the file, the line and the nearest valid key,
-//! because a limit whose name was misspelt and ignored would show only on the worst day.
+//! because a misspelt limit that is ignored would stay unnoticed until it is needed.
 //!
 //! `sections.rs` has the settings and their defaults. `complete.rs` fills in what people leave out, `check.rs` refuses
 //! values that cannot work, `mistakes.rs` explains errors, and `reload.rs` decides what changes in a running node.
@@ -135,7 +135,6 @@ impl Config {
         Ok(config)
     }
 
-    /// The socket of the operators' API.
     #[must_use]
     pub fn admin_socket(&self) -> PathBuf {
         self.admin
@@ -149,7 +148,7 @@ impl Config {
     pub fn warnings(&self) -> Vec<String> {
         let listen = self.smtp.listen.first();
         let unreachable =
-            listen.filter(|at| self.smtp.public_address.is_none() && is_behind_a_router(**at));
+            listen.filter(|at| self.smtp.public_address.is_none() && needs_port_forwarding(**at));
         let warning = |at: &SocketAddr| {
             format!(
                 "senders do not come to {at}, where this node listens, and smtp.public_address is missing: customers \
@@ -193,7 +192,7 @@ impl Config {
 
 /// Whether a router or proxy must forward mail to this address, because senders connect to port 25 of a public address.
 /// On loopback, for tests, no mail comes from outside.
-fn is_behind_a_router(listen: SocketAddr) -> bool {
+fn needs_port_forwarding(listen: SocketAddr) -> bool {
     let ip = listen.ip();
     let is_private = !ip.is_unspecified() && !is_public(ip);
     !ip.is_loopback() && (is_private || listen.port() != PORT)

@@ -70,8 +70,8 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
         return (message, None);
     };
     if let Some(missing) = message.strip_prefix("missing field ") {
-        let key = in_table(text::table_at(text, line), missing.trim_matches('`'));
-        return (message, such_as(&key));
+        let key = full_key(text::table_at(text, line), missing.trim_matches('`'));
+        return (message, example_line(&key));
     }
     let written = text::line(text, line);
     if message.starts_with("duplicate key")
@@ -89,7 +89,7 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
     let Some((key, _)) = written.split_once(['=', ':']) else {
         return (message, None);
     };
-    let key = in_table(text::table_at(text, line), key.trim());
+    let key = full_key(text::table_at(text, line), key.trim());
     // The line alone is not valid TOML, or it has a number instead of a name.
     let may_lack_quotes =
         written.parse::<toml::Table>().is_err() || message.contains("expected a string");
@@ -104,7 +104,7 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
             return (format!("{key}: `{wrong}` is not one of {known}"), None);
         }
     }
-    (format!("{key}: {message}"), such_as(&key))
+    (format!("{key}: {message}"), example_line(&key))
 }
 
 /// Where to move a misplaced key, if exactly one table has it.
@@ -127,14 +127,13 @@ fn place_of(key: &str) -> Option<String> {
     }
 }
 
-/// An example of a line that sets `key`.
-fn such_as(key: &str) -> Option<String> {
+fn example_line(key: &str) -> Option<String> {
     let (_, value) = EXAMPLES.iter().find(|(known, _)| *known == key)?;
     let name = key.rsplit_once('.').map_or(key, |(_, name)| name);
     Some(format!("such as: {name} = {value}"))
 }
 
-fn in_table(table: &str, key: &str) -> String {
+fn full_key(table: &str, key: &str) -> String {
     match table {
         "" => key.to_owned(),
         table => format!("{table}.{key}"),
@@ -164,7 +163,7 @@ pub(super) fn unknown_key(message: &str) -> Option<(&str, Vec<&str>)> {
 pub fn nearest<'a>(word: &str, keys: &[&'a str]) -> Option<&'a str> {
     keys.iter()
         .map(|key| (strsim::osa_distance(word, key), *key))
-        .filter(|(far, key)| *far <= 2.max(key.len() / 3))
+        .filter(|(distance, key)| *distance <= 2.max(key.len() / 3))
         .min()
         .map(|(_, key)| key)
 }

@@ -1,4 +1,4 @@
-//! Sizes, times and addresses as people write them, in files and on command lines.
+//! Parses sizes, durations and addresses, in files and on command lines.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 /// A size in bytes: `500MB`, `10 GB`, `1.5GB`, `64 MiB`. The unit may be left out.
 #[must_use]
 pub fn bytes(text: &str) -> Option<u64> {
-    let (number, unit) = parts(text)?;
+    let (number, unit) = number_and_unit(text)?;
     number.times(match unit.to_ascii_lowercase().as_str() {
         "" | "b" | "byte" | "bytes" => 1,
         "k" | "kb" => 1_000,
@@ -21,7 +21,6 @@ pub fn bytes(text: &str) -> Option<u64> {
     })
 }
 
-/// Why a text is no duration.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NoSpan {
     /// The text has the unit `M`, which may mean minutes or months. The value is the number before it.
@@ -63,7 +62,7 @@ pub fn span(text: &str) -> Result<Duration, NoSpan> {
         let is_clear = before.is_some_and(|(_, unit)| unit_ms(unit).is_ok_and(|ms| ms > MINUTE))
             || (terms.get(at + 1))
                 .is_some_and(|(_, unit)| unit_ms(unit).is_ok_and(|ms| ms < MINUTE));
-        let (value, _) = parts(number).ok_or(NoSpan::Other)?;
+        let (value, _) = number_and_unit(number).ok_or(NoSpan::Other)?;
         if *unit == "M" && !is_clear {
             return Err(NoSpan::Ambiguous(number.trim().to_owned()));
         }
@@ -73,7 +72,6 @@ pub fn span(text: &str) -> Result<Duration, NoSpan> {
     Ok(Duration::from_millis(all))
 }
 
-/// The numbers of a duration, each with its unit.
 fn terms(text: &str) -> Option<Vec<(&str, &str)>> {
     let mut rest = text.trim();
     let mut terms = Vec::new();
@@ -143,12 +141,12 @@ fn ip(text: &str) -> Option<IpAddr> {
     if let Some(rest) = text.strip_prefix('[') {
         return rest.strip_suffix(']')?.parse().ok();
     }
-    let unclear = text.rsplit_once(':').is_some_and(|(host, port)| {
+    let is_ambiguous = text.rsplit_once(':').is_some_and(|(host, port)| {
         port.len() > 1
             && port.bytes().all(|digit| digit.is_ascii_digit())
             && host.parse::<IpAddr>().is_ok()
     });
-    text.parse().ok().filter(|_| !unclear)
+    text.parse().ok().filter(|_| !is_ambiguous)
 }
 
 /// A decimal number, without rounding.
@@ -166,7 +164,7 @@ impl Number {
 }
 
 /// The number and the unit behind it. Digits may be grouped by `_`.
-fn parts(text: &str) -> Option<(Number, &str)> {
+fn number_and_unit(text: &str) -> Option<(Number, &str)> {
     let text = text.trim();
     let end = text.find(char::is_alphabetic).unwrap_or(text.len());
     let (number, unit) = text.split_at(end);

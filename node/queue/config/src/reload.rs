@@ -1,4 +1,4 @@
-//! What a running node takes over when it reads its file again.
+//! Which settings a reload applies, and which need a restart.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -34,7 +34,7 @@ impl Config {
     }
 
     /// A copy that may be logged, without the subscribers' keys in the zones of blocklists.
-    fn without_keys(&self) -> Self {
+    fn redacted(&self) -> Self {
         let mut shown = self.clone();
         shown.filters.blocklists = self
             .filters
@@ -69,7 +69,7 @@ impl fmt::Display for Change {
 #[must_use]
 pub fn difference(old: &Config, new: &Config) -> Vec<Change> {
     let reloaded = flat(&old.reloaded(new));
-    let (shown_old, shown_new) = (flat(&old.without_keys()), flat(&new.without_keys()));
+    let (shown_old, shown_new) = (flat(&old.redacted()), flat(&new.redacted()));
     let (old, new) = (flat(old), flat(new));
     let keys: BTreeSet<&String> = old.keys().chain(new.keys()).collect();
     let value = |side: &Flat, key: &String| {

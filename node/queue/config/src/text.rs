@@ -5,13 +5,13 @@
 /// # Errors
 /// The number of the first line that is not Unicode.
 pub(super) fn decode(bytes: &[u8]) -> Result<String, usize> {
-    let in_pairs = |read: fn([u8; 2]) -> u16| {
+    let utf16 = |read: fn([u8; 2]) -> u16| {
         let units = bytes.chunks_exact(2).map(|pair| read([pair[0], pair[1]]));
         char::decode_utf16(units).collect::<Result<String, _>>()
     };
     match bytes {
-        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => in_pairs(u16::from_le_bytes).map_err(|_| 1),
-        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => in_pairs(u16::from_be_bytes).map_err(|_| 1),
+        [0xff, 0xfe, ..] | [1..=0xff, 0, ..] => utf16(u16::from_le_bytes).map_err(|_| 1),
+        [0xfe, 0xff, ..] | [0, 1..=0xff, ..] => utf16(u16::from_be_bytes).map_err(|_| 1),
         _ => String::from_utf8(bytes.to_vec()).map_err(|error| {
             let good = &bytes[..error.utf8_error().valid_up_to()];
             1 + good.iter().filter(|byte| **byte == b'\n').count()

@@ -1,4 +1,4 @@
-//! Reads values in the notations that people use.
+//! Serde helpers for settings with several notations: addresses, sizes, durations, numbers and keywords.
 
 use std::fmt;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -17,7 +17,7 @@ pub(super) fn addresses<'de, const PORT: u16, D: Deserializer<'de>>(
     deserializer.deserialize_any(Addresses::<PORT>)
 }
 
-/// Every address of the machine. On a machine without IPv6, the second is left out at the start.
+/// The wildcard addresses of IPv4 and IPv6. A node without IPv6 skips the second when it opens its ports.
 pub(super) fn everywhere(port: u16) -> Vec<SocketAddr> {
     vec![
         (Ipv4Addr::UNSPECIFIED, port).into(),

@@ -38,7 +38,7 @@ struct Shared {
 
 /// The parts of a [`Cluster`] that the node sets up from its configuration.
 pub struct Sources {
-    /// Without a cache: each question goes to the name servers.
+    /// Without a cache: each query goes to the name servers.
     pub resolver: Resolver,
     pub history: Option<History>,
     pub traces: Option<Traces>,
@@ -143,7 +143,7 @@ impl Cluster {
         read.map_err(|error| KvError(error.to_string()))?
     }
 
-    /// Whether the domain's mail may leave now, as this node's state says.
+    /// Whether delivery for the domain is allowed now, by this node's copy of the ledger.
     pub fn may_leave(&self, domain: &Domain) -> Result<Leaving, KvError> {
         query::may_leave(&self.view(), domain, self.time())
     }
@@ -169,7 +169,7 @@ impl Cluster {
         self.0.certificate.load_full()
     }
 
-    /// From now on primaries that ask for a certificate get this one.
+    /// Sets the TLS client certificate for primaries that ask for one.
     pub fn set_certificate(&self, certificate: Option<Identity>) {
         self.0.certificate.store(certificate.map(Arc::new));
     }

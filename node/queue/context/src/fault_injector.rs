@@ -3,7 +3,7 @@
 //!
 //! The failure is only in memory, and ends by this node's own clock. So nothing has to be undone if the coordinator or
 //! the network fails. The failure lasts some seconds, and the coordinator renews it until the drill's time is over. A
-//! node that is restarted meanwhile goes on at the next renewal.
+//! node that is restarted meanwhile resumes the failure at the next renewal.
 //!
 //! No disk, database or mail is touched. The node leaves requests of other nodes unanswered, and features ask whether
 //! the node pretends to be lost.
@@ -25,14 +25,13 @@ use tokio::time::Instant;
 
 use crate::Cluster;
 
-/// Receipts that are kept. The longest drill at the highest rate has a tenth of them.
+/// The most receipts of canaries in memory. The longest drill at the highest rate needs a tenth of this.
 const RECEIPTS_MAX: usize = 1_000_000;
 
-/// How long a node goes on after the last renewal. A few renewals may be lost, and a coordinator that fails leaves no
+/// How long a failure lasts after the last renewal. A few renewals may be lost, and a coordinator that fails leaves no
 /// node cut off for longer.
 pub const DRILL_LEASE: Duration = Duration::from_secs(15);
 
-/// How long another node may take to answer.
 const ASK_TIME_MAX: Duration = Duration::from_secs(3);
 
 #[derive(Debug)]
@@ -49,7 +48,7 @@ impl Failure {
         Instant::now() < self.until
     }
 
-    /// Whether a node is lost completely.
+    /// Whether the drill simulates the total loss of `node`.
     fn kills(&self, node: NodeId) -> bool {
         let kills = matches!(
             self.kind,
@@ -111,7 +110,6 @@ impl FaultInjector {
             .filter(|failure| failure.is_on())
     }
 
-    /// Whether the failure of `drill` is on at this node.
     #[must_use]
     pub fn is_on(&self, drill: MessageId) -> bool {
         self.failure().is_some_and(|failure| failure.drill == drill)
@@ -297,7 +295,6 @@ impl Cluster {
     }
 }
 
-/// Asks another node to begin, renew or end a failure.
 pub(crate) struct InjectFault;
 
 impl PeerRequest for InjectFault {
@@ -313,7 +310,6 @@ impl PeerRequest for InjectFault {
     }
 }
 
-/// Asks another node which canaries arrived there.
 pub(crate) struct Receipts;
 
 impl PeerRequest for Receipts {
@@ -328,19 +324,19 @@ impl PeerRequest for Receipts {
     }
 }
 
-/// Answers the coordinator on another node, and refuses to remove members during a drill.
+/// Registers the handlers for a coordinator's requests, and the guard against removing members during a drill.
 pub fn answer_others(cluster: &Cluster) {
     cluster.answer::<InjectFault, _>(|cluster, from, asked| async move {
         let lasts = Duration::from_millis(asked.for_ms);
-        let does = cluster.inject_here(from, drill_id(&asked.drill)?, lasts);
+        let injected = cluster.inject_here(from, drill_id(&asked.drill)?, lasts);
         Ok(wire::RehearseReply {
-            refused: does.err().unwrap_or_default(),
+            refused: injected.err().unwrap_or_default(),
         })
     });
     cluster.answer::<Receipts, _>(|cluster, _, asked| async move {
         Ok(cluster.fault_injector().receipts(drill_id(&asked.drill)?))
     });
-    cluster.guard_members(no_drill);
+    cluster.guard_members(check_no_drill);
 }
 
 fn drill_id(bytes: &[u8]) -> Result<MessageId, String> {
@@ -352,9 +348,9 @@ fn under_way(view: &View) -> Result<Option<Drill>, KvError> {
     Ok(all.find(|drill| drill.is_under_way(now())))
 }
 
-/// Refuses the removal of a member during a drill. A node may only pretend to be lost, and a removal would change what
+/// Refuses the removal of a member during a drill. A node's failure might be simulated, and a removal would change what
 /// the drill measures.
-fn no_drill(view: &View) -> Result<(), Advised> {
+fn check_no_drill(view: &View) -> Result<(), Advised> {
     match under_way(view) {
         Ok(None) => Ok(()),
         Ok(Some(_)) => Err(Advised::new(

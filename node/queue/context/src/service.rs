@@ -87,7 +87,7 @@ impl Cluster {
     }
 }
 
-/// Changes when the nodes get other names.
+/// A hash of the set of the nodes' SMTP names.
 pub fn members_hash(members: &[Member]) -> u64 {
     let names: BTreeSet<&str> = members.iter().map(|it| it.smtp_name.as_str()).collect();
     let hash = blake3::hash(Vec::from_iter(names).join(" ").as_bytes());

@@ -9,7 +9,7 @@ use holdfast_operations::domains::names::record;
 use holdfast_operations::domains::state::Audience;
 use holdfast_operations::domains::summary::{Stage, Summary};
 
-/// If the domain is retired, the error says so.
+/// The domain's settings and state. For a retired domain (its cancellation has ended), the error explains that.
 pub async fn summary(cluster: &Cluster, name: &str) -> Result<Summary, Error> {
     let summary = Summary::of(cluster, name).await;
     summary.map_err(|error| retired::explain(cluster, name, error))

@@ -93,14 +93,14 @@ where
                             answer.map(|body| {
                                 let check_access =
                                     move || auth.remote_operator(&extensions, &rpc).map(drop);
-                                Body::new(Checked::new(body, check_access))
+                                Body::new(RecheckedBody::new(body, check_access))
                             })
                         }
                     })
                 })
             }
             Err(status) => {
-                log(&claimed(request.extensions()), rpc, Some(&status));
+                log(&claimed_caller(request.extensions()), rpc, Some(&status));
                 Box::pin(std::future::ready(Ok(status.into_http())))
             }
         }
@@ -120,7 +120,7 @@ fn log(person: &Person, rpc: &str, status: Option<&Status>) {
 }
 
 /// Who the caller claims to be. The certificate may be invalid.
-fn claimed(extensions: &Extensions) -> Person {
+fn claimed_caller(extensions: &Extensions) -> Person {
     let info = extensions.get::<ConnectInfo>();
     let named = info.and_then(|info| authority::named_person(info.certificate.as_deref()?));
     Person {
@@ -155,10 +155,10 @@ impl Authentication {
         extensions: &Extensions,
         rpc: &str,
     ) -> Result<(Person, Role), Status> {
-        let unnamed = || Status::unauthenticated("the certificate of an operator is needed");
-        let info = extensions.get::<ConnectInfo>().ok_or_else(unnamed)?;
-        let certificate = info.certificate.as_deref().ok_or_else(unnamed)?;
-        let (name, of) = authority::named_person(certificate).ok_or_else(unnamed)?;
+        let no_certificate = || Status::unauthenticated("the certificate of an operator is needed");
+        let info = extensions.get::<ConnectInfo>().ok_or_else(no_certificate)?;
+        let certificate = info.certificate.as_deref().ok_or_else(no_certificate)?;
+        let (name, of) = authority::named_person(certificate).ok_or_else(no_certificate)?;
         let NodeState::Member(cluster) = &**self.node_state.load() else {
             return Err(Status::unavailable("this node belongs to no cluster yet"));
         };
@@ -216,13 +216,13 @@ impl Authentication {
 const CHECK_EVERY: Duration = Duration::from_secs(1);
 
 /// A streamed answer. It ends when the caller's access is revoked.
-struct Checked<F> {
+struct RecheckedBody<F> {
     body: Body,
     check_access: F,
     next_check: Instant,
 }
 
-impl<F> Checked<F> {
+impl<F> RecheckedBody<F> {
     fn new(body: Body, check_access: F) -> Self {
         Self {
             body,
@@ -232,7 +232,7 @@ impl<F> Checked<F> {
     }
 }
 
-impl<F: Fn() -> Result<(), Status> + Unpin> hyper::body::Body for Checked<F> {
+impl<F: Fn() -> Result<(), Status> + Unpin> hyper::body::Body for RecheckedBody<F> {
     type Data = Bytes;
     type Error = Status;
 
@@ -348,7 +348,7 @@ mod tests {
     async fn a_long_answer_ends_soon_after_its_reader_was_revoked() {
         let next = async |check_access: Result<(), Status>, after: Duration| {
             let body = Body::new("more".to_owned());
-            let mut checked = Checked::new(body, move || check_access.clone());
+            let mut checked = RecheckedBody::new(body, move || check_access.clone());
             tokio::time::advance(after).await;
             let frame = std::future::poll_fn(|context| {
                 hyper::body::Body::poll_frame(Pin::new(&mut checked), context)

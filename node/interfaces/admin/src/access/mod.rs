@@ -1,4 +1,4 @@
-//! Which operators may use this API from other machines.
+//! `holdfast access`: grants, revokes and lists the client certificates of remote operators.
 
 pub(crate) mod authentication;
 pub(crate) mod operator_tokens;
@@ -13,10 +13,9 @@ use holdfast_operations::Error;
 
 use super::Call;
 
-/// How long an identity is valid when the admin does not say.
-const VALID: Duration = Duration::from_secs(90 * 86_400);
+const VALIDITY_DEFAULT: Duration = Duration::from_secs(90 * 86_400);
 
-const VALID_MAX: Duration = Duration::from_secs(366 * 86_400);
+const VALIDITY_MAX: Duration = Duration::from_secs(366 * 86_400);
 
 pub(super) async fn grant(
     call: &Call,
@@ -33,10 +32,10 @@ pub(super) async fn grant(
     let role = Role::parse(&request.role)
         .ok_or_else(|| Error::wrong("a role is viewer, operator or admin"))?;
     let valid = match request.valid_seconds {
-        0 => VALID,
+        0 => VALIDITY_DEFAULT,
         seconds => Duration::from_secs(seconds),
     };
-    if valid > VALID_MAX {
+    if valid > VALIDITY_MAX {
         return Err(Error::wrong("an identity is good for a year at most"));
     }
     let view = cluster.view();

@@ -1,4 +1,4 @@
-//! Customers' domains.
+//! The calls that show, list, change, pause and erase customers' domains.
 
 pub(crate) mod recipients;
 pub(crate) mod route;
@@ -172,7 +172,7 @@ pub(super) async fn set(
     })
 }
 
-/// A primary without an address is allowed, because a domain may be set up before its records.
+/// Warns if the new primary has no address in the DNS. That is no error, because its records can be added later.
 async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) -> Option<String> {
     if !request.look_up_primary || request.primary == BY_MX {
         return None;

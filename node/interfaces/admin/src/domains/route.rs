@@ -1,4 +1,4 @@
-//! How mail goes to a domain's primary.
+//! A domain's route: the transport settings for its primary, such as TLS, AUTH, LMTP and XCLIENT.
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::{ClientInfo, LOGIN_OCTETS_MAX, Route, RouteTls, query};
@@ -33,7 +33,6 @@ const TLS: [(RouteTls, &str); 3] = [
     (RouteTls::Verified, "verified"),
 ];
 
-/// How the admin API names the ways to tell a primary who sent a message.
 const CLIENT_INFO: [(ClientInfo, &str); 3] = [
     (ClientInfo::None, "none"),
     (ClientInfo::Xclient, "xclient"),

@@ -53,7 +53,6 @@ fn addresses(node: NodeAddresses) -> wire::NodeAddresses {
     }
 }
 
-/// The steps for the domain's own server.
 pub(crate) async fn guide(
     call: &Call,
     request: &wire::DomainGuideRequest,
@@ -100,7 +99,6 @@ fn step(step: Step) -> wire::GuideStep {
     }
 }
 
-/// Sends a test message, and waits for the primary's answer.
 pub(crate) async fn test(
     call: &Call,
     request: &wire::DomainTestRequest,

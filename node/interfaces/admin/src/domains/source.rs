@@ -1,4 +1,4 @@
-//! Where a domain's list of recipients comes from.
+//! Sets and shows the source from which a domain's recipient list is fetched. Replies leave out its secrets.
 
 use holdfast_admin_proto as wire;
 use holdfast_ledger::Source;

@@ -35,11 +35,11 @@ pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Er
         .to_owned(),
         reply: known.reply,
     };
-    let mut anyone = query::cached_answer(&view, &domain, "")?;
+    let mut catch_all = query::cached_answer(&view, &domain, "")?;
     Ok(pages::after(move |after: Option<String>| {
         let page = query::cached_answers(&view, &domain, after.as_deref(), PAGE)?;
         let last = page.get(PAGE - 1).map(|(name, _)| name.clone());
-        let first = anyone.take().map(|known| (String::new(), known));
+        let first = catch_all.take().map(|known| (String::new(), known));
         let list = first.into_iter().chain(page).map(&shown).collect();
         let now_ms = now().0;
         Ok((wire::Knowns { list, now_ms }, last))

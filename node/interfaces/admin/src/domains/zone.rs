@@ -1,4 +1,4 @@
-//! A domain's DNS: what it should say, and what all nodes find that it says.
+//! `holdfast domain zone` and `domain check`: the recommended DNS records, and the findings of all nodes.
 
 use holdfast_admin_proto as wire;
 use holdfast_mail::checkup::{Finding, Weight};

@@ -41,7 +41,7 @@ pub(crate) async fn list(
     Ok(mails)
 }
 
-/// Sends up to `limit` messages. Ends when the client has gone.
+/// Sends up to `limit` messages. Ends when the client disconnects.
 async fn send(
     cluster: &Cluster,
     mut walk: Walk,
@@ -59,7 +59,7 @@ async fn send(
     {
         for found in page.into_iter().take(limit) {
             limit -= 1;
-            let mut mail = shown(&found);
+            let mut mail = found_to_wire(&found);
             if let Found::Mail {
                 domain,
                 mail: listed,
@@ -68,7 +68,8 @@ async fn send(
                 if listed.state == State::Queued && reports.is_none() {
                     reports = Some(cluster.reports_with_tries().await);
                 }
-                let read = add_wait(cluster, reports.as_deref(), domain, listed, &mut mail);
+                let read =
+                    add_retry_and_expiry(cluster, reports.as_deref(), domain, listed, &mut mail);
                 if let Err(error) = read {
                     tracing::error!(%domain, "why mail waits cannot be read: {}", error.0);
                 }
@@ -91,7 +92,7 @@ async fn send(
 }
 
 /// Adds why a message is queued, how its primary was tried, and when the message expires.
-fn add_wait(
+fn add_retry_and_expiry(
     cluster: &Cluster,
     reports: Option<&[NodeReport]>,
     domain: &Domain,
@@ -115,7 +116,7 @@ fn add_wait(
     Ok(())
 }
 
-fn shown(found: &Found) -> wire::Mail {
+fn found_to_wire(found: &Found) -> wire::Mail {
     match found {
         Found::Mail { domain, mail } => {
             let row = &mail.row;
@@ -127,7 +128,7 @@ fn shown(found: &Found) -> wire::Mail {
                 retry_at_ms: row.retry_at.map_or(0, |at| at.0),
                 discard_at_ms: row.discard_at.map_or(0, |at| at.0),
                 unnotified: mail.unnotified.iter().map(unnotified).collect(),
-                ..about(domain, &mail.envelope)
+                ..envelope_to_wire(domain, &mail.envelope)
             }
         }
         Found::Notification {
@@ -139,7 +140,7 @@ fn shown(found: &Found) -> wire::Mail {
             last_reply: report.last_reply.clone(),
             state: "notification".into(),
             retry_at_ms: report.next_at.0,
-            ..about(domain, envelope)
+            ..envelope_to_wire(domain, envelope)
         },
         Found::Finished {
             domain,
@@ -166,7 +167,7 @@ fn shown(found: &Found) -> wire::Mail {
     }
 }
 
-fn about(domain: &Domain, envelope: &Envelope) -> wire::Mail {
+fn envelope_to_wire(domain: &Domain, envelope: &Envelope) -> wire::Mail {
     wire::Mail {
         id: envelope.id.to_string(),
         domain: domain.to_string(),

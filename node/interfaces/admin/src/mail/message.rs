@@ -32,7 +32,7 @@ pub(crate) async fn show(call: &Call, text: &str) -> Result<wire::MailShown, Err
     let view = cluster.view();
     let finished = query::finished_message(&view, id)?;
     let Some(envelope) = query::envelope(&view, id)? else {
-        return only_fates(&finished).ok_or_else(|| mail::gone(id));
+        return only_fates(&finished).ok_or_else(|| mail::unknown_message(id));
     };
     let places = mail_search::places(&view, id)?;
     let ended = ended(&finished);

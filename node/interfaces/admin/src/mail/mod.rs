@@ -59,7 +59,7 @@ pub(super) async fn dispose(
     };
     let now_ms = now().0;
     let selection = if request.ids.is_empty() {
-        Selection::Search(chosen(&which)?)
+        Selection::Search(required_filter(&which)?)
     } else {
         Selection::Ids(known_ids(
             &cluster,
@@ -99,13 +99,13 @@ fn known_ids(
             );
             Err(Error::not_found(why).operator_fix(fix))
         } else {
-            Err(gone(id))
+            Err(unknown_message(id))
         }
     };
     ids.iter().map(known).collect()
 }
 
-pub(super) fn gone(id: MessageId) -> Error {
+pub(super) fn unknown_message(id: MessageId) -> Error {
     let why = format!("no message {id} is queued, refused, on hold, deleted or listed as finished");
     let fix = format!("`holdfast mail trace {id}` tells what became of it");
     Error::not_found(why).operator_fix(fix)
@@ -113,7 +113,7 @@ pub(super) fn gone(id: MessageId) -> Error {
 
 /// What a request selects without ids. An empty selection is an error, so that a forgotten option does not select all
 /// mail.
-fn chosen(which: &wire::MailListRequest) -> Result<Wanted, Error> {
+fn required_filter(which: &wire::MailListRequest) -> Result<Wanted, Error> {
     let filter = wire::MailListRequest {
         received_before_ms: 0,
         limit: 0,
@@ -212,7 +212,7 @@ pub(super) async fn deliver(
         let which = request.which.unwrap_or_default();
         let wanted = Wanted {
             states: vec![State::Queued],
-            ..chosen(&which)?
+            ..required_filter(&which)?
         };
         let mut walk = Walk::new(wanted, domain_filter(&cluster, &which.domain).await?);
         while let Some(page) = walk.next_in(&cluster, 1).await? {
@@ -225,7 +225,7 @@ pub(super) async fn deliver(
     let is_alone = domains.len() == 1;
     let mut reply = wire::DeliverReply::default();
     for domain in domains {
-        // One customer's pause must not keep the other domains from starting.
+        // Skip a domain whose delivery is stopped. That is an error only if no other domain is selected.
         if let Some(stop) = cluster.may_leave(&domain)?.stop() {
             if is_alone {
                 return Err(stop.refusal().into());
@@ -256,12 +256,15 @@ pub(super) fn in_pages(reply: wire::DeliverReply) -> Vec<wire::DeliverReply> {
         messages: std::mem::take(&mut messages),
         domains,
     };
-    pages::cut(reply.domains).into_iter().map(page).collect()
+    pages::paginate(reply.domains)
+        .into_iter()
+        .map(page)
+        .collect()
 }
 
 /// A trace in pages. The last page says what may be missing.
 pub(super) fn trace_in_pages(mut reply: wire::MailTraceReply) -> Vec<wire::MailTraceReply> {
-    let story = pages::cut(std::mem::take(&mut reply.story));
+    let story = pages::paginate(std::mem::take(&mut reply.story));
     let page = |story| wire::MailTraceReply {
         story,
         now_ms: reply.now_ms,

@@ -23,9 +23,9 @@ const POLL_EVERY: Duration = Duration::from_millis(250);
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// How long an undrained node may take to say that it is in service.
-const BACK_TIME_MAX: Duration = Duration::from_secs(30);
+const UNDRAIN_TIME_MAX: Duration = Duration::from_secs(30);
 
-/// Drains a node or ends that, and reports what the command waits for.
+/// Drains or undrains a node, and reports what the command waits for.
 pub(crate) fn set_drained(
     call: &Call,
     request: &wire::NodeRequest,
@@ -76,15 +76,15 @@ async fn change(
             sleep(POLL_EVERY).await;
         }
     }
-    let until = Instant::now() + BACK_TIME_MAX;
+    let until = Instant::now() + UNDRAIN_TIME_MAX;
     loop {
         let (step, done) = if drained {
-            is_free(cluster, node, &name).await?
+            poll_drain(cluster, node, &name).await?
         } else {
-            is_back(cluster, node, &name, until).await
+            poll_undrain(cluster, node, &name, until).await
         };
         let is_listening = reporter.report(step, done).await;
-        // If the operator has gone, the node goes on by itself.
+        // The change is committed, so it takes effect even if the operator has disconnected.
         if done || !is_listening {
             return Ok(());
         }
@@ -136,7 +136,7 @@ async fn would_drain(
 }
 
 /// The text of the next step, and whether the drained node has finished all its work.
-async fn is_free(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Error> {
+async fn poll_drain(cluster: &Cluster, node: NodeId, name: &str) -> Result<(String, bool), Error> {
     let duties = cluster.duties(node).await?;
     if cluster.drained_since(node).is_none() {
         return Err(Error::conflict(format!(
@@ -179,7 +179,12 @@ fn waiting(duties: &Duties) -> String {
 }
 
 /// The text of the next step, and whether to stop waiting: the node is in service, or `until` has passed.
-async fn is_back(cluster: &Cluster, node: NodeId, name: &str, until: Instant) -> (String, bool) {
+async fn poll_undrain(
+    cluster: &Cluster,
+    node: NodeId,
+    name: &str,
+    until: Instant,
+) -> (String, bool) {
     let all = cluster.reports().await;
     let found = all.into_iter().find(|report| report.member.id == node);
     let status = match found {

@@ -27,7 +27,7 @@ use progress::{Reporter, Steps};
 /// How long an invitation is valid when the operator does not say.
 const INVITE_TTL: Duration = Duration::from_secs(3600);
 
-/// No invitation is valid longer: a token is a key to all mail.
+/// No invitation is valid longer: a node that joins with the token gets all mail.
 const INVITE_TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 fn conflict(why: Advised) -> Error {
@@ -39,7 +39,7 @@ fn stopping<E>(_: E) -> Error {
 }
 
 pub(super) async fn init(call: &Call) -> Result<wire::InitReply, Error> {
-    call.must_be_free()?;
+    call.check_not_member()?;
     let (done, answer) = oneshot::channel();
     let asked = call.admin.requests.send(MembershipRequest::Init { done });
     asked.await.map_err(stopping)?;
@@ -69,14 +69,17 @@ pub(super) async fn invite(
     Ok(wire::InviteReply {
         token,
         expires_at_ms: expires_at.0,
-        notice: notice(&cluster, NodeChange::Invited)
+        notice: address_notice(&cluster, NodeChange::Invited)
             .await?
             .unwrap_or_default(),
     })
 }
 
 /// What must change at customers' servers that allow the nodes by address, when a node joins or leaves.
-async fn notice(cluster: &Cluster, change: NodeChange<'_>) -> Result<Option<String>, Error> {
+async fn address_notice(
+    cluster: &Cluster,
+    change: NodeChange<'_>,
+) -> Result<Option<String>, Error> {
     let dependents = cluster.read_long(Dependents::of).await?;
     Ok(dependents.notice(change, &Published::name_in(cluster)))
 }
@@ -95,12 +98,13 @@ pub(super) async fn join(call: &Call, token: String) -> Result<Steps, Error> {
                 let note = format!("node {} ({}) joined", me.name, me.id);
                 joining.person.notes(&cluster, note).await;
                 // A failure to read the notice must not look like a failed join.
-                if let Ok(Some(notice)) = notice(&cluster, NodeChange::Joined(&me.smtp_name)).await
+                if let Ok(Some(notice)) =
+                    address_notice(&cluster, NodeChange::Joined(&me.smtp_name)).await
                 {
                     let _gone = sender.send(Ok(progress::step(notice, false))).await;
                 }
             }
-            // The operator may have gone. What was done is in the audit all the same.
+            // Keep reading after the operator has disconnected, so that the join still reaches the audit.
             let _gone = sender.send(step).await;
         }
     });
@@ -142,9 +146,9 @@ async fn remove(
     } else {
         host.to_owned()
     };
-    let notice = notice(cluster, NodeChange::Left(&host)).await?;
+    let notice = address_notice(cluster, NodeChange::Left(&host)).await?;
     if request.dry_run {
-        let mut would = status::without(cluster, &call.admin.surveys, node).await?;
+        let mut would = status::preview_removal(cluster, &call.admin.surveys, node).await?;
         if let Some(notice) = notice {
             would = format!("{would}. Afterwards {notice}");
         }
@@ -162,12 +166,11 @@ async fn remove(
         reporter.report(notice, false).await;
     }
     reporter
-        .report(status::left(cluster, node).await, true)
+        .report(status::advice_after_removal(cluster, node).await, true)
         .await;
     Ok(())
 }
 
-/// A node by name or id.
 pub(super) fn find_node(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
     let members = cluster.members();
     members

@@ -22,7 +22,7 @@ const RESOLVER_TIME_MAX: Duration = Duration::from_secs(2);
 const PAGE: usize = 1024;
 const NAMED_MAX: usize = 20;
 
-/// Asks the DNS for as many domains as the time allows. For the others, the last regular check counts.
+/// Counts the domains whose MX records name `node`. Without a DNS answer in time, the last stored check counts.
 pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse, KvError> {
     let mut found = wire::NameUse {
         smtp_name: name_of(node),
@@ -46,7 +46,7 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
     );
     let has_one = |hosts: &[String], names: &[String]| hosts.iter().any(|it| names.contains(it));
     let until = Instant::now() + if has_dns { TIME_MAX } else { Duration::ZERO };
-    let look = |domain: Domain| async move {
+    let look_up_mx = |domain: Domain| async move {
         if Instant::now() >= until {
             return (domain, None);
         }
@@ -65,7 +65,7 @@ pub(crate) async fn of(cluster: &Cluster, node: &Member) -> Result<wire::NameUse
             return Ok(found);
         };
         after = Some(last.clone());
-        let mut answers = stream::iter(page).map(look).buffered(LOOK_UPS_MAX);
+        let mut answers = stream::iter(page).map(look_up_mx).buffered(LOOK_UPS_MAX);
         while let Some((domain, hosts)) = answers.next().await {
             let recorded = || query::zone(&cluster.view(), &domain);
             let hosts = match hosts {

@@ -12,7 +12,7 @@ pub(crate) type Steps = Pieces<wire::Progress>;
 /// How many steps are buffered for a slow client.
 const STEPS_AHEAD: usize = 64;
 
-/// Reports the steps of work with one node. The work goes on if the operator has gone.
+/// Reports the steps of work with one node. The work continues if the operator disconnects.
 pub(crate) struct Reporter {
     pub(crate) node: NodeId,
     progress: mpsc::Sender<Result<wire::Progress, Error>>,

@@ -29,7 +29,7 @@ pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<
             let last = if is_done {
                 format!("{from} is no longer a member, and {to} votes: nothing is left to do")
             } else if request.dry_run {
-                would(&replace::plan(&cluster, dead, new).await?, from, to)
+                dry_run_text(&replace::plan(&cluster, dead, new).await?, from, to)
             } else {
                 let (stages, reports) = mpsc::channel(16);
                 let replacing = replace::replace(&cluster, dead, new, stages);
@@ -48,7 +48,7 @@ pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<
     Ok(steps)
 }
 
-/// The node that is replaced. It may be removed already, so that the command can be typed again.
+/// The node that is replaced. A removed node is found too, so that the command is idempotent.
 fn find_dead(cluster: &Cluster, text: &str) -> Result<NodeId, Error> {
     let unknown = match find_node(cluster, text) {
         Ok(node) => return Ok(node),
@@ -73,17 +73,17 @@ async fn forward_progress(
         if let Stage::Fetches { missing } = stage {
             missing_most = missing.max(missing_most);
         }
-        let step = sentence(&stage, &request.dead, &request.with, missing_most);
+        let step = stage_to_wire(&stage, &request.dead, &request.with, missing_most);
         if !reporter.send(step).await {
             return;
         }
     }
 }
 
-fn sentence(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wire::Progress {
+fn stage_to_wire(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wire::Progress {
     let mut progress = wire::Progress::default();
     progress.step = match stage {
-        Stage::OneRegion(region) => concentrated(region),
+        Stage::OneRegion(region) => region_majority_warning(region),
         Stage::NoLeader => "no node leads just now; it goes on as soon as one does".into(),
         Stage::NoAnswer(why) => format!("{new} does not answer ({why}); it goes on when it does"),
         Stage::CatchesUp { have, all } => {
@@ -104,14 +104,14 @@ fn sentence(stage: &Stage, dead: &str, new: &str, missing_most: u64) -> wire::Pr
     progress
 }
 
-fn concentrated(region: &str) -> String {
+fn region_majority_warning(region: &str) -> String {
     format!(
         "warning: region {region} then has a majority of the voters: if it fails, the cluster stops, and a commit \
          may be on disk in that region only"
     )
 }
 
-fn would(plan: &Plan, dead: &str, new: &str) -> String {
+fn dry_run_text(plan: &Plan, dead: &str, new: &str) -> String {
     let first = if plan.votes_already {
         format!("{new} votes already; {dead} would be removed")
     } else {
@@ -120,7 +120,7 @@ fn would(plan: &Plan, dead: &str, new: &str) -> String {
             plan.entries_behind, plan.bodies_missing
         )
     };
-    let warning = plan.one_region.as_deref().map(concentrated);
+    let warning = plan.one_region.as_deref().map(region_majority_warning);
     let warning = warning.map(|text| format!("; {text}")).unwrap_or_default();
     format!("{first}, whose certificate would be refused from then on{warning}")
 }
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn each_stage_is_a_sentence_and_bodies_are_counted_from_the_most_that_lacked() {
         let progress = |stage| {
-            let it = sentence(&stage, "n1", "n4", 12);
+            let it = stage_to_wire(&stage, "n1", "n4", 12);
             (it.step, it.done_units, it.all_units, it.unit)
         };
         assert_eq!(
@@ -156,13 +156,13 @@ mod tests {
             one_region: None,
         };
         assert_eq!(
-            would(&plan, "n1", "n4"),
+            dry_run_text(&plan, "n1", "n4"),
             "n4 votes already; n1 would be removed, whose certificate would be refused from then on"
         );
         plan.votes_already = false;
         plan.bodies_missing = 3;
         plan.one_region = Some("eu".into());
-        let text = would(&plan, "n1", "n4");
+        let text = dry_run_text(&plan, "n1", "n4");
         assert!(
             text.starts_with("n4 lacks 0 entries and 3 bodies;"),
             "{text}"

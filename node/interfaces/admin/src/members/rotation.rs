@@ -31,7 +31,7 @@ pub(crate) async fn rotate(
         (None, true) => return Err(holdfast_ledger::Refusal::NoRotation.into()),
         (Some(rotation), true) => {
             may_finish(&rotation)?;
-            let outdated = outdated(call)?;
+            let outdated = outdated_operators(call)?;
             if request.dry_run {
                 return end(format!(
                     "dry run: nothing was changed. The old authority could be dropped.{outdated}"
@@ -90,15 +90,15 @@ async fn begin(call: &Call, cluster: &Cluster) -> Result<(), Error> {
     Ok(())
 }
 
-/// Reports progress until every node has moved, or the operator has gone.
+/// Reports progress until every node uses the new authority, or the operator disconnects.
 async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, Error>>) {
-    let mut waited = 0u32;
+    let mut reports_sent = 0u32;
     let mut silent = Vec::new();
     loop {
         let all = cluster.members().len() as u64;
         let step = match query::rotation(&cluster.view()) {
             Err(error) => Err(error.into()),
-            Ok(None) if waited == 0 => {
+            Ok(None) if reports_sent == 0 => {
                 // This node has not applied the command yet.
                 Ok(progress::step("the nodes are told".to_owned(), false))
             }
@@ -118,7 +118,7 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
                     ("nodes that trust both authorities", &rotation.not_trusting)
                 };
                 // Asking the nodes takes two seconds if one is down, so only every tenth report does it.
-                if waited % 10 == 9 {
+                if reports_sent % 10 == 9 {
                     silent = self::silent(&cluster).await;
                 }
                 let hint = if silent.is_empty() {
@@ -137,11 +137,11 @@ async fn watch(cluster: Cluster, progress: mpsc::Sender<Result<wire::Progress, E
                 })
             }
         };
-        let over = step.as_ref().map_or(true, |step| step.done);
-        if progress.send(step).await.is_err() || over {
+        let is_last = step.as_ref().map_or(true, |step| step.done);
+        if progress.send(step).await.is_err() || is_last {
             return;
         }
-        waited = waited.saturating_add(1);
+        reports_sent = reports_sent.saturating_add(1);
         tokio::time::sleep(REPORT_EVERY).await;
     }
 }
@@ -155,7 +155,7 @@ async fn silent(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Names the operators whose identities end with the old authority.
-fn outdated(call: &Call) -> Result<String, Error> {
+fn outdated_operators(call: &Call) -> Result<String, Error> {
     let list = crate::access::list(call)?.list.into_iter();
     let names: Vec<String> = list
         .filter(|access| access.old_authority)

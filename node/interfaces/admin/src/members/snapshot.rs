@@ -13,8 +13,8 @@ use crate::Call;
 
 const PIECE_BYTES: usize = 256 << 10;
 
-/// Refuses a copy of a node that is cut off or behind, because it would lack mail that the other nodes have accepted.
-fn is_complete_here(cluster: &Cluster) -> Result<(), Error> {
+/// Refuses a backup of a node that is cut off or behind, because it would lack mail that the other nodes have accepted.
+fn check_current(cluster: &Cluster) -> Result<(), Error> {
     if cluster.has_quorum() && cluster.is_current() {
         return Ok(());
     }
@@ -43,7 +43,7 @@ pub(crate) async fn nodes_back(call: &Call) -> Result<wire::NodesBackReply, Erro
 
 pub(crate) async fn save(call: &Call) -> Result<Pieces<wire::Piece>, Error> {
     let cluster = call.cluster()?;
-    is_complete_here(&cluster)?;
+    check_current(&cluster)?;
     let note = "a copy of everything taken".to_owned();
     call.person.notes(&cluster, note).await;
     let (pieces, out) = mpsc::channel(8);
@@ -54,7 +54,7 @@ pub(crate) async fn save(call: &Call) -> Result<Pieces<wire::Piece>, Error> {
         };
         let written = holdfast_system::blocking(move || cluster.copy(pipe)).await;
         if let Err(error) = written.and_then(|written| written) {
-            // A copy without its end is refused when it is restored.
+            // The client has a truncated backup now. A restore refuses such a file.
             let _gone = pieces.send(Err(Error::broken(error.to_string()))).await;
         }
     });

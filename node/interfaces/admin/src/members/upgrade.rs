@@ -8,7 +8,7 @@ use holdfast_operations::Error;
 use super::conflict;
 use crate::Call;
 
-/// Raises the cluster's feature level to the highest that any member knows, if all do.
+/// Raises the cluster's feature level to that of the newest member. Fails unless all members support that level.
 pub(crate) async fn finalize(
     call: &Call,
     request: &wire::FinalizeRequest,
@@ -29,7 +29,7 @@ pub(crate) async fn finalize(
             (member.name.clone(), level)
         })
         .collect();
-    let level = all_know(&known, before).map_err(conflict)?;
+    let level = common_level(&known, before).map_err(conflict)?;
     if level > before && !request.dry_run {
         let command = Command::RaiseLevel {
             level,
@@ -41,7 +41,7 @@ pub(crate) async fn finalize(
 }
 
 /// The highest level, if every member knows it; otherwise an error says which do not.
-fn all_know(members: &[(String, Result<u32, String>)], before: u32) -> Result<u32, Advised> {
+fn common_level(members: &[(String, Result<u32, String>)], before: u32) -> Result<u32, Advised> {
     let newest = members
         .iter()
         .filter_map(|(_, level)| level.as_ref().ok())
@@ -80,9 +80,9 @@ mod tests {
                 .map(|(level, n)| (format!("n{n}"), level))
                 .collect()
         };
-        assert_eq!(all_know(&of(&[Ok(3), Ok(3), Ok(3)]), 2), Ok(3));
-        assert_eq!(all_know(&of(&[Ok(2), Ok(2)]), 2), Ok(2));
-        let why = all_know(&of(&[Ok(3), Ok(2), Err("no route")]), 2)
+        assert_eq!(common_level(&of(&[Ok(3), Ok(3), Ok(3)]), 2), Ok(3));
+        assert_eq!(common_level(&of(&[Ok(2), Ok(2)]), 2), Ok(2));
+        let why = common_level(&of(&[Ok(3), Ok(2), Err("no route")]), 2)
             .unwrap_err()
             .text();
         assert!(

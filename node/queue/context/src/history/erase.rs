@@ -1,4 +1,4 @@
-//! Takes erased customers out of the history.
+//! Deletes the data of erased customers from the history's files.
 //!
 //! An event is deleted if all its recipients are erased, or if an erased customer sent the message to no other
 //! customer. If no event with a recipient of a message remains, all other events of the message are deleted too, and so
@@ -14,7 +14,6 @@ use holdfast_mail::{Domain, MessageId, Timestamp};
 
 use super::files;
 
-/// Who owns a domain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Whose {
     Erased,
@@ -29,11 +28,11 @@ pub type Owners<'a> = &'a dyn Fn(&Domain, Timestamp) -> io::Result<Whose>;
 /// The files must be closed for writing.
 pub(super) fn rewrite(paths: &[PathBuf], owners: Owners<'_>) -> io::Result<()> {
     let sent = sent_messages(paths, owners)?;
-    let gone = erased_messages(paths, owners, &sent)?;
-    let is_gone = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| gone.contains(&id));
+    let erased = erased_messages(paths, owners, &sent)?;
+    let is_erased = |id: &[u8]| MessageId::from_bytes(id).is_some_and(|id| erased.contains(&id));
     paths.iter().try_for_each(|path| {
         files::rewrite(path, |trace_event| {
-            if is_gone(&trace_event.message) {
+            if is_erased(&trace_event.message) {
                 Ok(None)
             } else {
                 without_erased(trace_event, owners, &sent)
@@ -67,7 +66,7 @@ fn erased_messages(
     owners: Owners<'_>,
     sent: &HashSet<MessageId>,
 ) -> io::Result<HashSet<MessageId>> {
-    let (mut gone, mut kept) = (HashSet::new(), HashSet::new());
+    let (mut erased, mut kept) = (HashSet::new(), HashSet::new());
     let mut notifications = HashMap::new();
     for path in paths {
         for trace_event in files::trace_events(path)? {
@@ -78,16 +77,16 @@ fn erased_messages(
                 notifications.insert(id, about);
             }
             match without_erased(trace_event, owners, sent)? {
-                None => gone.insert(id),
+                None => erased.insert(id),
                 // Without a sender, the recipients may be those of a message that the customer has sent.
                 Some(left) => left.from.is_some() && !left.to.is_empty() && kept.insert(id),
             };
         }
     }
-    gone.retain(|id| !kept.contains(id));
-    notifications.retain(|_, about| gone.contains(about));
-    gone.extend(notifications.into_keys());
-    Ok(gone)
+    erased.retain(|id| !kept.contains(id));
+    notifications.retain(|_, about| erased.contains(about));
+    erased.extend(notifications.into_keys());
+    Ok(erased)
 }
 
 /// The event without the data of erased customers. `None`: the whole event is deleted.
@@ -98,11 +97,11 @@ fn without_erased(
 ) -> io::Result<Option<TraceEvent>> {
     let at = Timestamp(trace_event.at_ms);
     let whose = |name: &Domain| owners(&name.own_name(), at);
-    let of_name = |text: &str| {
+    let owner_of = |text: &str| {
         let name = Domain::from_stored(text.rsplit('@').next().unwrap_or_default());
         name.map_or(Ok(Whose::External), |name| whose(&name))
     };
-    let is_sent = of_name(trace_event.from.as_deref().unwrap_or_default())? == Whose::Erased
+    let is_sent = owner_of(trace_event.from.as_deref().unwrap_or_default())? == Whose::Erased
         || is_sent_by_erased(&trace_event, owners)?
         || MessageId::from_bytes(&trace_event.message).is_some_and(|id| sent.contains(&id));
     if is_sent {
@@ -110,22 +109,22 @@ fn without_erased(
     }
     let had_recipients = !trace_event.to.is_empty();
     for to in std::mem::take(&mut trace_event.to) {
-        match of_name(&to)? {
+        match owner_of(&to)? {
             Whose::Erased => {}
             Whose::External if is_sent => {}
             Whose::External | Whose::Customer => trace_event.to.push(to),
         }
     }
     if trace_event.to.is_empty() && (had_recipients || is_sent)
-        || of_name(&trace_event.domain)? == Whose::Erased
+        || owner_of(&trace_event.domain)? == Whose::Erased
     {
         return Ok(None);
     }
-    let mut is_named = false;
+    let mut names_erased_domain = false;
     for name in domains_in(&trace_event.text) {
-        is_named |= whose(&name)? == Whose::Erased;
+        names_erased_domain |= whose(&name)? == Whose::Erased;
     }
-    if is_named {
+    if names_erased_domain {
         "(erased)".clone_into(&mut trace_event.text);
     }
     Ok(Some(trace_event))

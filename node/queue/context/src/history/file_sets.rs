@@ -31,12 +31,12 @@ pub(super) struct FileSets {
 }
 
 /// The folder with the readings of a domain. It is named by a hash, because a domain can be too long for a file name.
-pub(super) fn of_domain(dir: &Path, domain: &str) -> PathBuf {
+pub(super) fn readings_dir(dir: &Path, domain: &str) -> PathBuf {
     dir.join(READINGS)
         .join(&blake3::hash(domain.as_bytes()).to_hex()[..32])
 }
 
-pub(super) fn of_all_domains(dir: &Path) -> io::Result<Vec<PathBuf>> {
+pub(super) fn all_readings_dirs(dir: &Path) -> io::Result<Vec<PathBuf>> {
     match fs::read_dir(dir.join(READINGS)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
         entries => entries?.map(|entry| Ok(entry?.path())).collect(),
@@ -55,7 +55,8 @@ impl FileSets {
     }
 
     fn readings_in(&mut self, folder: PathBuf) -> &mut Files {
-        let new = |folder: &PathBuf| Files::new(folder, self.keep).of_size(READINGS_BYTES_MAX);
+        let new =
+            |folder: &PathBuf| Files::new(folder, self.keep).with_bytes_max(READINGS_BYTES_MAX);
         self.readings.entry(folder).or_insert_with_key(new)
     }
 
@@ -63,7 +64,7 @@ impl FileSets {
         if file_set == FileSet::Common {
             return self.common.add(trace_event);
         }
-        let folder = of_domain(&self.dir, &trace_event.domain);
+        let folder = readings_dir(&self.dir, &trace_event.domain);
         self.unflushed.insert(folder.clone());
         self.readings_in(folder).add(trace_event)
     }
@@ -84,7 +85,7 @@ impl FileSets {
     /// As [`Files::finish`].
     pub(super) fn finish(&mut self) -> io::Result<Vec<PathBuf>> {
         let mut paths = self.common.finish()?;
-        for folder in of_all_domains(&self.dir)? {
+        for folder in all_readings_dirs(&self.dir)? {
             paths.extend(self.readings_in(folder).finish()?);
         }
         Ok(paths)
@@ -92,7 +93,7 @@ impl FileSets {
 
     pub(super) fn prune(&mut self) {
         self.common.prune();
-        for folder in of_all_domains(&self.dir).unwrap_or_default() {
+        for folder in all_readings_dirs(&self.dir).unwrap_or_default() {
             let files = self.readings_in(folder.clone());
             files.prune();
             if files.remove_if_empty() {
@@ -128,10 +129,10 @@ mod tests {
         (0..80).for_each(|_| read("loud.example", 1 << 19));
         read("quiet.example", 1);
         let kept = |domain| {
-            let folder = of_domain(dir.path(), domain);
+            let folder = readings_dir(dir.path(), domain);
             let mut events = 0;
             files::read(&folder, 0, 0, |_| events += 1).unwrap();
-            (events, files::cut_ms(&folder) > 0)
+            (events, files::evicted_until_ms(&folder) > 0)
         };
         assert_eq!(kept("quiet.example"), (2, false));
         assert!(

@@ -27,7 +27,7 @@ const BYTES_MAX: u64 = 256 << 20;
 const FRAME_BYTES_MAX: usize = 1 << 20;
 
 /// The name of the file with the time before which events were deleted for lack of space.
-const CUT: &str = "cut";
+const EVICTED_UNTIL_FILE: &str = "cut";
 
 const SUFFIX: &str = ".history";
 
@@ -36,13 +36,13 @@ const REWRITTEN: &str = "rewritten";
 
 pub(super) struct Files {
     dir: PathBuf,
-    /// Older files are deleted, because they have addresses of people.
+    /// The retention time. It is limited because the files have personal data.
     keep: Duration,
     bytes_max: u64,
-    open: Option<Open>,
+    open: Option<CurrentFile>,
 }
 
-struct Open {
+struct CurrentFile {
     /// `None` after [`Files::release_descriptor`].
     out: Option<BufWriter<File>>,
     bytes: u64,
@@ -59,7 +59,7 @@ impl Files {
         }
     }
 
-    pub(super) fn of_size(self, bytes_max: u64) -> Self {
+    pub(super) fn with_bytes_max(self, bytes_max: u64) -> Self {
         Self { bytes_max, ..self }
     }
 
@@ -100,7 +100,7 @@ impl Files {
             Some(open) => open,
             None => {
                 self.prune();
-                self.open.insert(begin(&self.dir)?)
+                self.open.insert(create_file(&self.dir)?)
             }
         };
         let head = head(&frame);
@@ -126,7 +126,7 @@ impl Files {
         }
     }
 
-    /// The next event begins a new file.
+    /// Closes the file and discards unflushed data. The next event begins a new file.
     pub(super) fn close(&mut self) {
         if let Some(out) = self.open.take().and_then(|open| open.out) {
             // What is in the buffer would end in the middle of a frame.
@@ -134,7 +134,7 @@ impl Files {
         }
     }
 
-    /// Returns all files, the oldest first. Nothing is added to them any more.
+    /// Flushes and closes the current file, and returns all paths, the oldest first. Later events go to a new file.
     pub(super) fn finish(&mut self) -> io::Result<Vec<PathBuf>> {
         let flushed = self.flush();
         self.close();
@@ -142,7 +142,7 @@ impl Files {
         Ok(list(&self.dir)?.into_iter().map(|(_, it)| it).collect())
     }
 
-    /// Deletes old files, and the oldest ones if there are too many. The open file must be flushed.
+    /// Deletes expired files, and the oldest ones beyond the size limit. The open file must be flushed.
     pub(super) fn prune(&mut self) {
         if self.is_full() {
             self.close();
@@ -158,11 +158,11 @@ impl Files {
         for (since, path) in files.into_iter().rev() {
             bytes += fs::metadata(&path).map_or(0, |file| file.len());
             let ends = next.min(since.saturating_add(ms(self.file_age())));
-            let is_over = ends.saturating_add(ms(self.keep)) < now;
-            if (is_over || bytes > self.bytes_max) && Some(since) != current {
-                if !is_over && ends > cut_ms(&self.dir) {
+            let is_expired = ends.saturating_add(ms(self.keep)) < now;
+            if (is_expired || bytes > self.bytes_max) && Some(since) != current {
+                if !is_expired && ends > evicted_until_ms(&self.dir) {
                     // If the disk is too full for this note, events are lost too, and those are counted.
-                    let _full = fs::write(self.dir.join(CUT), ends.to_string());
+                    let _full = fs::write(self.dir.join(EVICTED_UNTIL_FILE), ends.to_string());
                 }
                 // The next call tries again.
                 let _kept = fs::remove_file(&path);
@@ -177,17 +177,17 @@ fn path(dir: &Path, since_ms: u64) -> PathBuf {
 }
 
 /// Events before this time were deleted for lack of room. 0: none were.
-pub(super) fn cut_ms(dir: &Path) -> u64 {
-    fs::read_to_string(dir.join(CUT)).map_or(0, |text| text.parse().unwrap_or(0))
+pub(super) fn evicted_until_ms(dir: &Path) -> u64 {
+    fs::read_to_string(dir.join(EVICTED_UNTIL_FILE)).map_or(0, |text| text.parse().unwrap_or(0))
 }
 
-fn begin(dir: &Path) -> io::Result<Open> {
+fn create_file(dir: &Path) -> io::Result<CurrentFile> {
     fs::create_dir_all(dir)?;
     let mut since_ms = holdfast_cluster::now().0;
     loop {
         match File::create_new(path(dir, since_ms)) {
             Ok(file) => {
-                return Ok(Open {
+                return Ok(CurrentFile {
                     out: Some(BufWriter::new(file)),
                     bytes: 0,
                     since_ms,
@@ -242,7 +242,7 @@ pub(super) fn read(
             continue;
         };
         let mut file = BufReader::with_capacity(256 << 10, file);
-        while let Some(trace_event) = frame(&mut file) {
+        while let Some(trace_event) = read_frame(&mut file) {
             found(trace_event);
         }
     }
@@ -256,7 +256,7 @@ pub(super) fn trace_events(path: &Path) -> io::Result<impl Iterator<Item = Trace
         Err(error) if error.kind() == io::ErrorKind::NotFound => io::Cursor::default(),
         bytes => io::Cursor::new(bytes?),
     };
-    Ok(std::iter::from_fn(move || frame(&mut bytes)))
+    Ok(std::iter::from_fn(move || read_frame(&mut bytes)))
 }
 
 /// Durably replaces a file by one with what `change` leaves of each event. A torn last frame is dropped.
@@ -284,7 +284,7 @@ pub(super) fn rewrite(
 }
 
 /// The next whole frame; `None` at the end, and where the file is torn.
-fn frame(file: &mut impl Read) -> Option<TraceEvent> {
+fn read_frame(file: &mut impl Read) -> Option<TraceEvent> {
     let mut stored = [0; 8];
     file.read_exact(&mut stored).ok()?;
     let len = u32::from_le_bytes([stored[0], stored[1], stored[2], stored[3]]) as usize;

@@ -34,7 +34,7 @@ pub use erase::{Owners, Whose};
 pub use everywhere::{NodeHistory, answer_others};
 use file_sets::{FileSet, FileSets};
 
-/// The longest time between two looks at the age of the files.
+/// The longest time between two checks for expired files.
 const PRUNE_EVERY: Duration = Duration::from_secs(60);
 
 /// Events that wait for the disk. More are lost.
@@ -46,8 +46,8 @@ const QUEUE_BYTES_MAX: usize = 16 << 20;
 /// The longest text that is kept, characters. Clients and primaries choose the text.
 const TEXT_CHARS_MAX: usize = 500;
 
-/// How long to wait after a failed write.
-const AFTER_FAILURE: Duration = Duration::from_secs(10);
+/// After a failed write, events are dropped for this time.
+const WRITE_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// Events in one answer. The latest are kept.
 pub(crate) const FOUND_MAX: usize = 5000;
@@ -71,8 +71,8 @@ struct Inner {
 }
 
 impl History {
-    /// Begins a new file in `dir`, and writes until the last clone is dropped. An event is deleted after `keep`, and
-    /// at most a tenth of that time, or a day, later. With zero, nothing is written.
+    /// Begins a new file in `dir`, and writes until the last clone is dropped. `keep` is the retention time. Only
+    /// whole files expire, so an event can stay longer by a tenth of it, at most a day. With zero, nothing is written.
     pub fn open(dir: &Path, keep: Duration) -> io::Result<Self> {
         let (queue, incoming) = sync_channel(2 * QUEUE_MAX);
         let lost = Counter::default();
@@ -89,10 +89,10 @@ impl History {
         std::thread::Builder::new()
             .name("history".into())
             .spawn(move || {
-                let taken = |trace_event: &TraceEvent| {
+                let on_dequeue = |trace_event: &TraceEvent| {
                     waiting.fetch_sub(octets(trace_event), Ordering::Relaxed);
                 };
-                write(&files, &incoming, taken, &lost);
+                write(&files, &incoming, on_dequeue, &lost);
             })?;
         Ok(Self(Arc::new(inner)))
     }
@@ -129,7 +129,7 @@ impl History {
         }
     }
 
-    /// Takes erased customers out of all files, which may take a minute. New events are written meanwhile.
+    /// Deletes erased customers from all files, which may take a minute. New events are written meanwhile.
     pub fn erase(&self, owners: Owners<'_>) -> io::Result<()> {
         let paths = self.0.files.lock().finish()?;
         erase::rewrite(&paths, owners)
@@ -138,7 +138,7 @@ impl History {
     /// Searches the files, which may take seconds. The oldest come first.
     pub fn search(&self, asked: &TraceRequest) -> io::Result<TraceReply> {
         let inner = &self.0;
-        let _turn = inner.searching.lock();
+        let _search_lock = inner.searching.lock();
         let latest_in = |dir: &Path| {
             let mut found = Latest::default();
             let since_ms = files::read(dir, asked.since_ms, asked.until_ms, |trace_event| {
@@ -149,9 +149,9 @@ impl History {
             since_ms.map(|since_ms| (found, since_ms))
         };
         let (mut found, since_ms) = latest_in(&inner.dir)?;
-        let of_domain = file_sets::of_domain(&inner.dir, &asked.readings_of);
+        let of_domain = file_sets::readings_dir(&inner.dir, &asked.readings_of);
         let readings = match asked.readings_of.as_str() {
-            "" if asked.domains.is_empty() => file_sets::of_all_domains(&inner.dir)?,
+            "" if asked.domains.is_empty() => file_sets::all_readings_dirs(&inner.dir)?,
             "" => Vec::new(),
             _ => vec![of_domain.clone()],
         };
@@ -163,7 +163,7 @@ impl History {
             found: found.all.into(),
             lost: inner.lost.get(),
             since_ms,
-            cut_ms: files::cut_ms(&of_domain),
+            cut_ms: files::evicted_until_ms(&of_domain),
         })
     }
 }
@@ -209,8 +209,8 @@ pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
         return within && is_reading(trace_event) && trace_event.domain == asked.readings_of;
     }
     if !asked.domains.is_empty() {
-        let is_of_none = trace_event.message.is_empty() && !is_reading(trace_event);
-        return within && is_of_none && asked.domains.contains(&trace_event.domain);
+        let is_about_primary = trace_event.message.is_empty() && !is_reading(trace_event);
+        return within && is_about_primary && asked.domains.contains(&trace_event.domain);
     }
     within
         && (asked.messages.is_empty()
@@ -226,7 +226,7 @@ pub fn is_asked_for(asked: &TraceRequest, trace_event: &TraceEvent) -> bool {
         && (asked.header_id.is_empty() || trace_event.header_id == asked.header_id)
 }
 
-/// Roughly what an event occupies while it waits: each recipient is a string of its own.
+/// The estimated memory of a queued event. The minimum makes the byte limit also enforce [`QUEUE_MAX`].
 fn octets(trace_event: &TraceEvent) -> usize {
     let own = trace_event.encoded_len() + trace_event.to.len() * size_of::<String>();
     own.max(QUEUE_BYTES_MAX / QUEUE_MAX)
@@ -235,7 +235,7 @@ fn octets(trace_event: &TraceEvent) -> usize {
 fn write(
     files: &Mutex<FileSets>,
     incoming: &Receiver<(FileSet, TraceEvent)>,
-    taken: impl Fn(&TraceEvent),
+    on_dequeue: impl Fn(&TraceEvent),
     lost: &Counter,
 ) {
     let prune_every = files.lock().common.file_age().min(PRUNE_EVERY);
@@ -253,8 +253,8 @@ fn write(
                 Err(RecvTimeoutError::Timeout) => continue,
                 Err(RecvTimeoutError::Disconnected) => return,
             };
-        taken(&first);
-        if failed.is_some_and(|at| at.elapsed() < AFTER_FAILURE) {
+        on_dequeue(&first);
+        if failed.is_some_and(|at| at.elapsed() < WRITE_RETRY_DELAY) {
             lost.inc();
             continue;
         }
@@ -262,7 +262,7 @@ fn write(
         let mut files = files.lock();
         let mut wrote = files.add(file_set, &first);
         for (file_set, next) in incoming.try_iter().take(QUEUE_MAX) {
-            taken(&next);
+            on_dequeue(&next);
             wrote = wrote.and_then(|()| files.add(file_set, &next));
         }
         failed = None;
@@ -284,7 +284,7 @@ pub fn is_answer(trace_event: &TraceEvent) -> bool {
     kinds.contains(&trace_event.kind.as_str()) && trace_event.fate.is_empty()
 }
 
-/// The kinds of event about who reads mail. `by` did it, and a link is to the inbox in `to`.
+/// The kinds of event about who reads mail. The event's `by` is the actor. For a sign-in link, `to` is the inbox.
 pub const READ: &str = "read";
 pub const LINK_MADE: &str = "link_made";
 pub const LINK_USED: &str = "link_used";
@@ -295,7 +295,6 @@ pub fn is_reading(trace_event: &TraceEvent) -> bool {
     [READ, LINK_MADE, LINK_USED, LINK_REVOKED].contains(&trace_event.kind.as_str())
 }
 
-/// An event of this kind. The caller fills in the rest.
 #[must_use]
 pub fn trace_event(kind: &str) -> TraceEvent {
     TraceEvent {

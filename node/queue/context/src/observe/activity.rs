@@ -1,4 +1,4 @@
-//! What this node has done since it started, and when it tries domains again, for `holdfast status` and `top`.
+//! This node's counters since its start, and its next delivery attempts, for `holdfast status` and `top`.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -17,10 +17,10 @@ use super::blocked::Blocked;
 const TRIES_REPORTED_MAX: usize = 256;
 
 /// How many domains a status lists with expired mail, the latest first.
-const BOUNCED_REPORTED_MAX: usize = 20;
+const EXPIRED_REPORTED_MAX: usize = 20;
 
 /// For how many domains expired mail is counted. Senders can make up any number of subdomains.
-const RETURNED_KEPT_MAX: usize = 1024;
+const EXPIRED_DOMAINS_MAX: usize = 1024;
 
 /// How many domains a status lists whose primary refuses XCLIENT or the PROXY header. There may be thousands.
 const CLIENTS_UNKNOWN_REPORTED_MAX: usize = 256;
@@ -30,7 +30,7 @@ const CLIENTS_UNKNOWN_REPORTED_MAX: usize = 256;
 pub enum Bounced {
     /// The primary was down for longer than the domain's queue lifetime.
     Expired,
-    /// The primary refused the mail for good.
+    /// The primary refused the mail permanently.
     Refused,
     /// An operator or a customer returned it.
     ByHand,
@@ -44,9 +44,8 @@ impl Bounced {
     ];
 }
 
-/// The attempts to reach a domain's primary.
 #[derive(Clone, Debug, Default)]
-struct Tried {
+struct Attempts {
     /// When the next attempt is. `None` if it is under way, or if another node makes it.
     next: Option<Timestamp>,
     /// Attempts that failed since the last success.
@@ -59,11 +58,11 @@ pub struct Activity {
     accepted: AtomicU64,
     delivered: AtomicU64,
     closed: AtomicBool,
-    tries: Mutex<BTreeMap<Domain, Tried>>,
+    tries: Mutex<BTreeMap<Domain, Attempts>>,
     bounced: Mutex<BTreeMap<Bounced, u64>>,
     /// How many messages of a domain expired, and when that happened last.
     returned: Mutex<BTreeMap<Domain, (u64, Timestamp)>>,
-    /// Domains whose primaries do not learn the original clients of their mail, and why.
+    /// Domains whose primaries refuse XCLIENT or the PROXY header, and why.
     clients_unknown: Mutex<BTreeMap<Domain, String>>,
     blocked: Blocked,
 }
@@ -131,7 +130,7 @@ impl Activity {
             let mut returned = self.returned.lock();
             let (count, last) = returned.entry(domain.clone()).or_default();
             (*count, *last) = (*count + messages, holdfast_cluster::now());
-            if returned.len() > RETURNED_KEPT_MAX {
+            if returned.len() > EXPIRED_DOMAINS_MAX {
                 let others = returned.iter().filter(|(other, _)| *other != domain);
                 let oldest = others.min_by_key(|(_, (_, last))| *last);
                 if let Some(oldest) = oldest.map(|(domain, _)| domain.clone()) {
@@ -166,7 +165,7 @@ impl Activity {
         status.closed = self.is_closed();
         status.blocked = self.blocked.list();
         if asked.with_tries {
-            let of = |(domain, tried): (&Domain, &Tried)| wire::Try {
+            let of = |(domain, tried): (&Domain, &Attempts)| wire::Try {
                 domain: domain.to_string(),
                 at_ms: tried.next.map_or(0, |at| at.0),
                 tries: tried.failed,
@@ -183,7 +182,7 @@ impl Activity {
             status.returned = self.returned.lock().iter().map(of).collect();
             let returned = &mut status.returned;
             returned.sort_by_key(|one| Reverse(one.last_ms));
-            returned.truncate(BOUNCED_REPORTED_MAX);
+            returned.truncate(EXPIRED_REPORTED_MAX);
             let of = |(domain, why): (&Domain, &String)| wire::ClientUnknown {
                 domain: domain.to_string(),
                 why: why.clone(),
@@ -227,12 +226,12 @@ mod tests {
     fn the_hosts_whose_mail_has_expired_are_not_remembered_for_ever() {
         let activity = Activity::default();
         let host = |number| Domain::parse(&format!("pc{number}.example.org")).unwrap();
-        for number in 0..=2 * RETURNED_KEPT_MAX {
+        for number in 0..=2 * EXPIRED_DOMAINS_MAX {
             activity.count_bounced(&host(number), 1, Bounced::Expired);
         }
         let returned = activity.returned.lock();
-        assert_eq!(returned.len(), RETURNED_KEPT_MAX);
-        assert!(returned.contains_key(&host(2 * RETURNED_KEPT_MAX)));
+        assert_eq!(returned.len(), EXPIRED_DOMAINS_MAX);
+        assert!(returned.contains_key(&host(2 * EXPIRED_DOMAINS_MAX)));
     }
 
     #[test]

@@ -25,7 +25,6 @@ const LIMITS: ConnectionLimits = ConnectionLimits {
 /// How long a client may take to send the head of a request, and to begin the next request.
 const HEAD_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// Serves `listener` until `stop` is cancelled.
 pub(super) async fn serve(listener: Listener, router: Router, stop: CancellationToken) {
     let port = Port {
         router,

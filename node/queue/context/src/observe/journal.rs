@@ -15,7 +15,7 @@ const VARIABLE: &str = "JOURNAL_STREAM";
 
 /// Whether `stream` leads to the journal. The variable alone does not prove it: other programs inherit it from a
 /// service, and may write elsewhere.
-pub(super) fn is_at(stream: &impl AsFd) -> bool {
+pub(super) fn is_connected_to(stream: &impl AsFd) -> bool {
     let Some(named) = std::env::var_os(VARIABLE) else {
         return false;
     };
@@ -59,7 +59,6 @@ fn priority(level: Level) -> u8 {
     }
 }
 
-/// Writes one event.
 pub(super) struct Lines<W> {
     priority: u8,
     out: W,

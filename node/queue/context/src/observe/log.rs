@@ -1,4 +1,4 @@
-//! The log: its format and its level. `holdfast_system::log` writes it, and never waits for its reader.
+//! Sets up the diagnostic log: format and level. `holdfast_system::log` writes it, and never waits for its reader.
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::io::{self, Write};
@@ -19,7 +19,7 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 pub fn start_log(settings: &Log) -> io::Result<()> {
     let (filter, handle) = reload::Layer::new(filter(settings.level));
     let out = tracing_subscriber::fmt::layer().with_ansi(false);
-    let out = match (settings.format, journal::is_at(&io::stderr())) {
+    let out = match (settings.format, journal::is_connected_to(&io::stderr())) {
         (LogFormat::Text, false) => out.with_writer(Backlog).boxed(),
         (LogFormat::Json, false) => out.json().with_writer(Backlog).boxed(),
         // The journal adds the time.
@@ -54,7 +54,7 @@ fn filter(level: LogLevel) -> EnvFilter {
     // openraft logs every vote at `info`, and every missed heartbeat at `warn`.
     let mut default = format!("{},openraft=error", level.as_str());
     if matches!(level, LogLevel::Debug | LogLevel::Trace) {
-        // The resolver would log each question, and those to a blocklist may have its key.
+        // The resolver would log each query, and those to a blocklist can contain the subscriber's key.
         default.push_str(",hickory=info");
     }
     EnvFilter::try_from_env("HOLDFAST_LOG").unwrap_or_else(|_| EnvFilter::new(default))
@@ -63,11 +63,11 @@ fn filter(level: LogLevel) -> EnvFilter {
 /// The default panic hook blocks while standard error is not read. Only the main thread may do so, because its panic
 /// ends the process.
 fn log_panics() {
-    let usual = std::panic::take_hook();
+    let default_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if std::thread::current().name() == Some("main") {
             log::flush();
-            return usual(panic);
+            return default_hook(panic);
         }
         let backtrace = Backtrace::capture();
         match backtrace.status() {
@@ -100,11 +100,13 @@ struct Event {
 impl Write for Event {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         // Bidirectional control characters from a peer could reorder the line on the operator's screen.
-        let turns = |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let is_bidi_control =
+            |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
         match str::from_utf8(text) {
-            Ok(line) if line.contains(turns) => {
-                log::add(line.replace(turns, "\u{fffd}").as_bytes(), self.is_error)
-            }
+            Ok(line) if line.contains(is_bidi_control) => log::add(
+                line.replace(is_bidi_control, "\u{fffd}").as_bytes(),
+                self.is_error,
+            ),
             _ => log::add(text, self.is_error),
         }
         Ok(text.len())

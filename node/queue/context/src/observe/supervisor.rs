@@ -13,18 +13,18 @@ use sd_notify::NotifyState;
 use tokio::runtime::Handle;
 
 /// Set in the environment of a program that has restarted itself.
-const AGAIN: &str = "HOLDFAST_STARTED_AGAIN";
+const RESTARTED_VARIABLE: &str = "HOLDFAST_STARTED_AGAIN";
 
 /// The reason for the stop may still be there. Without a delay, the restarts would keep a processor busy.
-const DELAY: Duration = Duration::from_secs(1);
+const RESTART_DELAY: Duration = Duration::from_secs(1);
 
 /// Set as soon as the node stops on request.
 static IS_STOPPING: AtomicBool = AtomicBool::new(false);
 
-/// Starts this program again in the same process, with the same arguments. Returns if that fails, and if the node was
+/// Restarts this program by exec(3), with the same arguments. Returns if that fails, and if the node was
 /// stopping: an error during a shutdown must not restart it. Also returns if systemd has started the program, because
 /// systemd restarts it and passes it the sockets.
-pub fn start_again() {
+pub fn restart() {
     let has_systemd = std::env::var_os("NOTIFY_SOCKET").is_some();
     if !restarts_itself(IS_STOPPING.load(Ordering::Relaxed), has_systemd) {
         return;
@@ -39,7 +39,7 @@ pub fn start_again() {
         let error = Command::new(&program)
             .arg0(&name)
             .args(&arguments)
-            .env(AGAIN, "1")
+            .env(RESTARTED_VARIABLE, "1")
             .exec();
         tracing::error!("cannot restart {}: {error}", program.display());
     }
@@ -49,35 +49,33 @@ fn restarts_itself(is_stopping: bool, has_systemd: bool) -> bool {
     !is_stopping && !has_systemd
 }
 
-/// Waits a moment if this program has restarted itself.
-pub async fn wait_if_again() {
-    if std::env::var_os(AGAIN).is_some() {
-        tokio::time::sleep(DELAY).await;
+pub async fn wait_if_restarted() {
+    if std::env::var_os(RESTARTED_VARIABLE).is_some() {
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
 /// Tells systemd that the node answers, whether it belongs to a cluster or not. From now on, systemd expects regular
-/// signs of life.
-pub fn started(consensus: &Handle) {
+/// watchdog pings.
+pub fn notify_ready(consensus: &Handle) {
     static WATCHED: Once = Once::new();
     notify(NotifyState::Ready);
-    WATCHED.call_once(|| keep_watch(consensus.clone()));
+    WATCHED.call_once(|| start_watchdog(consensus.clone()));
 }
 
-/// Tells systemd that the node is stopping, which takes a while.
-pub fn stops() {
+pub fn notify_stopping() {
     IS_STOPPING.store(true, Ordering::Relaxed);
     notify(NotifyState::Stopping);
 }
 
-/// Sends signs of life if systemd asks for them (`WatchdogSec`). If all threads of this runtime or of consensus are
-/// stuck, they stop, and systemd restarts the node.
-fn keep_watch(consensus: Handle) {
+/// Sends watchdog pings if systemd asks for them (`WatchdogSec`). If all threads of this runtime or of consensus are
+/// stuck, the pings stop, and systemd restarts the node.
+fn start_watchdog(consensus: Handle) {
     let Some(limit) = sd_notify::watchdog_enabled() else {
         return;
     };
     tokio::spawn(async move {
-        let mut every = tokio::time::interval(beat(limit));
+        let mut every = tokio::time::interval(watchdog_interval(limit));
         loop {
             every.tick().await;
             let _node_has_stopped = consensus
@@ -87,8 +85,8 @@ fn keep_watch(consensus: Handle) {
     });
 }
 
-/// Three signs of life within the limit, so that one may be late.
-fn beat(limit: Duration) -> Duration {
+/// Three pings within the limit, so that one may be late.
+fn watchdog_interval(limit: Duration) -> Duration {
     (limit / 3).max(Duration::from_millis(100))
 }
 

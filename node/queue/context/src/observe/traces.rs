@@ -1,7 +1,7 @@
 //! Sends what happens to messages on this node to an OpenTelemetry collector, as spans.
 //!
 //! The id of a trace is the id of the message. So the collector joins the spans of all nodes, and the nodes need not
-//! pass anything on. Spans contain no addresses of senders or recipients, because their readers need no personal data.
+//! propagate a trace context. Spans contain no addresses of senders or recipients, which are personal data.
 //! Mail never waits for the collector: spans that it does not accept in time are dropped.
 
 use std::fmt;

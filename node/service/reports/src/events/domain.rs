@@ -27,18 +27,18 @@ pub(super) struct Domain {
     pub(super) was_returned_long_ago: bool,
     /// Finished messages that are listed as not delivered.
     pub(super) listed_undelivered: u64,
-    /// Messages that ended without delivery since mail was reported as queued: by the lists, and by the effects.
-    pub(super) undelivered: (u64, u64),
+    /// Messages that ended without delivery since mail was reported as queued. Either count can be too low.
+    pub(super) undelivered_by_lists: u64,
+    pub(super) undelivered_by_effects: u64,
     /// Why XCLIENT or PROXY fails at the primary, although the route asks for it.
     pub(super) client_unknown: Option<String>,
     /// The primary allows the nodes by their addresses.
-    pub(super) knows_addresses: bool,
+    pub(super) has_allowlist: bool,
     /// Only the problems that cause events.
     pub(super) problems: Vec<Problem>,
 }
 
 impl Domain {
-    /// All domains by name.
     pub(super) fn all(
         view: &dyn KvRead,
         service: &Service,
@@ -71,7 +71,7 @@ impl Domain {
                 .iter()
                 .map(|it| it.messages(&finished))
                 .sum(),
-            knows_addresses: node_addresses::are_known_to(view, record)?,
+            has_allowlist: node_addresses::are_known_to(view, record)?,
             problems: (state.problems.into_iter())
                 .filter(|it| problems::causes_event(name, it, at))
                 .collect(),
@@ -79,7 +79,7 @@ impl Domain {
         })
     }
 
-    pub(super) fn if_all_were_well(&self) -> Self {
+    pub(super) fn healthy_baseline(&self) -> Self {
         Self {
             returned: if self.was_returned_long_ago {
                 self.returned
@@ -96,7 +96,8 @@ impl Domain {
             let listed = self
                 .listed_undelivered
                 .saturating_sub(was.listed_undelivered);
-            self.undelivered = (was.undelivered.0 + listed, was.undelivered.1 + seen);
+            self.undelivered_by_lists = was.undelivered_by_lists + listed;
+            self.undelivered_by_effects = was.undelivered_by_effects + seen;
         }
     }
 
@@ -140,10 +141,9 @@ impl Events {
         }
     }
 
-    /// Mail that waits, and what becomes of it.
     fn of_queue(&mut self, name: &str, was: &Domain, is: &Domain) {
         let returned = is.returned.saturating_sub(was.returned);
-        let undelivered = is.undelivered.0.max(is.undelivered.1);
+        let undelivered = is.undelivered_by_lists.max(is.undelivered_by_effects);
         match (was.queued, is.queued) {
             (None, Some(since)) => {
                 let text = format!("mail of {name} is queued: {} so far", messages(is.messages));

@@ -22,7 +22,6 @@ pub(super) struct Drill {
     pub(super) under_way: bool,
 }
 
-/// The stored drills by id.
 pub(super) fn stored(cluster: &Cluster) -> Result<BTreeMap<String, Drill>, Error> {
     let all = drill::drills(&cluster.view())?.into_iter();
     let listed = all.map(|drill| crate::drill::of(cluster, drill));

@@ -1,4 +1,4 @@
-//! Events about what single nodes have seen.
+//! Events about incidents that single nodes report, such as a cloned node or differing states.
 
 use holdfast_report_proto::Incident;
 
@@ -20,9 +20,10 @@ impl Events {
             event.alert = new.alert.clone();
         }
         // An incident without an alert is a single occurrence, and has no end to report.
-        for over in was.iter().filter(|it| !has(is, it) && !it.alert.is_empty()) {
-            let text = format!("no longer reported: {}", over.text);
-            self.add(&format!("{}_no_more", over.kind), true, text).node = over.node.clone();
+        for ended in was.iter().filter(|it| !has(is, it) && !it.alert.is_empty()) {
+            let text = format!("no longer reported: {}", ended.text);
+            self.add(&format!("{}_no_more", ended.kind), true, text)
+                .node = ended.node.clone();
         }
     }
 }

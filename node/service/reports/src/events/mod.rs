@@ -41,16 +41,15 @@ use domain::Domain;
 use drill::Drill;
 use links::Links;
 use node::Node;
-use undelivered::{ByDomain, Watch};
+use undelivered::{ByDomain, UndeliveredCounter};
 
-/// The least pause between two passes.
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// A pass over many domains is slow. The pause after a pass is at least this many times as long as the pass.
 const PAUSE_FACTOR: u32 = 20;
 
 /// The first pass reports mail that bounced within this time.
-const RETURNED_LATELY: Duration = Duration::from_secs(86_400);
+const BOUNCE_AGE_MAX: Duration = Duration::from_secs(86_400);
 
 /// The facts about the cluster whose changes cause events.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -69,7 +68,7 @@ struct ClusterState {
     /// The feature level, and the one that could be finalized.
     level: u32,
     next_level: Option<u32>,
-    authority: Authority,
+    authority: CaRotation,
     /// The stored drills by id, the newest last.
     drills: BTreeMap<String, Drill>,
     nodes: BTreeMap<String, Node>,
@@ -81,21 +80,20 @@ struct ClusterState {
     cancellations: Cancellations,
 }
 
-/// The stage of a rotation of the certificate authority.
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
-enum Authority {
+enum CaRotation {
     #[default]
-    Stays,
-    /// Nodes move to another one.
-    Moves,
-    /// All nodes have moved. The old one is still trusted.
-    HasMoved,
+    Idle,
+    /// Some nodes do not trust or use the new authority yet.
+    InProgress,
+    /// All nodes use the new authority. The old one is still trusted.
+    AwaitsFinish,
 }
 
 pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<report::Event> {
     let (out, events) = mpsc::channel(64);
     tokio::spawn(async move {
-        let watch = Watch::begin(&cluster);
+        let watch = UndeliveredCounter::begin(&cluster);
         let mut before: Option<ClusterState> = None;
         loop {
             let began = Instant::now();
@@ -110,7 +108,7 @@ pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<r
                 state.keep_reports_of_silent_nodes(before);
                 state.count_undelivered(before, &watch.take());
             }
-            let known = before.unwrap_or_else(|| state.if_all_were_well());
+            let known = before.unwrap_or_else(|| state.healthy_baseline());
             for event in differences(&known, &state) {
                 if out.send(Ok(event)).await.is_err() {
                     return;
@@ -170,7 +168,7 @@ async fn read_state(
     for returned in &status.returned {
         if let Some(domain) = state.domains.get_mut(&returned.domain) {
             domain.returned = returned.messages;
-            domain.was_returned_long_ago = at.since(Timestamp(returned.last_ms)) >= RETURNED_LATELY;
+            domain.was_returned_long_ago = at.since(Timestamp(returned.last_ms)) >= BOUNCE_AGE_MAX;
         }
     }
     for unknown in &status.clients_unknown {
@@ -187,17 +185,19 @@ fn next_level(status: &report::StatusReply) -> Option<u32> {
     (known > status.level).then_some(known)
 }
 
-fn authority(rotation: Option<&report::Rotation>) -> Authority {
+fn authority(rotation: Option<&report::Rotation>) -> CaRotation {
     match rotation {
-        None => Authority::Stays,
-        Some(it) if it.not_trusting.is_empty() && it.not_using.is_empty() => Authority::HasMoved,
-        Some(_) => Authority::Moves,
+        None => CaRotation::Idle,
+        Some(it) if it.not_trusting.is_empty() && it.not_using.is_empty() => {
+            CaRotation::AwaitsFinish
+        }
+        Some(_) => CaRotation::InProgress,
     }
 }
 
 impl ClusterState {
     /// The state that the first pass is compared with.
-    fn if_all_were_well(&self) -> Self {
+    fn healthy_baseline(&self) -> Self {
         let nodes = self.nodes.iter();
         let domains = self.domains.iter();
         Self {
@@ -209,10 +209,10 @@ impl ClusterState {
             drills: drill::settled(&self.drills),
             nodes_may_fail: self.nodes_may_fail.max(1),
             nodes: nodes
-                .map(|(name, node)| (name.clone(), node.if_all_were_well()))
+                .map(|(name, node)| (name.clone(), node.healthy_baseline()))
                 .collect(),
             domains: domains
-                .map(|(name, domain)| (name.clone(), domain.if_all_were_well()))
+                .map(|(name, domain)| (name.clone(), domain.healthy_baseline()))
                 .collect(),
             missed: ByDomain::new(),
             cancellations: Cancellations::default(),
@@ -295,7 +295,6 @@ impl Events {
         }
     }
 
-    /// The quorum, the leader and what the cluster can lose.
     fn of_quorum(&mut self, was: &ClusterState, is: &ClusterState) {
         match (was.quorum, is.quorum) {
             (true, false) => {
@@ -358,16 +357,16 @@ impl Events {
             return;
         }
         let (kind, text) = match is.authority {
-            Authority::Moves => (
+            CaRotation::InProgress => (
                 "authority_rotates",
                 "the certificate authority is being replaced: `holdfast cluster rotate-ca` follows it",
             ),
-            Authority::HasMoved => (
+            CaRotation::AwaitsFinish => (
                 "authority_may_go",
                 "every node has a certificate of the new authority: `holdfast cluster rotate-ca --finish` drops the \
                  old one",
             ),
-            Authority::Stays => (
+            CaRotation::Idle => (
                 "authority_rotated",
                 "the old certificate authority is no longer trusted",
             ),
@@ -382,7 +381,7 @@ impl Events {
             return;
         }
         let mut dependents = Dependents::default();
-        for (name, _) in is.domains.iter().filter(|(_, it)| it.knows_addresses) {
+        for (name, _) in is.domains.iter().filter(|(_, it)| it.has_allowlist) {
             dependents.add(name);
         }
         let joined = new.difference(&old).copied().map(NodeChange::Joined);

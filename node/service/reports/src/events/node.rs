@@ -51,7 +51,7 @@ impl Node {
         }
     }
 
-    pub(super) fn if_all_were_well(&self) -> Self {
+    pub(super) fn healthy_baseline(&self) -> Self {
         Self {
             is_voter: self.is_voter,
             smtp_name: self.smtp_name.clone(),

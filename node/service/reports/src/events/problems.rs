@@ -1,4 +1,4 @@
-//! The operators' words for the problems of a domain that begin and end.
+//! The events for the beginning and the end of a domain's problems: their kinds, alerts and texts.
 
 use std::mem::discriminant;
 use std::time::Duration;
@@ -21,7 +21,7 @@ const UNCHECKED_LONG: Duration = Duration::from_secs(3600);
 pub(super) enum Topic {
     Down,
     Expiring,
-    Demands,
+    RefusesNodes,
     /// The event has this kind, and the problem's usual text.
     Other(&'static str),
     /// This and the next variant have the time of the mistaken change, so that a second such change is reported too.
@@ -37,7 +37,7 @@ impl Topic {
         Some(match problem.kind {
             Kind::Down { .. } => Self::Down,
             Kind::Expiring(_) => Self::Expiring,
-            Kind::RefusesNodes { .. } => Self::Demands,
+            Kind::RefusesNodes { .. } => Self::RefusesNodes,
             Kind::Shortened { grace, .. } => Self::Shortened(grace.since),
             Kind::LostRecipients { .. } => Self::LostRecipients(problem.since),
             Kind::OnHold => Self::OnHold,
@@ -235,7 +235,7 @@ impl Events {
             ),
             // The events of the queue tell what has become of the mail.
             Topic::Expiring => return,
-            Topic::Demands => (
+            Topic::RefusesNodes => (
                 "primary_demands_no_more",
                 format!("the primary of {name} demands nothing of this cluster any more"),
             ),

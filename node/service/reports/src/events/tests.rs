@@ -40,7 +40,7 @@ fn what_stays_as_it_is_is_not_told() {
     let mut later = state();
     later.at = Timestamp(2000);
     assert!(kinds(&state(), &later).is_empty());
-    assert!(kinds(&later.if_all_were_well(), &later).is_empty());
+    assert!(kinds(&later.healthy_baseline(), &later).is_empty());
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
     assert_eq!(kinds(&down, &back), ["tolerance", "node_reachable"]);
     // The first pass reports what is not well.
     assert_eq!(
-        kinds(&down.if_all_were_well(), &down),
+        kinds(&down.healthy_baseline(), &down),
         ["no_tolerance", "node_unreachable"]
     );
 }
@@ -128,7 +128,7 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     };
     let with = |kind: &str| vec![(kind.to_owned(), "HoldfastMailHeldLong".to_owned())];
     assert_eq!(alerts(&queued), with("mail_held_long"));
-    assert_eq!(alerts(&long.if_all_were_well()), with("mail_held"));
+    assert_eq!(alerts(&long.healthy_baseline()), with("mail_held"));
     assert!(alerts(&long).is_empty());
     let mut refused = state();
     example(&mut refused)
@@ -179,7 +179,7 @@ fn mail_that_bounces_is_reported_before_and_after_and_never_as_delivered() {
     );
     assert!(!events[0].good);
     // The first pass reports it too.
-    assert_eq!(kinds(&over.if_all_were_well(), &over), ["mail_given_back"]);
+    assert_eq!(kinds(&over.healthy_baseline(), &over), ["mail_given_back"]);
 }
 
 fn with_domain(domain: Domain) -> ClusterState {
@@ -258,7 +258,7 @@ fn mail_that_expired_without_a_notification_is_a_problem_until_a_person_has_seen
         missed: ByDomain::from([("external.example".to_owned(), messages)]),
         ..state()
     };
-    let events = differences(&with(2).if_all_were_well(), &with(2));
+    let events = differences(&with(2).healthy_baseline(), &with(2));
     assert_eq!(events.len(), 1, "{events:?}");
     assert_eq!(events[0].alert, "HoldfastMailMissed");
     assert_eq!(events[0].domain, "external.example");
@@ -289,7 +289,7 @@ fn each_mistaken_change_is_reported_with_how_to_undo_and_to_confirm_it() {
         })
     };
     let first = mistaken(1000);
-    let events = differences(&first.if_all_were_well(), &first);
+    let events = differences(&first.healthy_baseline(), &first);
     let says = [
         &[
             "to 1m",
@@ -345,7 +345,7 @@ fn mail_on_hold_is_not_forgotten() {
         problems: vec![problem(0, Kind::OnHold)],
         ..Domain::default()
     });
-    assert_eq!(kinds(&held.if_all_were_well(), &held), ["mail_on_hold"]);
+    assert_eq!(kinds(&held.healthy_baseline(), &held), ["mail_on_hold"]);
     assert_eq!(kinds(&held, &state()), ["mail_on_hold_no_more"]);
 }
 
@@ -368,7 +368,7 @@ fn mail_that_bounced_is_reported_once() {
     // A bounce long after the earlier ones is counted alone.
     let domain = example(&mut first);
     domain.was_returned_long_ago = true;
-    let all_well = first.if_all_were_well();
+    let all_well = first.healthy_baseline();
     assert_eq!(kinds(&all_well, &first), ["client_unknown"]);
     let mut later = first.clone();
     example(&mut later).returned = 6;
@@ -397,7 +397,7 @@ fn a_node_that_a_server_refuses_is_named_with_that_server() {
     listed
         .nodes
         .insert("n2".into(), Node::of(&nodes[1], &nodes));
-    let events = differences(&listed.if_all_were_well(), &listed);
+    let events = differences(&listed.healthy_baseline(), &listed);
     let [event] = &events[..] else {
         panic!("{events:?}");
     };
@@ -432,7 +432,7 @@ fn maintenance_is_reported_when_it_begins_and_when_it_is_over() {
     let node = other.nodes.get_mut("n3").unwrap();
     node.silent = Some("no answer within 2 s".into());
     assert_eq!(
-        kinds(&other.if_all_were_well(), &other),
+        kinds(&other.healthy_baseline(), &other),
         ["node_unreachable", "node_drained"]
     );
 
@@ -449,7 +449,7 @@ fn maintenance_is_reported_when_it_begins_and_when_it_is_over() {
         authority,
         ..state()
     };
-    let (begun, moved) = (with(Authority::Moves), with(Authority::HasMoved));
+    let (begun, moved) = (with(CaRotation::InProgress), with(CaRotation::AwaitsFinish));
     assert_eq!(kinds(&state(), &begun), ["authority_rotates"]);
     assert_eq!(kinds(&begun, &moved), ["authority_may_go"]);
     assert_eq!(kinds(&moved, &state()), ["authority_rotated"]);
@@ -473,7 +473,7 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
     let on = with(None);
     assert_eq!(kinds(&state(), &on), ["drill_begun"]);
     // The first pass reports it too, because other faults may be simulated.
-    assert_eq!(kinds(&on.if_all_were_well(), &on), ["drill_begun"]);
+    assert_eq!(kinds(&on.healthy_baseline(), &on), ["drill_begun"]);
     for (verdict, alert, good) in [
         (DrillVerdict::Passed, "", true),
         (DrillVerdict::Failed, "HoldfastDrillFailed", false),
@@ -486,7 +486,7 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
         assert_eq!((events[0].alert.as_str(), events[0].good), (alert, good));
         assert!(kinds(&over, &over).is_empty());
         // The first pass reports a failed drill until one of its kind passes.
-        let events = differences(&over.if_all_were_well(), &over);
+        let events = differences(&over.healthy_baseline(), &over);
         let events: Vec<_> = events
             .iter()
             .map(|it| (it.kind.as_str(), it.at_ms))
@@ -501,10 +501,10 @@ fn a_drill_is_reported_when_it_begins_and_with_its_result() {
     let after = |verdict| with(Some(verdict)).drills["01J"].clone();
     let stopped = after(DrillVerdict::Stopped);
     again.drills.insert("01K".into(), stopped);
-    assert_eq!(kinds(&again.if_all_were_well(), &again), ["drill_ended"]);
+    assert_eq!(kinds(&again.healthy_baseline(), &again), ["drill_ended"]);
     let passed = after(DrillVerdict::Passed);
     again.drills.insert("01L".into(), passed);
-    assert!(kinds(&again.if_all_were_well(), &again).is_empty());
+    assert!(kinds(&again.healthy_baseline(), &again).is_empty());
 }
 
 #[test]
@@ -544,7 +544,7 @@ fn nodes_and_domains_that_come_and_go_are_told() {
 
 #[test]
 fn customers_whose_servers_know_the_nodes_by_address_are_named_when_a_node_comes_or_goes() {
-    let with = |hosts: &[&str], knows_addresses| {
+    let with = |hosts: &[&str], has_allowlist| {
         let mut state = state();
         state.nodes = hosts
             .iter()
@@ -556,7 +556,7 @@ fn customers_whose_servers_know_the_nodes_by_address_are_named_when_a_node_comes
                 ((*host).to_owned(), node)
             })
             .collect();
-        example(&mut state).knows_addresses = knows_addresses;
+        example(&mut state).has_allowlist = has_allowlist;
         state
     };
     let two = ["mx1.ours.example", "mx2.ours.example"];
@@ -589,7 +589,7 @@ fn damaged_mail_that_delays_a_cancellation_raises_an_alert_until_the_domain_is_r
     let (mut delayed, mut retired) = (state(), state());
     delayed.cancellations.delayed.insert(name.clone());
     retired.cancellations.retired.insert(name);
-    let first = differences(&delayed.if_all_were_well(), &delayed).remove(0);
+    let first = differences(&delayed.healthy_baseline(), &delayed).remove(0);
     assert_eq!(
         [first.kind, first.alert],
         ["cancellation_delayed", "HoldfastMailDamaged"]

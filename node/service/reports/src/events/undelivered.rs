@@ -1,4 +1,4 @@
-//! Mail that ended without delivery.
+//! Counts mail that ends undelivered, and reports mail that expired without a notification.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ pub(super) type ByDomain = BTreeMap<String, u64>;
 
 /// Counts, from the ledger's effects, the mail that ends undelivered between two passes. The lists of finished mail are
 /// not enough: below level 6 there are none, and old mail leaves them while new mail enters.
-pub(super) struct Watch {
+pub(super) struct UndeliveredCounter {
     ended: Arc<Mutex<ByDomain>>,
     _task: AbortOnDropHandle<()>,
 }
 
-impl Watch {
+impl UndeliveredCounter {
     pub(super) fn begin(cluster: &Cluster) -> Self {
         let ended = Arc::new(Mutex::new(ByDomain::new()));
         let mut effects = cluster.effects();

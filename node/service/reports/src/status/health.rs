@@ -1,4 +1,4 @@
-//! What the cluster can lose, and the sentences of `holdfast status` about its health.
+//! The cluster's failure tolerance, and the sentences of `holdfast status` about its health.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -17,7 +17,7 @@ pub struct Health {
 #[derive(Clone, Copy)]
 pub enum Verdict {
     Healthy,
-    /// Nothing is wrong, but no node may fail.
+    /// Nothing is wrong, but the cluster tolerates no node failure.
     NoSpare,
     /// The details begin with what is wrong.
     Impaired,
@@ -77,7 +77,7 @@ pub fn is_joining(node: &report::NodeStatus) -> bool {
 }
 
 /// Whether a member is unfit, so that it does not count for the failure tolerance. Joining nodes are left out.
-pub(crate) fn has_lost_some(nodes: &[report::NodeStatus]) -> bool {
+pub(crate) fn has_unfit_member(nodes: &[report::NodeStatus]) -> bool {
     nodes.iter().any(|node| !node.spare && !is_joining(node))
 }
 
@@ -91,7 +91,7 @@ pub(crate) struct Tolerance {
     /// The fewest good copies of a message, if these limit the tolerance more than the quorum does.
     few_copies: Option<u32>,
     /// Some messages have no good copy already.
-    pub(crate) has_exceptions: bool,
+    pub(crate) has_unreadable_mail: bool,
     has_bad_links: bool,
 }
 
@@ -126,14 +126,14 @@ impl Tolerance {
             nodes,
             regions,
             few_copies,
-            has_exceptions: false,
+            has_unreadable_mail: false,
             has_bad_links: voters.iter().any(|node| !node.broken_links.is_empty()),
             placement_safe: all_by_region.values().all(|size| *size < majority),
         }
     }
 
-    /// Completes the sentence "The cluster …". `lost_some`: a member is unfit already.
-    pub(crate) fn says(self, lost_some: bool) -> String {
+    /// Completes the sentence "The cluster …". `has_unfit`: a member is unfit already.
+    pub(crate) fn says(self, has_unfit: bool) -> String {
         let nodes = count(self.nodes.into(), "node");
         match (self.nodes, self.regions) {
             (0, _) if self.few_copies.is_some() => {
@@ -142,7 +142,7 @@ impl Tolerance {
             (0, _) if self.has_bad_links => {
                 "has no spare node: if one fails, mail may stop; repair the links".to_owned()
             }
-            (0, _) if lost_some => {
+            (0, _) if has_unfit => {
                 "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
             }
             (0, _) => "has no spare node: if one fails, no mail is accepted; add a node".to_owned(),
@@ -219,8 +219,8 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
     let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
     let faults = faults.map(|(nodes, what)| format!("{} {what}", nodes.join(", ")));
     let faults = Vec::from_iter(links.into_iter().chain(faults));
-    let spare = tolerance.says(has_lost_some(nodes));
-    let cluster = if tolerance.has_exceptions && tolerance.nodes > 0 {
+    let spare = tolerance.says(has_unfit_member(nodes));
+    let cluster = if tolerance.has_unreadable_mail && tolerance.nodes > 0 {
         "For all other mail, the cluster"
     } else {
         "The cluster"
@@ -415,7 +415,7 @@ mod tests {
             regions,
             placement_safe,
             few_copies: None,
-            has_exceptions: false,
+            has_unreadable_mail: false,
             has_bad_links: false,
         };
         let three = [node("eu", true), node("us", true), node("ap", true)];

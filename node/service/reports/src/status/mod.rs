@@ -25,7 +25,7 @@ use holdfast_report_proto as report;
 
 use super::hex;
 use copies::Copies;
-use health::{Tolerance, has_lost_some, health, lacks_room, stall};
+use health::{Tolerance, has_unfit_member, health, lacks_room, stall};
 use oldest_mail::{OldestMail, Queue};
 
 pub use copies::DAMAGED_COUNTED;
@@ -121,7 +121,7 @@ pub async fn with_health(
     let view = cluster.view();
     let copies = Copies::of(&view, &reports)?;
     let mut tolerance = Tolerance::of(&nodes, copies.fewest);
-    tolerance.has_exceptions = copies.min() == Some(0);
+    tolerance.has_unreadable_mail = copies.min() == Some(0);
     let total = query::total(&view)?;
     cluster.note_reports(&reports);
     let service = cluster.service();
@@ -372,8 +372,8 @@ fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
     if theirs == 0 {
         return 0;
     }
-    let asked = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
-    let ours = at.0.saturating_sub(asked);
+    let half_rtt_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
+    let ours = at.0.saturating_sub(half_rtt_ms);
     let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);
     if theirs < ours { -apart } else { apart }
 }
@@ -387,7 +387,11 @@ fn running_drill(drill: &report::Drill) -> String {
 }
 
 /// What would follow if `node` left. An error says why the leader would refuse to remove the node.
-pub async fn without(cluster: &Cluster, surveys: &Surveys, node: NodeId) -> Result<String, Error> {
+pub async fn preview_removal(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    node: NodeId,
+) -> Result<String, Error> {
     membership::may_go(cluster, node)
         .await
         .map_err(|why| Error::advised(Kind::Conflict, why))?;
@@ -401,16 +405,16 @@ pub async fn without(cluster: &Cluster, surveys: &Surveys, node: NodeId) -> Resu
     let tolerance = Tolerance::of(&nodes, None);
     Ok(format!(
         "Without it the cluster {}",
-        tolerance.says(has_lost_some(&nodes))
+        tolerance.says(has_unfit_member(&nodes))
     ))
 }
 
 /// Says whether the data of a node that has left may be deleted. That node may have the last copy of some mail while
 /// another node is down or behind.
-pub async fn left(cluster: &Cluster, node: NodeId) -> String {
+pub async fn advice_after_removal(cluster: &Cluster, node: NodeId) -> String {
     let reports = cluster.reports().await;
-    let is_whole = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
-    if is_whole && membership::others_have_all(&reports, node) {
+    let is_all_readable = Copies::of(&cluster.view(), &reports).is_ok_and(|it| it.min() != Some(0));
+    if is_all_readable && membership::others_have_all(&reports, node) {
         "left; the other nodes hold all mail, and its data directory may be deleted".to_owned()
     } else {
         "left; keep its data directory until `holdfast status` says that all other nodes answer and have \

@@ -11,7 +11,6 @@ const PAGE: usize = 1024;
 /// The domains with the oldest mail, queued or refused. After them come those that have only mail on hold.
 pub(crate) struct OldestMail {
     pub(crate) domains: Vec<Queue>,
-    /// How many more domains there are.
     pub(crate) more: u64,
     /// The queued messages of all domains.
     pub(crate) waiting: u64,
@@ -25,7 +24,7 @@ pub(super) struct Queue {
 }
 
 impl OldestMail {
-    /// Reads only the queues of the `limit` domains that are shown, and of domains whose counters do not name their
+    /// Finds the first `limit` domains. The queue of any other domain is read only if its counters do not name its
     /// oldest message.
     pub(crate) fn of(
         view: &dyn KvRead,

@@ -15,7 +15,7 @@ use holdfast_report_proto as report;
 
 pub use text::{gaps, words};
 
-/// Messages that are traced after a search by address.
+/// The most messages that a search follows up with a request for all their events.
 const MESSAGES_MAX: usize = 500;
 
 pub async fn trace(
@@ -23,7 +23,8 @@ pub async fn trace(
     request: &report::MailTraceRequest,
 ) -> Result<report::MailTraceReply, Error> {
     let at = now();
-    let ago = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
+    // The request has ages, but the nodes search by timestamps. In both, 0 means no bound.
+    let age_to_timestamp = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
     let mut ids = BTreeSet::new();
     for id in &request.ids {
         ids.insert(message_id(id)?);
@@ -41,8 +42,8 @@ pub async fn trace(
         to: request.to.clone(),
         client: request.client.clone(),
         header_id: request.header_id.trim_matches(['<', '>']).to_owned(),
-        since_ms: ago(request.since_ms),
-        until_ms: ago(request.until_ms),
+        since_ms: age_to_timestamp(request.since_ms),
+        until_ms: age_to_timestamp(request.until_ms),
         ..TraceRequest::default()
     };
     let mut timeline = Timeline::default();
@@ -59,19 +60,20 @@ pub async fn trace(
         timeline.add(cluster.trace_everywhere(&asked).await);
     }
     // For messages that the request names, add the outages of their primaries, which explain why they were queued.
-    if names_messages && let Some(asked) = timeline.outages() {
+    if names_messages && let Some(asked) = timeline.outages_request() {
         timeline.add(cluster.trace_everywhere(&asked).await);
     }
     // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
     for message in ids.union(&found) {
         for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
-            let is_meant = |end: &_| found.contains(message) || history::is_asked_for(&asked, end);
-            let ends = history::ends(&domain, &mail).into_iter();
-            timeline.listed.extend(ends.filter(is_meant));
+            let is_selected =
+                |fate: &_| found.contains(message) || history::is_asked_for(&asked, fate);
+            let fates = history::ends(&domain, &mail).into_iter();
+            timeline.ledger_fates.extend(fates.filter(is_selected));
         }
     }
     let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
-    // One bounce can cover several messages. Leave out its events about messages that are not shown.
+    // One bounce can cover several messages. Leave out its events about a message (`other`) that is not shown.
     let is_shown = |other: MessageId| shown.contains(&other);
     (timeline.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
     let actions = actions(&cluster, &shown)?;
@@ -93,14 +95,12 @@ fn wire_ids(ids: &BTreeSet<MessageId>) -> Vec<bytes::Bytes> {
 /// A trace shows the outages of at most this many domains.
 const DOMAINS_MAX: usize = 20;
 
-/// The events from all nodes.
 #[derive(Default)]
 struct Timeline {
     seen: Vec<(String, TraceEvent)>,
-    /// The fates from the ledger's lists of finished mail.
-    listed: Vec<TraceEvent>,
+    ledger_fates: Vec<TraceEvent>,
     silent: Vec<report::Silent>,
-    cut: BTreeSet<String>,
+    truncated_nodes: BTreeSet<String>,
     /// The events that each node failed to record. Every answer repeats the node's total, so totals are not added up.
     lost: std::collections::BTreeMap<String, u64>,
 }
@@ -111,7 +111,7 @@ impl Timeline {
             match reply {
                 Ok(reply) => {
                     if reply.more {
-                        self.cut.insert(node.clone());
+                        self.truncated_nodes.insert(node.clone());
                     }
                     self.lost.insert(node.clone(), reply.lost);
                     let found = reply.found.into_iter();
@@ -135,16 +135,16 @@ impl Timeline {
     }
 
     /// The request for what happened to the recipients' primaries while the messages were queued.
-    fn outages(&self) -> Option<TraceRequest> {
+    fn outages_request(&self) -> Option<TraceRequest> {
         let mail = || self.seen.iter().map(|(_, seen)| seen);
         let of = |address: &String| Some(address.rsplit_once('@')?.1.to_owned());
         let domains: BTreeSet<String> = mail().flat_map(|seen| &seen.to).filter_map(of).collect();
-        let is_last = |seen: &&TraceEvent| seen.kind == "completed";
-        let over = mail().filter(is_last).map(|seen| seen.at_ms).max();
+        let is_completion = |seen: &&TraceEvent| seen.kind == "completed";
+        let completed_at = mail().filter(is_completion).map(|seen| seen.at_ms).max();
         Some(TraceRequest {
             domains: domains.into_iter().take(DOMAINS_MAX).collect(),
             since_ms: mail().map(|seen| seen.at_ms).min()?,
-            until_ms: over.unwrap_or(0),
+            until_ms: completed_at.unwrap_or(0),
             ..TraceRequest::default()
         })
         .filter(|asked| !asked.domains.is_empty())
@@ -152,14 +152,17 @@ impl Timeline {
 
     fn into_reply(self, actions: Vec<report::Traced>, at: Timestamp) -> report::MailTraceReply {
         let seen = self.seen.into_iter();
-        let (noted, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
-        let ends = noted.into_iter().map(|(_, end)| end).chain(self.listed);
+        let (recorded, seen): (Vec<_>, Vec<_>) = seen.partition(|(_, it)| !it.fate.is_empty());
+        let fates = recorded
+            .into_iter()
+            .map(|(_, fate)| fate)
+            .chain(self.ledger_fates);
         // A fate belongs to the cluster, so its event names no node.
-        let ends = unique_fates(ends, &seen).into_iter();
-        let ends = ends.map(|end| traced(String::new(), end));
+        let fates = unique_fates(fates, &seen).into_iter();
+        let fates = fates.map(|fate| traced(String::new(), fate));
         let seen = seen.into_iter().map(|(node, seen)| traced(node, seen));
         let mut timeline: Vec<report::Traced> =
-            actions.into_iter().chain(seen).chain(ends).collect();
+            actions.into_iter().chain(seen).chain(fates).collect();
         // The sort is stable: the events of one node stay in their order.
         timeline.sort_by_key(|event| event.at_ms);
         let mut unique: Vec<report::Traced> = Vec::with_capacity(timeline.len());
@@ -176,7 +179,7 @@ impl Timeline {
             story: unique,
             silent: self.silent,
             now_ms: at.0,
-            cut: self.cut.into_iter().collect(),
+            cut: self.truncated_nodes.into_iter().collect(),
             lost: self.lost.values().sum(),
         }
     }
@@ -185,7 +188,7 @@ impl Timeline {
 /// Removes duplicate fates, which every node and the ledger report. A delivery is left out if `seen` has the primary's
 /// reply to it.
 fn unique_fates(
-    ends: impl Iterator<Item = TraceEvent>,
+    fates: impl Iterator<Item = TraceEvent>,
     seen: &[(String, TraceEvent)],
 ) -> Vec<TraceEvent> {
     let mut delivered = HashSet::new();
@@ -196,14 +199,14 @@ fn unique_fates(
     }
     let mut known = HashSet::new();
     let mut unique = Vec::new();
-    for mut end in ends {
-        end.to.retain(|to| {
-            let recipient = (end.message.to_vec(), to.clone());
-            let is_answered = end.kind == "delivered" && delivered.contains(&recipient);
-            !is_answered && known.insert((recipient, end.at_ms, end.fate.clone()))
+    for mut fate in fates {
+        fate.to.retain(|to| {
+            let recipient = (fate.message.to_vec(), to.clone());
+            let is_answered = fate.kind == "delivered" && delivered.contains(&recipient);
+            !is_answered && known.insert((recipient, fate.at_ms, fate.fate.clone()))
         });
-        if !end.to.is_empty() {
-            unique.push(end);
+        if !fate.to.is_empty() {
+            unique.push(fate);
         }
     }
     unique
@@ -278,22 +281,22 @@ mod tests {
 
     #[test]
     fn an_end_appears_once_although_several_nodes_have_it() {
-        let end = |at_ms, kind: &str, fate: &str, to: &[&str]| TraceEvent {
+        let fate = |at_ms, kind: &str, fate: &str, to: &[&str]| TraceEvent {
             fate: fate.to_owned(),
             to: to.iter().map(|to| (*to).to_owned()).collect(),
             ..at(at_ms, kind)
         };
-        let bounced = end(5, "expired", "bounced", &["a", "b"]);
-        let answer = end(8, "delivered", "", &["a"]);
+        let bounced = fate(5, "expired", "bounced", &["a", "b"]);
+        let answer = fate(8, "delivered", "", &["a"]);
         let mut timeline = Timeline::default();
         timeline.add(vec![
             seen("n1", vec![bounced.clone()]),
             seen("n2", vec![bounced, answer]),
         ]);
         // a and b were redelivered. The node that delivered to b does not answer, and no node has noted the end of c.
-        timeline.listed = vec![
-            end(9, "delivered", "delivered", &["a", "b"]),
-            end(5, "expired", "bounced", &["c"]),
+        timeline.ledger_fates = vec![
+            fate(9, "delivered", "delivered", &["a", "b"]),
+            fate(5, "expired", "bounced", &["c"]),
         ];
         let timeline = timeline.into_reply(Vec::new(), Timestamp(10)).story;
         let words = |it: &report::Traced| format!("{}|{}|{}", it.node, it.kind, it.to.join(" "));
@@ -327,9 +330,9 @@ mod tests {
             seen("n2", vec![]),
             silent(),
         ]);
-        assert_eq!(timeline.outages(), None, "there is no recipient");
+        assert_eq!(timeline.outages_request(), None, "there is no recipient");
         timeline.seen[0].1.to = vec!["a@example.org".to_owned()];
-        let outages = timeline.outages().unwrap();
+        let outages = timeline.outages_request().unwrap();
         assert_eq!(outages.domains, ["example.org"]);
         assert_eq!((outages.since_ms, outages.until_ms), (1, 9));
         timeline.seen[0].1.to.clear();

@@ -31,7 +31,7 @@ pub fn gaps(reply: &MailTraceReply, narrow: &str) -> Vec<String> {
     notes
 }
 
-/// The event in words, without a field of the message's header. `size` is `event.bytes` in words.
+/// Describes the event in one line, without the Message-ID. `size` is `event.bytes`, formatted.
 #[must_use]
 pub fn words(event: &Traced, size: &str) -> String {
     let from = match event.from.as_deref() {
@@ -59,6 +59,7 @@ pub fn words(event: &Traced, size: &str) -> String {
         "connected" => format!("connected: {}", event.client),
         "turned_away" => format!("connection rejected: {}{text}", event.client),
         "broken_off" => format!("not completed{from}{to}{client}{text}"),
+        // The stored kinds are older than today's terms: `refused` is by our port, and `rejected` by the primary.
         "refused" => format!("rejected{from}{to}{client}{text}"),
         "accepted" => format!("accepted{from}{to}{client}, {size}{text}"),
         "passed" => format!("passed through{from}{to}{server}{client}{text}"),
