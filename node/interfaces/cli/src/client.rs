@@ -30,7 +30,7 @@ const ANSWER_TIME_MAX: Duration = Duration::from_secs(30);
 
 /// Connects to the node that the options or the environment name, or else to the node on this machine.
 pub(crate) async fn connect(global: &Global) -> Result<Client, Failure> {
-    match remote(global) {
+    match remote_address(global) {
         Some(address) => connect_remote(global, &address).await,
         None => at(&socket(global)?).await,
     }
@@ -38,7 +38,7 @@ pub(crate) async fn connect(global: &Global) -> Result<Client, Failure> {
 
 /// The address of a node on another machine, if one is named. An option comes before a variable, and a variable
 /// before the file in the home directory.
-fn remote(global: &Global) -> Option<String> {
+fn remote_address(global: &Global) -> Option<String> {
     if global.node.is_some() || global.socket.is_some() || global.config.is_some() {
         return global.node.clone();
     }
@@ -47,15 +47,15 @@ fn remote(global: &Global) -> Option<String> {
         .or_else(|| {
             // A node on this machine takes precedence over the file.
             let here = variable(SOCKET_VARIABLE).is_some() || Path::new(SOCKET_DEFAULT).exists();
-            let written = std::fs::read_to_string(home()?.join("node")).ok()?;
+            let written = std::fs::read_to_string(user_config_dir()?.join("node")).ok()?;
             (!here).then(|| written.trim().to_owned())
         })
         .filter(|node| !node.is_empty())
 }
 
-/// Returns the admin socket if this user may not open it. Such a user cannot find out whether the node runs.
+/// Returns the admin socket if opening it fails with EACCES or EPERM. Then it is unknown whether the node runs.
 pub(crate) async fn forbidden(global: &Global) -> Option<PathBuf> {
-    if remote(global).is_some() {
+    if remote_address(global).is_some() {
         return None;
     }
     let socket = socket(global).ok()?;
@@ -68,7 +68,7 @@ fn variable(name: &str) -> Option<std::ffi::OsString> {
 }
 
 /// The user's configuration folder, usually `~/.config/holdfast`.
-fn home() -> Option<PathBuf> {
+fn user_config_dir() -> Option<PathBuf> {
     let folder = variable("XDG_CONFIG_HOME").map(PathBuf::from);
     let folder = folder.or_else(|| Some(PathBuf::from(variable("HOME")?).join(".config")));
     Some(folder?.join("holdfast"))
@@ -81,7 +81,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
         .identity
         .clone()
         .or_else(|| variable(IDENTITY_VARIABLE).map(PathBuf::from))
-        .or_else(|| Some(home()?.join("identity.pem")));
+        .or_else(|| Some(user_config_dir()?.join("identity.pem")));
     let refused = format!("{address} was not asked");
     let Some(file) = file else {
         return Err(
@@ -93,11 +93,11 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
             "name the file that `holdfast access grant` wrote with --identity, or ask an admin for a new one",
         )
     })?;
-    let ended = identity.expires().is_none_or(|at| {
+    let is_expired = identity.expires().is_none_or(|at| {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH);
         now.is_ok_and(|now| u64::try_from(at).unwrap_or(0) <= now.as_secs())
     });
-    if ended {
+    if is_expired {
         let why = format!("the identity in {} has expired", file.display());
         return Err(
             Failure::new(refused, why).fix("ask an admin for a new one: holdfast access grant")
@@ -125,7 +125,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
         Ok(Err(error)) => return Err(unreachable(&error)),
         Err(_) => return Err(unreachable(&"no answer in time")),
     }
-    Ok(over(grpc::channel(
+    Ok(client_on(grpc::channel(
         address,
         TLS_NAME,
         &client,
@@ -136,7 +136,7 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
 /// The largest reply. Pages are much shorter, but older nodes send whole lists.
 const ANSWER_OCTETS_MAX: usize = 128 << 20;
 
-fn over(channel: Channel) -> Client {
+fn client_on(channel: Channel) -> Client {
     AdminClient::new(channel).max_decoding_message_size(ANSWER_OCTETS_MAX)
 }
 
@@ -165,7 +165,7 @@ pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
             _ => failure,
         });
     }
-    Ok(over(grpc::unix_channel(socket)))
+    Ok(client_on(grpc::unix_channel(socket)))
 }
 
 /// Waits for the answer to one request. In an error, `failed` says what was not done.
@@ -196,7 +196,7 @@ pub(crate) async fn next<T>(failed: &str, stream: &mut Streaming<T>) -> Result<O
 
 /// A list that arrives in pages.
 pub(crate) enum Pages<T> {
-    Coming(Box<Streaming<T>>),
+    Streamed(Box<Streaming<T>>),
     /// From an older node, which sends no pages.
     Whole(Option<T>),
 }
@@ -213,7 +213,7 @@ pub(crate) async fn pages<T>(
                 let list = whole.await?.into_inner();
                 Ok(Response::new(Pages::Whole(Some(list))))
             }
-            asked => Ok(asked?.map(|pages| Pages::Coming(Box::new(pages)))),
+            asked => Ok(asked?.map(|pages| Pages::Streamed(Box::new(pages)))),
         }
     };
     answer(failed, asked).await
@@ -224,7 +224,7 @@ impl<T> Pages<T> {
     pub(crate) async fn next(&mut self, failed: &str) -> Result<Option<T>, Failure> {
         match self {
             Self::Whole(list) => Ok(list.take()),
-            Self::Coming(pages) => {
+            Self::Streamed(pages) => {
                 let page = async { pages.message().await.map(Response::new) };
                 answer(failed, page).await
             }

@@ -22,7 +22,7 @@ pub(crate) enum Exit {
     /// A safety check refused; nothing was changed.
     Refused = 5,
     NotFound = 6,
-    /// Only `serve`: the node was removed from its cluster. Starting it again does not help.
+    /// Only `serve`: the node was removed from its cluster. A restart does not help.
     Removed = 7,
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Failure {
     what: String,
     why: String,
     fix: Option<String>,
-    /// The node may have made the change.
+    /// The outcome is unknown: the node may have made the change.
     in_doubt: bool,
     /// What the node has said about the error. It is empty if the error arose in this process.
     pub(crate) detail: Box<ErrorDetail>,
@@ -95,7 +95,7 @@ impl Failure {
         self
     }
 
-    /// Names the line of a file if the node's sentence has replaced the caller's, which had the line.
+    /// Prefixes the line number if the node's message has replaced the caller's message, which had that number.
     #[must_use]
     pub(crate) fn in_line(mut self, line: usize) -> Self {
         if self.detail.stands_alone {
@@ -175,7 +175,7 @@ impl Failure {
     }
 }
 
-/// The details of a status that has only a text, as all of release 0.3.0 have.
+/// Derives the details from the text of a gRPC status. Nodes of release 0.3.0 send only the text.
 fn released_detail(status: &Status) -> ErrorDetail {
     let Advised { why, fix } = released::advised(status.message());
     let stands_alone = status.code() == Code::NotFound && released::admin::stands_alone(&why);

@@ -46,7 +46,7 @@ use node::{config, processor, serve};
 use output::Output;
 use status::top;
 
-/// RocksDB uses this allocator too. Its buffers come and go on many threads, and the C library's allocator would keep
+/// RocksDB uses this allocator too. It allocates and frees on many threads, and the C library's allocator would keep
 /// about twice the memory that a node uses.
 #[cfg(feature = "jemalloc")]
 #[global_allocator]
@@ -60,7 +60,7 @@ fn main() -> ExitCode {
     if std::env::args_os().skip(1).eq([holdfast_decoder::ARGUMENT]) {
         return holdfast_decoder::serve();
     }
-    end_with_the_reader();
+    exit_on_broken_pipe();
     let cli = help::parse();
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
@@ -74,8 +74,8 @@ fn main() -> ExitCode {
     }
 }
 
-/// Ends the process quietly when the reader of standard error has gone, as `head` does.
-fn end_with_the_reader() {
+/// Exits quietly, instead of panicking, when printing fails because a reader such as `head` has closed the pipe.
+fn exit_on_broken_pipe() {
     let usual = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         let text = panic.payload_as_str().unwrap_or_default();
@@ -88,7 +88,7 @@ fn end_with_the_reader() {
 
 async fn run(cli: Cli) -> Result<Exit, Failure> {
     let output = Output::new(cli.global.format());
-    match carry_out(&cli.global, cli.command, output).await {
+    match dispatch(&cli.global, cli.command, output).await {
         Err(failure) if failure.detail.exists && cli.global.if_missing => {
             let value = serde_json::json!({"changed": false, "why": failure.why()});
             let text = "It exists already. Nothing was changed.";
@@ -99,7 +99,7 @@ async fn run(cli: Cli) -> Result<Exit, Failure> {
     }
 }
 
-async fn carry_out(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
+async fn dispatch(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
     match command {
         Command::Serve(args) => serve::run(global, args).await,
         Command::Doctor => doctor::run(global, output).await,

@@ -89,7 +89,7 @@ pub(crate) async fn run(global: &Global, command: Access, output: Output) -> Res
     Ok(Exit::Done)
 }
 
-/// Makes the key on this machine. A node gets only the request for a certificate.
+/// Generates the private key on this machine, and writes the identity file. The node gets only the signing request.
 async fn grant(
     client: &mut Client,
     name: String,

@@ -25,13 +25,13 @@ pub(crate) fn run(dir: &Path, output: Output) -> Result<Exit, Failure> {
         output.line(written.map_err(failed)?.display().to_string())?;
     }
     clap_mangen::generate_to(Cli::command(), &pages).map_err(failed)?;
-    fs::write(pages.join("holdfast.toml.5"), page(SETTINGS)).map_err(failed)?;
+    fs::write(pages.join("holdfast.toml.5"), man_page(SETTINGS)).map_err(failed)?;
     output.line(pages.display().to_string())?;
     Ok(Exit::Done)
 }
 
 /// Turns a page of the manual into a man page (man(7)): headings, rows of tables, lists, code and text.
-fn page(markdown: &str) -> String {
+fn man_page(markdown: &str) -> String {
     let mut page = String::from(
         ".TH holdfast.toml 5\n.SH NAME\nholdfast.toml \\- settings of a Holdfast node\n.SH DESCRIPTION\n",
     );
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn the_settings_have_a_man_page() {
-        let page = page(SETTINGS);
+        let page = man_page(SETTINGS);
         for part in [
             "\n.SH THE CLUSTER\n",
             "\n.TP\n.B smtp.listen\nWhere mail comes in. A machine without IPv6 leaves [::] out. Default: [",

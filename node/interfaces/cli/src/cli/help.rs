@@ -1,4 +1,4 @@
-//! The shape of the help: commands in groups by task, the usual options in `-h`, and all in `--help`.
+//! The layout of the help: commands are grouped by task, `-h` shows the common options, and `--help` shows all.
 
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 
@@ -59,7 +59,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
 ];
 
 /// The options that `-h` shows for commands with many options. The first entry that is a prefix of the command counts.
-const USUAL: &[(&str, &str)] = &[
+const SHORT_HELP: &[(&str, &str)] = &[
     (
         "holdfast domain add",
         "primary lifetime quota recipients while-up filter plan dry-run",
@@ -99,22 +99,22 @@ const USUAL: &[(&str, &str)] = &[
 ];
 
 /// The global options that `-h` shows.
-const USUAL_EVERYWHERE: &str = "config json";
+const SHORT_HELP_GLOBAL: &str = "config json";
 
-/// Reads the command line. For help or a mistake, ends the process as clap does.
+/// Parses the command line. After printing help or a usage error, exits as clap does.
 pub(crate) fn parse() -> Cli {
-    let mut command = shaped(Cli::command(), "holdfast");
+    let mut command = with_help_layout(Cli::command(), "holdfast");
     let parsed = Cli::from_arg_matches_mut(&mut command.get_matches_mut());
     parsed.unwrap_or_else(|error| error.format(&mut command).exit())
 }
 
-fn shaped(command: Command, path: &str) -> Command {
-    let usual = USUAL.iter().find(|(of, _)| path.starts_with(of));
+fn with_help_layout(command: Command, path: &str) -> Command {
+    let usual = SHORT_HELP.iter().find(|(of, _)| path.starts_with(of));
     let command = command
         .mut_args(|it| in_short_help(it, usual.map(|(_, usual)| *usual)))
         .mut_subcommands(|inner| {
             let path = format!("{path} {}", inner.get_name());
-            shaped(inner, &path)
+            with_help_layout(inner, &path)
         });
     match GROUPS.iter().find(|(of, _)| *of == path) {
         Some((_, groups)) => in_groups(command, groups),
@@ -124,7 +124,7 @@ fn shaped(command: Command, path: &str) -> Command {
 
 fn in_short_help(option: Arg, usual: Option<&str>) -> Arg {
     let usual = if option.is_global_set() {
-        Some(USUAL_EVERYWHERE)
+        Some(SHORT_HELP_GLOBAL)
     } else {
         usual
     };
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_short_help_has_few_options_and_they_exist() {
-        let commands = all(&shaped(Cli::command(), "holdfast"), "holdfast");
+        let commands = all(&with_help_layout(Cli::command(), "holdfast"), "holdfast");
         for (path, command) in &commands {
             let shown = command.get_arguments().filter(|option| {
                 option.get_long().is_some()
@@ -201,7 +201,7 @@ mod tests {
             });
             assert!(shown.count() <= OPTIONS_MAX, "{path}");
         }
-        for (of, usual) in USUAL {
+        for (of, usual) in SHORT_HELP {
             let meant = commands.iter().filter(|(path, _)| path.starts_with(of));
             let known = Vec::from_iter(
                 meant

@@ -1,4 +1,4 @@
-//! Values as people type them: spans of time, moments in the past, and words.
+//! Parsers for option values: durations and past times. Also the command-line names of enum values.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ pub(crate) fn duration_ms(text: &str) -> Result<u64, String> {
         .ok_or_else(|| WRONG.to_owned())
 }
 
-/// `5d`, `1h30m`, `7 days`, and the forms of ISO 8601.
+/// Parses a duration: `5d`, `1h30m`, `7 days`, or ISO 8601.
 pub(crate) fn time_span(text: &str) -> Result<Duration, NoSpan> {
     match notation::span(text) {
         Err(NoSpan::Other) => {
@@ -28,13 +28,13 @@ pub(crate) fn time_span(text: &str) -> Result<Duration, NoSpan> {
     }
 }
 
-/// The word that is typed for a value. The nodes read the same word.
+/// The name of an enum value on the command line. Requests to a node use the same name.
 pub(crate) fn word(value: impl clap::ValueEnum) -> String {
     let value = value.to_possible_value();
     value.map_or_else(String::new, |value| value.get_name().to_owned())
 }
 
-/// A time in the past: so long ago, or a moment in UTC.
+/// A time in the past: relative to now, or absolute in UTC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Past {
     /// Milliseconds before now.

@@ -77,7 +77,7 @@ pub(crate) async fn run(
             ca_file,
             dry_run,
         } => {
-            let authorities = ca_file.as_deref().map(read).transpose()?;
+            let authorities = ca_file.as_deref().map(read_ca_file).transpose()?;
             let asked = AcmeSetRequest {
                 directory: Some(AcmeDirectory {
                     url: directory.clone(),
@@ -126,7 +126,7 @@ pub(crate) async fn run(
     Ok(Exit::Done)
 }
 
-fn read(file: &Path) -> Result<String, Failure> {
+fn read_ca_file(file: &Path) -> Result<String, Failure> {
     let unfit = |why: String| {
         let why = format!("{}: {why}", file.display());
         Failure::new("nothing was changed", why)
@@ -227,7 +227,7 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
         }
         None => row("certificate", "none yet".to_owned()),
     }
-    row("next order", next(&shown));
+    row("next order", next_order_text(&shown));
     if let Some(next) = &shown.next_key {
         row("another key from", at(next.use_at_ms));
     }
@@ -247,7 +247,7 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
     Ok(())
 }
 
-fn next(shown: &AcmeReply) -> String {
+fn next_order_text(shown: &AcmeReply) -> String {
     let due = output::time(shown.due_at_ms);
     match (due, shown.tries, shown.why.is_empty()) {
         (None, ..) => "now".to_owned(),

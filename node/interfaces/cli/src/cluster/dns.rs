@@ -11,7 +11,7 @@ use crate::output::{self, Output};
 const NAMED_MAX: usize = 10;
 
 /// Prints the records that publish the nodes' addresses.
-pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), Failure> {
+pub(super) async fn print_records(client: &mut Client, output: Output) -> Result<(), Failure> {
     let request = ClusterDnsRequest { without_dns: false };
     let failed = "the nodes' addresses are not known";
     let dns = client::answer(failed, client.cluster_dns(request)).await?;
@@ -47,8 +47,8 @@ pub(super) async fn publish(client: &mut Client, output: Output) -> Result<(), F
     Ok(())
 }
 
-/// Says which domains depend on the nodes' addresses, if there are any.
-pub(super) async fn dependents(client: &mut Client) {
+/// Prints the domains whose primaries are configured with the nodes' IP addresses, if there are any.
+pub(super) async fn report_dependents(client: &mut Client) {
     let request = ClusterDnsRequest { without_dns: true };
     let failed = "the domains are not known";
     // Errors are ignored: an older node does not know this call, and a node without a cluster has no domains.

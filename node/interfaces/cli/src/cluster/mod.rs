@@ -119,7 +119,7 @@ pub(crate) struct Leave {
     yes: bool,
 }
 
-/// A forgotten token must not stay a way into the cluster.
+/// The longest validity of a join token, so that a forgotten token soon becomes useless.
 const TTL_MAX: Duration = Duration::from_secs(24 * 3600);
 
 fn ttl(text: &str) -> Result<Duration, String> {
@@ -151,11 +151,11 @@ pub(crate) async fn run(
         Cluster::Status => {
             let exit = status::show(&mut client, output, status::Part::Nodes).await?;
             if !output.is_json() {
-                dns::dependents(&mut client).await;
+                dns::report_dependents(&mut client).await;
             }
             return Ok(exit);
         }
-        Cluster::Dns => dns::publish(&mut client, output).await?,
+        Cluster::Dns => dns::print_records(&mut client, output).await?,
         Cluster::RotateCa { finish, dry_run } => {
             rotate_ca(&mut client, RotateCaRequest { dry_run, finish }, output).await?;
         }
@@ -259,7 +259,7 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
         let trial = follow(&failed, client.leave(asked(true)).await, |_| {}).await?;
         if must_ask(yes) {
             let status = status::ask(client).await?;
-            if !confirmed(&what_leaves(&status, &node, &trial))? {
+            if !confirmed(&leave_question(&status, &node, &trial))? {
                 return output.line("Nothing was changed.");
             }
         }
@@ -277,7 +277,7 @@ async fn leave(client: &mut Client, command: Leave, output: Output) -> Result<()
 }
 
 /// The question before a removal: which node the name or id stands for, and what the dry run `trial` has found.
-fn what_leaves(status: &StatusReply, node: &str, trial: &Progress) -> String {
+fn leave_question(status: &StatusReply, node: &str, trial: &Progress) -> String {
     let mut nodes = status.nodes.iter();
     let found = nodes.find(|known| known.name == node || known.id.to_string() == node);
     let named = found.map_or_else(
@@ -409,7 +409,7 @@ mod tests {
             ..Progress::default()
         };
         assert_eq!(
-            what_leaves(&status, "1", &trial),
+            leave_question(&status, "1", &trial),
             "fra1 (id 1, region eu, the node that answers this command) leaves the cluster for good. To join again, it \
              needs an empty data directory and a new token. Without it the cluster can lose 1 node."
         );

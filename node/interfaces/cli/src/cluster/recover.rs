@@ -78,7 +78,7 @@ pub(crate) async fn run(
                 show_notifications(&merged, output)?;
                 output.line("Nothing was changed.")?;
             }
-            if let Err(refused) = data.can_be_replaced("without --dry-run, the command refuses") {
+            if let Err(refused) = data.check_renamable("without --dry-run, the command refuses") {
                 eprintln!("{refused}");
             }
         }
@@ -136,7 +136,7 @@ async fn replace_data(
     deliver: bool,
     failed: &str,
 ) -> Result<(Restored, PathBuf), Failure> {
-    data.can_be_replaced(failed)?;
+    data.check_renamable(failed)?;
     let kept = with_suffix(&data.dir, ".before-recovery");
     let file = with_suffix(&data.dir, ".recovery-copy");
     let fresh = with_suffix(&data.dir, ".recovering");
@@ -167,7 +167,7 @@ async fn replace_data(
             let _left = fs::remove_file(&file);
             Failure::new(failed, format!("{}: {error}", fresh.display()))
         })?;
-    // After an error the copy and the new directory can go, because the node's own data is unchanged.
+    // After an error it is safe to delete the copy and the new directory: the node's own data is unchanged.
     let undo = || (fs::remove_file(&file), fs::remove_dir_all(&fresh));
     let restored = offline::restore(&options, &file, with, deliver, purpose).await;
     let restored = restored.map_err(|error| {
@@ -176,8 +176,8 @@ async fn replace_data(
     })?;
     // Change the owner before the renames, so that the node's user can use whatever a crash leaves.
     for dir in [&fresh, &data.dir] {
-        let given = data.owner.give(dir);
-        given.map_err(|error| data.not_given(dir, &error))?;
+        let given = data.owner.chown_tree(dir);
+        given.map_err(|error| data.chown_failure(dir, &error))?;
     }
     // The new data is complete. A crash between the two renames leaves both directories.
     fs::rename(&data.dir, &kept).map_err(|error| {

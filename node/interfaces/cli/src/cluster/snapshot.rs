@@ -1,4 +1,4 @@
-//! `holdfast snapshot …`: copies of the whole cluster.
+//! `holdfast snapshot …`: saves, verifies and restores backups of the whole cluster.
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Seek, Write};
@@ -78,8 +78,8 @@ pub(crate) async fn run(
         Snapshot::Save {
             file,
             stopped: false,
-        } if is_standard(&file) => save_to_pipe(global).await?,
-        Snapshot::Save { file, .. } if is_standard(&file) => {
+        } if is_stdio(&file) => save_to_pipe(global).await?,
+        Snapshot::Save { file, .. } if is_stdio(&file) => {
             let out = pipe_out()?;
             let data = Data::of(global, NO_BACKUP)?;
             let saved = data.read(NO_BACKUP).and_then(|stopped| {
@@ -102,9 +102,9 @@ pub(crate) async fn run(
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
             data.restore_owner(saved)?;
-            show(&file, &checked(&file)?, output)?;
+            show(&file, &verify(&file)?, output)?;
         }
-        Snapshot::Inspect { file } => show(&file, &checked(&file)?, output)?,
+        Snapshot::Inspect { file } => show(&file, &verify(&file)?, output)?,
         Snapshot::Restore {
             file,
             with,
@@ -140,7 +140,7 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
     if file.exists() {
         return Err(not_written(io::Error::other("the file exists")));
     }
-    let part = Part(with_suffix(file, ".part"));
+    let part = PartialFile(with_suffix(file, ".part"));
     let mut out = File::options()
         .write(true)
         .create(true)
@@ -154,7 +154,7 @@ async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failur
     .await?;
     out.sync_all().map_err(not_written)?;
     // Check the file before it gets its final name: a truncated backup has no end mark.
-    let contents = checked(&part.0)?;
+    let contents = verify(&part.0)?;
     fs::rename(&part.0, file).map_err(not_written)?;
     show(file, &contents, output)
 }
@@ -187,8 +187,8 @@ fn pipe_out() -> Result<io::Stdout, Failure> {
     Ok(io::stdout())
 }
 
-/// Stores a copy that comes through a pipe, because a restore checks all of it before it uses any. The file is on the
-/// disk that gets the mail anyway. It has no name, so it is gone when the process ends.
+/// Spools a backup from a pipe to a file, because a restore verifies all of it first. The file is on the
+/// data disk. It is unlinked at once, so it is gone when the process ends.
 fn spool(pipe: &Path, data_dir: &Path) -> Result<File, Failure> {
     let mut input = open(pipe).map_err(|error| unusable(pipe, &error))?;
     let dir = data_dir.ancestors().find(|dir| dir.is_dir());
@@ -210,7 +210,7 @@ fn spool(pipe: &Path, data_dir: &Path) -> Result<File, Failure> {
     Ok(file)
 }
 
-/// The path at which this process can open a file without a name again.
+/// The path by which this process can reopen an unlinked file.
 fn path_of(file: &File) -> PathBuf {
     format!("/proc/self/fd/{}", file.as_raw_fd()).into()
 }
@@ -226,32 +226,32 @@ async fn receive(
     Ok(())
 }
 
-fn is_standard(file: &Path) -> bool {
+fn is_stdio(file: &Path) -> bool {
     file == Path::new("-")
 }
 
 /// Whether the file can be read only once.
 fn is_pipe(file: &Path) -> bool {
-    is_standard(file) || fs::metadata(file).is_ok_and(|it| it.file_type().is_fifo())
+    is_stdio(file) || fs::metadata(file).is_ok_and(|it| it.file_type().is_fifo())
 }
 
-/// An unfinished copy, which is removed after an error.
-struct Part(PathBuf);
+/// A partly written backup, which is deleted on drop.
+struct PartialFile(PathBuf);
 
-impl Drop for Part {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // This fails for a finished backup, which was renamed.
         let _gone = fs::remove_file(&self.0);
     }
 }
 
-fn checked(file: &Path) -> Result<Contents, Failure> {
+fn verify(file: &Path) -> Result<Contents, Failure> {
     let read = open(file).and_then(copy::inspect);
     read.map_err(|error| unusable(file, &error))
 }
 
 fn open(file: &Path) -> io::Result<Box<dyn Read>> {
-    if !is_standard(file) {
+    if !is_stdio(file) {
         return Ok(Box::new(File::open(file)?));
     }
     if io::stdin().is_terminal() {
@@ -267,7 +267,7 @@ fn unusable(file: &Path, error: &io::Error) -> Failure {
         io::ErrorKind::InvalidInput => Exit::Usage,
         _ => Exit::Unhealthy,
     };
-    let name = if is_standard(file) {
+    let name = if is_stdio(file) {
         "standard input".to_owned()
     } else {
         file.display().to_string()

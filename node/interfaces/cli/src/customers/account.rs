@@ -284,13 +284,13 @@ async fn set(
     let asked = client::answer(&failed, client.account_set(request)).await;
     let asked = asked.map_err(|failure| failure.of("account", name).of("domain", &domains));
     let reply = asked?;
-    let made_up = output::non_empty(&reply.password);
-    if made_up.is_some() {
+    let generated = output::non_empty(&reply.password);
+    if generated.is_some() {
         // Standard output has only the password, for $(...).
         output.remark(&format!("{sentence} Password, shown once:"));
     }
-    let value = json!({"name": name, "done": done, "password": made_up});
-    output.result("account-set/v1", &value, made_up.unwrap_or(sentence))
+    let value = json!({"name": name, "done": done, "password": generated});
+    output.result("account-set/v1", &value, generated.unwrap_or(sentence))
 }
 
 async fn add_operator(

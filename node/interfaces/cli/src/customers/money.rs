@@ -17,7 +17,7 @@ pub(crate) struct Money {
 
 pub(crate) fn parse(text: &str) -> Result<Money, String> {
     const WRONG: &str = "not an amount of money such as \"12.50 EUR\"";
-    let text = &usual(text);
+    let text = &normalize(text);
     let amount = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let currency = text[amount.len()..].to_ascii_uppercase();
     if currency.len() != 3 {
@@ -37,8 +37,8 @@ pub(crate) fn parse(text: &str) -> Result<Money, String> {
     }
 }
 
-/// Writes `€10`, `EUR 10` and `5,00 EUR` with the currency at the end and a point.
-fn usual(text: &str) -> String {
+/// Rewrites `€10`, `EUR 10` and `5,00 EUR` with a decimal point, and with the currency code at the end.
+fn normalize(text: &str) -> String {
     let mut text = text.trim().to_owned();
     for (sign, code) in [("€", "EUR"), ("£", "GBP"), ("$", "USD")] {
         text = text.replace(sign, code);

@@ -88,7 +88,7 @@ pub(crate) struct Offer {
 pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Result<Exit, Failure> {
     match command {
         Plan::Add { name, price, offer } => {
-            let plan = offered(&name, Some(price), &offer)?;
+            let plan = plan_from_options(&name, Some(price), &offer)?;
             let mut client = client::connect(global).await?;
             add(&mut client, plan, output).await?;
         }
@@ -99,7 +99,7 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
             expire_now,
             dry_run,
         } => {
-            let plan = offered(&name, price, &offer)?;
+            let plan = plan_from_options(&name, price, &offer)?;
             let mut client = client::connect(global).await?;
             set(&mut client, plan, expire_now, dry_run, output).await?;
         }
@@ -124,7 +124,7 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
 }
 
 /// Builds a plan from the options. Fields without an option stay unset.
-fn offered(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
+fn plan_from_options(name: &str, price: Option<Money>, offer: &Offer) -> Result<Shown, Failure> {
     let step_price = offer.step_price.clone();
     if let (Some(price), Some(step)) = (&price, &step_price)
         && price.currency != step.currency

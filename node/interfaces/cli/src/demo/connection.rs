@@ -10,8 +10,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-/// RFC 5321 asks senders to wait for minutes, which a person at a terminal cannot.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+/// The limit for one read or write. The timeouts of RFC 5321 are minutes, which is too long for a demo.
+const IO_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(crate) struct Connection {
     stream: TcpStream,
@@ -72,9 +72,9 @@ impl Connection {
         let mut input = [0; 1024];
         loop {
             match self.session.next() {
-                Step::Write(bytes) => timeout(SILENCE_MAX, self.stream.write_all(&bytes)).await??,
+                Step::Write(bytes) => timeout(IO_TIMEOUT, self.stream.write_all(&bytes)).await??,
                 Step::NeedInput => {
-                    match timeout(SILENCE_MAX, self.stream.read(&mut input)).await?? {
+                    match timeout(IO_TIMEOUT, self.stream.read(&mut input)).await?? {
                         0 => self.session.disconnected(),
                         length => self.session.receive(&input[..length]),
                     }

@@ -1,8 +1,7 @@
 //! The messages of the demo. Each one is made from its number, so the primary can check it without a copy.
 
-/// A short note with its header.
+/// The size of the smallest message, with its header.
 pub(crate) const BYTES_MIN: usize = 1 << 10;
-/// A photograph or two.
 pub(crate) const BYTES_MAX: usize = 5 << 20;
 
 /// One message in this many is large, as in real mail.
@@ -32,7 +31,7 @@ pub(crate) fn bytes(number: u32, domain: &str) -> Vec<u8> {
     text.reserve(size.saturating_sub(text.len()));
     let mut random = Random::new(number ^ 0x5eed);
     // Lines that mail software has damaged before.
-    const TRAPS: [&str; 7] = [
+    const TRICKY: [&str; 7] = [
         ".",
         "..",
         ".hidden",
@@ -43,7 +42,7 @@ pub(crate) fn bytes(number: u32, domain: &str) -> Vec<u8> {
     ];
     while text.len() + 160 < size {
         if random.between(0, 15) == 0 {
-            text.extend_from_slice(TRAPS[random.between(0, TRAPS.len() - 1)].as_bytes());
+            text.extend_from_slice(TRICKY[random.between(0, TRICKY.len() - 1)].as_bytes());
         } else {
             random.letters(76, &mut text);
         }
@@ -86,7 +85,7 @@ fn begins_received(line: &[u8]) -> bool {
         .is_some_and(|name| name.eq_ignore_ascii_case(b"Received:"))
 }
 
-/// xorshift64*, which gives the same numbers everywhere.
+/// The xorshift64* generator: a seed gives the same numbers on every platform.
 struct Random(u64);
 
 impl Random {

@@ -67,7 +67,7 @@ pub(crate) async fn run(args: Demo, output: Output) -> Result<Exit, Failure> {
         Ok(()) => Failure::new("the demo has failed", "not all mail arrived as it was sent"),
     };
     Err(failure
-        .because(reasons(&summary))
+        .because(failure_reasons(&summary))
         .fix(format!("see the nodes' logs in {}", kept.display())))
 }
 
@@ -154,7 +154,7 @@ impl Scene<'_> {
             output::count(summary.tried_again, "attempt")
         ))?;
 
-        // The primary ends with this function, after the last delivery.
+        // The primary's task is aborted when this function returns, after the last delivery.
         let mut open = JoinSet::new();
         open.spawn(primary::serve(self.bind(primary).await?, self.counter()));
         self.sandbox.restart(&leader)?;
@@ -194,7 +194,7 @@ impl Scene<'_> {
         Ok(senders)
     }
 
-    fn counter(&self) -> primary::Arrived {
+    fn counter(&self) -> primary::OnArrival {
         let tally = Arc::clone(self.tally);
         Arc::new(move |recipient, text| {
             let number = message::number(recipient);
@@ -284,7 +284,7 @@ fn leader_name(status: &StatusReply) -> Option<String> {
 }
 
 /// Says why the demo has failed, as far as the counts show it.
-fn reasons(summary: &Summary) -> Vec<String> {
+fn failure_reasons(summary: &Summary) -> Vec<String> {
     let mut reasons = Vec::new();
     if summary.lost > 0 {
         let some: Vec<String> = summary

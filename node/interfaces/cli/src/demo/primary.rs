@@ -9,12 +9,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 /// Is called for each message before the 250, with the comma-separated recipients and the content.
-pub(crate) type Arrived = Arc<dyn Fn(&str, &[u8]) + Send + Sync>;
+pub(crate) type OnArrival = Arc<dyn Fn(&str, &[u8]) + Send + Sync>;
 
 /// Ten times the largest message of the demo.
 const MESSAGE_BYTES_MAX: u64 = 50 << 20;
 
-pub(crate) async fn serve(listener: TcpListener, arrived: Arrived) {
+pub(crate) async fn serve(listener: TcpListener, arrived: OnArrival) {
     // The sessions end with this task.
     let mut sessions = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
@@ -24,7 +24,7 @@ pub(crate) async fn serve(listener: TcpListener, arrived: Arrived) {
     }
 }
 
-async fn session(mut stream: TcpStream, arrived: Arrived) -> io::Result<()> {
+async fn session(mut stream: TcpStream, arrived: OnArrival) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let options = Options::new("primary.example.test", MESSAGE_BYTES_MAX, false);
     let mut session = Session::new(options);

@@ -16,7 +16,7 @@ use crate::demo::tally::Tally;
 
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The wait after all exchangers have failed. Real senders wait for minutes.
-const PAUSE: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 /// After so many messages the sender reconnects, so that connections come and go as on a real port 25.
 const MESSAGES_PER_CONNECTION_MAX: u32 = 20;
 
@@ -68,7 +68,7 @@ pub(crate) async fn run(outbox: Arc<Outbox>, tally: Arc<Tally>, preferred: usize
                 _ => tally.tried_again(),
             }
             if (attempt + 1) % connections.len() == 0 {
-                sleep(PAUSE).await;
+                sleep(RETRY_DELAY).await;
             }
         }
     }

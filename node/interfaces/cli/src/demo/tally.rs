@@ -31,7 +31,7 @@ pub(crate) struct Summary {
     pub(crate) lost: usize,
     /// Messages that arrived more than once.
     pub(crate) duplicated: usize,
-    /// Deliveries with other content.
+    /// Messages that arrived with changed content, plus deliveries of messages that were never sent.
     pub(crate) damaged: usize,
     /// Attempts that were deferred, or got no reply.
     pub(crate) tried_again: u64,

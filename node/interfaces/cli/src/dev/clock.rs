@@ -45,7 +45,7 @@ pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
             .exit(Exit::Refused)
             .fix("name the folder of a sandbox with --dir; other clocks cannot be moved"));
     }
-    let ahead = ahead(dir).map_err(failed)?.saturating_add(time_ms);
+    let ahead = read_offset_ms(dir).map_err(failed)?.saturating_add(time_ms);
     let file = clock_file(dir);
     let new = file.with_extension("new");
     fs::write(&new, ahead.to_string())
@@ -60,7 +60,7 @@ pub(crate) async fn run(clock: Clock, output: Output) -> Result<Exit, Failure> {
     Ok(Exit::Done)
 }
 
-fn ahead(dir: &Path) -> Result<u64, String> {
+fn read_offset_ms(dir: &Path) -> Result<u64, String> {
     let file = clock_file(dir);
     match fs::read_to_string(&file) {
         Ok(text) => text

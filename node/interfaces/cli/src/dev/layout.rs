@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::dev::ports::{self, loopback};
 use crate::failure::Failure;
 
-/// The nodes get these regions in turn, so that no region of three or more nodes has a majority.
+/// Assigned round-robin, so that no region has a majority in a cluster of three or more nodes.
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 
 const CLOCK: &str = "clock";
@@ -64,18 +64,18 @@ pub(crate) struct NodePlan {
 }
 
 /// The number of ports that a node needs beside SMTP.
-const FREE_PORTS: usize = 6;
+const OTHER_PORTS: usize = 6;
 
 impl Plan {
     /// Plans a node for each of `smtp_ports`. All other services get free ports.
     pub(crate) fn new(smtp_ports: &[u16], domain: &str, primary: &str) -> Result<Self, Failure> {
-        let free: Vec<u16> = ports::free(FREE_PORTS * smtp_ports.len() + smtp_ports.len())?
+        let free: Vec<u16> = ports::free(OTHER_PORTS * smtp_ports.len() + smtp_ports.len())?
             .into_iter()
             .filter(|port| !smtp_ports.contains(port))
             .collect();
         let nodes = smtp_ports
             .iter()
-            .zip(free.chunks_exact(FREE_PORTS))
+            .zip(free.chunks_exact(OTHER_PORTS))
             .enumerate()
             .map(|(at, (smtp_port, free))| NodePlan {
                 name: format!("n{}", at + 1),
@@ -125,7 +125,8 @@ impl Plan {
         for node in &self.nodes {
             let file = config_file(dir, &node.name);
             if !file.exists() {
-                let text = self.before() + &node.config(self.tour.as_ref()) + &self.sections(node);
+                let text =
+                    self.top_keys() + &node.config(self.tour.as_ref()) + &self.sections(node);
                 fs::write(file, text).map_err(failed)?;
             }
         }
@@ -136,7 +137,7 @@ impl Plan {
     }
 
     /// The optional top-level keys of a node's file. TOML needs them before the first section.
-    fn before(&self) -> String {
+    fn top_keys(&self) -> String {
         let level = |level| format!("sandbox_level = {level}\n");
         let key = |tour: &TourPlan| format!("sandbox_key = \"{}\"\n", tour.key);
         self.level.map(level).unwrap_or_default() + &self.tour.as_ref().map(key).unwrap_or_default()
@@ -162,7 +163,7 @@ impl Plan {
 }
 
 impl NodePlan {
-    pub(super) fn ports(&self) -> [u16; FREE_PORTS + 1] {
+    pub(super) fn ports(&self) -> [u16; OTHER_PORTS + 1] {
         [
             self.smtp_port,
             self.cluster_port,

@@ -27,7 +27,7 @@ const EXAMPLES: &str = r#"Examples:
   holdfast dev --dir /tmp/sandbox --nodes 3
   holdfast dev clock --dir /tmp/sandbox advance 5d"#;
 
-/// All nodes of a sandbox share one machine.
+/// The limit is low because all nodes of a sandbox share one machine.
 const NODES_MAX: u64 = 7;
 
 #[derive(Args, Debug)]

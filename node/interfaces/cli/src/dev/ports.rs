@@ -5,7 +5,7 @@ use std::net::{SocketAddr, TcpListener};
 use super::layout::{NodePlan, Plan};
 use crate::failure::Failure;
 
-/// The range for free ports. Linux gives ports from 32768 on to outgoing connections: such a port could be taken while
+/// The range for free ports. It ends below Linux's ephemeral ports (from 32768): such a port could be taken while
 /// its node is down.
 const FIRST: u16 = 15_000;
 const LAST: u16 = 32_000;

@@ -1,4 +1,4 @@
-//! Certificates of the node, of the cluster and for SMTP.
+//! Checks the expiry of the SMTP certificate, the node's cluster certificate and the cluster's CA.
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use super::Check;
 use crate::output;
 
 /// A certificate with less time left gets a warning, as from the alert HoldfastCertificateEnds.
-const CERTIFICATE_SOON: Duration = Duration::from_secs(14 * 86_400);
+const EXPIRY_WARNING_TIME: Duration = Duration::from_secs(14 * 86_400);
 
 pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
     let mut checks = Vec::new();
@@ -50,7 +50,7 @@ pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
         )),
     }
     match Identity::read(&config.data_dir) {
-        Ok(None) if is_closed(&config.data_dir) => checks.push(Check::warn(
+        Ok(None) if is_access_denied(&config.data_dir) => checks.push(Check::warn(
             "certificate",
             format!("this user cannot read {}", config.data_dir.display()),
             "run this as root, or as the node's user",
@@ -81,7 +81,7 @@ pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
     checks
 }
 
-fn is_closed(folder: &Path) -> bool {
+fn is_access_denied(folder: &Path) -> bool {
     let read = std::fs::read_dir(folder);
     read.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
 }
@@ -98,7 +98,7 @@ fn judge_certificate(of: &str, expires: i64, now: Duration, fix: &str) -> Check 
         ),
         Some(left) => {
             let found = format!("the certificate {of} is valid for {}", output::span(left));
-            if left < CERTIFICATE_SOON {
+            if left < EXPIRY_WARNING_TIME {
                 Check::warn("certificate", found, fix)
             } else {
                 Check::ok("certificate", found)

@@ -1,4 +1,4 @@
-//! The clock, the disk, and the rights of the node's user.
+//! Checks clock synchronization, disk space, fsync latency, and the file permissions of the node's user.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ use crate::output;
 /// The number of writes that measure the disk. The result is their median.
 const WRITES: usize = 21;
 
-/// The size of a small batch in the log.
+/// The size of a small batch in the Raft log.
 const WRITE_BYTES: usize = 4096;
 
 /// Each 250 waits for about two flushes. Senders notice a disk that is slower than this.
@@ -54,8 +54,8 @@ pub(super) fn rights(config: &Config, file: &Path) -> Option<Check> {
     };
     let (cert, key) = (&config.smtp.tls_cert, &config.smtp.tls_key);
     let files = [Some(file), cert.as_deref(), key.as_deref()];
-    let closed = files.into_iter().flatten().find(|path| !may_read(path));
-    Some(match (closed, cert, key) {
+    let unreadable = files.into_iter().flatten().find(|path| !may_read(path));
+    Some(match (unreadable, cert, key) {
         (None, ..) => Check::ok(
             "rights",
             format!("user {name} can read all files that the node needs"),
@@ -76,7 +76,7 @@ pub(super) fn rights(config: &Config, file: &Path) -> Option<Check> {
     })
 }
 
-/// Whether NTP keeps the clock. `timedatectl` asks the kernel (adjtimex). `chronyc` also works without systemd.
+/// Whether NTP synchronizes the clock. `timedatectl` asks the kernel (adjtimex). `chronyc` works without systemd.
 pub(super) fn clock() -> Check {
     let kernel = output_of(
         "timedatectl",
@@ -115,14 +115,14 @@ fn nearest_folder(data_dir: &Path) -> PathBuf {
 pub(super) fn disk(config: &Config) -> Vec<Check> {
     let dir = nearest_folder(&config.data_dir);
     let room = match disk_space(&dir) {
-        Ok(space) => judge_room(space.free, space.total, config.limits.disk_free_min_bytes),
+        Ok(space) => judge_space(space.free, space.total, config.limits.disk_free_min_bytes),
         Err(error) => Check::fault(
             "disk",
             format!("{} cannot be read: {error}", dir.display()),
             "set data_dir to a folder on a local disk",
         ),
     };
-    let flushes = match flushes(&dir) {
+    let flushes = match measure_flushes(&dir) {
         Ok(_) if is_in_memory(&dir) => Check::fault(
             "fsync",
             format!(
@@ -151,7 +151,7 @@ fn is_in_memory(dir: &Path) -> bool {
     kind.is_ok_and(|kind| IN_MEMORY.map(i128::from).contains(&kind.into()))
 }
 
-fn judge_room(free: u64, total: u64, least: u64) -> Check {
+fn judge_space(free: u64, total: u64, least: u64) -> Check {
     let found = format!("{} of {} free", output::bytes(free), output::bytes(total));
     if free < least {
         return Check::fault(
@@ -171,8 +171,8 @@ fn judge_room(free: u64, total: u64, least: u64) -> Check {
 }
 
 /// Measures how long writes take to become durable. The times are sorted, the shortest first.
-fn flushes(dir: &Path) -> io::Result<Vec<Duration>> {
-    // A file without a name is gone after any end of this process.
+fn measure_flushes(dir: &Path) -> io::Result<Vec<Duration>> {
+    // An unlinked file leaves nothing behind, even if this process is killed.
     let mut file = tempfile::tempfile_in(dir)?;
     let mut times = Vec::with_capacity(WRITES);
     for _ in 0..WRITES {
@@ -227,9 +227,9 @@ mod tests {
     #[test]
     fn a_disk_needs_free_space_and_speed() {
         let gb = 1_000_000_000;
-        assert_eq!(judge_room(50 * gb, 100 * gb, gb).verdict, Verdict::Ok);
-        assert_eq!(judge_room(14 * gb, 100 * gb, gb).verdict, Verdict::Warn);
-        assert_eq!(judge_room(gb - 1, 100 * gb, gb).verdict, Verdict::Fault);
+        assert_eq!(judge_space(50 * gb, 100 * gb, gb).verdict, Verdict::Ok);
+        assert_eq!(judge_space(14 * gb, 100 * gb, gb).verdict, Verdict::Warn);
+        assert_eq!(judge_space(gb - 1, 100 * gb, gb).verdict, Verdict::Fault);
         let verdict = |ms| {
             let times = [1, ms, 900].map(Duration::from_millis).to_vec();
             judge_flushes(Path::new("/"), times).verdict
@@ -237,7 +237,7 @@ mod tests {
         assert_eq!(verdict(5), Verdict::Ok);
         assert_eq!(verdict(40), Verdict::Warn);
         assert_eq!(verdict(400), Verdict::Fault);
-        let measured = flushes(&std::env::temp_dir()).unwrap();
+        let measured = measure_flushes(&std::env::temp_dir()).unwrap();
         assert_eq!(measured.len(), WRITES);
         assert!(measured.is_sorted());
     }

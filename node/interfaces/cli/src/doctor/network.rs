@@ -1,4 +1,4 @@
-//! Addresses to listen on, and names in the DNS.
+//! Checks that the node's listen addresses can be bound, and that its names resolve.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -37,11 +37,11 @@ fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
         .collect()
 }
 
-/// The process that should have a port now.
+/// The process that is expected to listen on a port now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum PortOwner {
     Node,
-    /// systemd, until the node starts.
+    /// A systemd socket unit, until the node starts.
     Unit,
     None,
     /// This user cannot ask whether the node runs.
@@ -106,17 +106,17 @@ fn judge_port(of: &str, at: SocketAddr, bound: io::Result<()>, owner: PortOwner)
         ),
         (Err(_), _) => Check::fault(
             "port",
-            format!("{of}: {at} cannot be used: {}", text(bound)),
+            format!("{of}: {at} cannot be used: {}", error_text(bound)),
             "use an address that `ip address` shows",
         ),
     }
 }
 
-fn text(outcome: io::Result<()>) -> String {
+fn error_text(outcome: io::Result<()>) -> String {
     outcome.err().map_or_else(String::new, |e| e.to_string())
 }
 
-/// Whether the node's names lead to its addresses, and back.
+/// Checks forward and reverse DNS of `smtp.name`, and that `cluster.address` resolves.
 pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
     let resolver = match Resolver::new(&config.dns.servers, Memory::None) {
         Ok(resolver) => resolver,
@@ -165,7 +165,7 @@ pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
     checks
 }
 
-/// `found`: where `cluster.address` leads. `is_cut_off`: the node is one of several members, and has no quorum.
+/// `found`: what `cluster.address` resolves to. `is_cut_off`: the node is one of several members, and has no quorum.
 fn judge_address(
     config: &Config,
     found: Result<Vec<SocketAddr>, String>,
@@ -176,7 +176,7 @@ fn judge_address(
     let is_always_local =
         host.eq_ignore_ascii_case("localhost") || address.parse::<SocketAddr>().is_ok();
     let is_local = |all: &[SocketAddr]| all.iter().all(|at| at.ip().is_loopback());
-    let is_heard = |at: &SocketAddr| {
+    let has_listener = |at: &SocketAddr| {
         config
             .cluster
             .listen
@@ -184,7 +184,7 @@ fn judge_address(
             .any(|it| it.is_ipv4() == at.is_ipv4())
     };
     match found {
-        Ok(found) if !found.iter().any(is_heard) => Check::fault(
+        Ok(found) if !found.iter().any(has_listener) => Check::fault(
             "dns",
             format!("{address} has only addresses of a family that cluster.listen does not have"),
             "remove cluster.listen, so that the node listens on IPv4 and IPv6",
@@ -230,9 +230,9 @@ fn judge_address(
 }
 
 /// The result of a PTR lookup.
-type Pointers = Result<Vec<String>, String>;
+type PtrNames = Result<Vec<String>, String>;
 
-fn judge_name(name: &str, found: Result<Vec<(IpAddr, Pointers)>, String>) -> Vec<Check> {
+fn judge_name(name: &str, found: Result<Vec<(IpAddr, PtrNames)>, String>) -> Vec<Check> {
     let found = match found {
         Ok(found) => found,
         Err(error) => {
@@ -245,7 +245,7 @@ fn judge_name(name: &str, found: Result<Vec<(IpAddr, Pointers)>, String>) -> Vec
             )];
         }
     };
-    let judge = |(address, back): (IpAddr, Pointers)| {
+    let judge = |(address, back): (IpAddr, PtrNames)| {
         let back = match back {
             Ok(back) => back,
             Err(error) => {

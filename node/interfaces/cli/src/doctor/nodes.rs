@@ -1,4 +1,4 @@
-//! This node and the others, as the node sees them.
+//! Checks quorum, peers, links and incidents, from the status that the node reports.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::failure::Failure;
 use crate::output;
 
 /// A larger difference between two clocks is a fault. The cluster itself corrects only those above two seconds.
-const CLOCK_OFF_MS: u64 = 1_000;
+const CLOCK_SKEW_MAX_MS: u64 = 1_000;
 
 /// The result if the user may not open the admin socket.
 pub(super) fn unknown(socket: &Path) -> Check {
@@ -125,7 +125,7 @@ fn judge_peer(node: &NodeStatus) -> Check {
     };
     let found = format!("{name} answers after {rtt_ms:.1} ms; its clock is {clock}");
     // The round trip limits how exactly the clocks can be compared.
-    if node.clock_ahead_ms.unsigned_abs() > CLOCK_OFF_MS + node.rtt_micros / 1000 {
+    if node.clock_ahead_ms.unsigned_abs() > CLOCK_SKEW_MAX_MS + node.rtt_micros / 1000 {
         return Check::fault(
             "peer",
             found,

@@ -105,7 +105,7 @@ pub(super) async fn add(
         dry_run: asked.dry_run,
         route: Route::default(),
     };
-    changed(client, &asked, Known::MustNot, "added", output).await
+    set_and_print(client, &asked, Known::MustNot, "added", output).await
 }
 
 pub(super) async fn modify(
@@ -119,7 +119,7 @@ pub(super) async fn modify(
             .exit(Exit::Usage)
             .fix("see `holdfast domain set --help`"));
     }
-    changed(client, asked, Known::Must, "changed", output).await
+    set_and_print(client, asked, Known::Must, "changed", output).await
 }
 
 /// Adds or changes a domain and its route. Settings that `asked` does not name stay as they are.
@@ -211,7 +211,7 @@ pub(super) fn of_plans(subscription: &Subscription) -> DomainSetRequest {
     }
 }
 
-async fn changed(
+async fn set_and_print(
     client: &mut Client,
     asked: &DomainChange,
     known: Known,
@@ -230,7 +230,7 @@ async fn changed(
         eprintln!("warning: {}", output::plain(&domain.warning));
     }
     if output.is_json() && asked.dry_run {
-        output.json("domain/v1", &would_be(&domain, asked))?;
+        output.json("domain/v1", &dry_run_json(&domain, asked))?;
     } else if output.is_json() {
         let failed = format!(
             "{} was {done}, but its settings could not be read",
@@ -277,10 +277,10 @@ pub(super) fn undo_options(
     shortened: &Shortened,
 ) -> String {
     let hold = shortened::former_lifetime(shortened);
-    let is_moved = |before: &&Shown| {
+    let changes_plan = |before: &&Shown| {
         (asked.plan.as_ref()).is_some_and(|plan| *plan != super::or_none(&before.plan))
     };
-    let Some(before) = before.filter(is_moved) else {
+    let Some(before) = before.filter(changes_plan) else {
         return hold;
     };
     let mut options = format!("--plan {}", super::or_none(&before.plan));
@@ -363,7 +363,7 @@ fn with_dns_name(name: &str) -> String {
 }
 
 /// The JSON of a dry run. It has only the given settings, because the reply does not have the others.
-fn would_be(domain: &Shown, asked: &DomainChange) -> Value {
+fn dry_run_json(domain: &Shown, asked: &DomainChange) -> Value {
     let mut value = json!({
         "name": domain.name,
         "unicode_name": to_unicode(&domain.name),

@@ -1,4 +1,4 @@
-//! `holdfast domain dns` and `domain check`: a domain's zone, and what is wrong with it.
+//! `holdfast domain dns` prints the DNS records that a domain needs. `domain check` checks its DNS and its primary.
 
 use holdfast_admin_proto::DomainZoneRequest;
 use serde_json::json;
@@ -24,7 +24,7 @@ pub(super) async fn zone(
     output.result("domain-dns/v1", &value, zone.text.trim_end())
 }
 
-/// The word for `Finding::weight`.
+/// The name of a finding's severity (`Finding::weight`).
 pub(super) fn word(weight: u32) -> &'static str {
     match weight {
         0 => "fault",

@@ -1,4 +1,4 @@
-//! `holdfast domain erase`.
+//! `holdfast domain erase`: deletes a customer's data from every node, and shows the progress.
 
 use holdfast_admin_proto::{DomainEraseReply, DomainName};
 use serde_json::{Value, json};
@@ -33,7 +33,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
     };
     if !dry_run && !yes {
         let found = client::answer(&failed, client.domain_erase(asked(true))).await?;
-        let follows = format!("{} This cannot be undone.", what_goes(&name, &found));
+        let follows = format!("{} This cannot be undone.", effects(&name, &found));
         if !is_at_a_terminal() {
             return Err(Failure::new(failed, "this needs a confirmation")
                 .exit(Exit::Refused)
@@ -55,7 +55,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
             "To see how far it is: holdfast domain erase {name} --dry-run"
         ))?;
     } else if reply.began_at_ms == 0 {
-        output.line(format!("{} Nothing was changed.", what_goes(&name, &reply)))?;
+        output.line(format!("{} Nothing was changed.", effects(&name, &reply)))?;
     } else {
         let began = output::rfc3339(reply.began_at_ms / 1000 * 1000).unwrap_or_default();
         output.line(format!("The erasure of {name} began at {began}."))?;
@@ -64,7 +64,7 @@ pub(super) async fn run(client: &mut Client, erase: Erase, output: Output) -> Re
     Ok(())
 }
 
-fn what_goes(name: &str, reply: &DomainEraseReply) -> String {
+fn effects(name: &str, reply: &DomainEraseReply) -> String {
     if reply.is_order {
         let amounts = amounts(reply);
         return format!(

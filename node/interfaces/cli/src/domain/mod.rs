@@ -39,9 +39,9 @@ use apply::{Apply, export};
 use change::NewDomain;
 pub(crate) use change::{DomainChange, Known, change_line, set};
 pub(crate) use file::Value as KeyValue;
-pub(crate) use file::csv::record;
 #[cfg(test)]
-pub(crate) use file::understood;
+pub(crate) use file::count_domains;
+pub(crate) use file::csv::record;
 use recipients::verify_cache::VerifyCache;
 use setup::Setup;
 use show::{as_json, or_none, pages};
@@ -290,14 +290,14 @@ pub(crate) async fn run(global: &Global, command: Domain, output: Output) -> Res
             String::new()
         }
     };
-    let done = act(global, command, output).await;
+    let done = dispatch(global, command, output).await;
     done.map_err(|failure| match &name[..] {
         "" => failure,
         name => failure.of("domain", name),
     })
 }
 
-async fn act(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
+async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Exit, Failure> {
     let connect = || client::connect(global);
     match command {
         Domain::Add(asked) => change::add(&mut connect().await?, asked, output).await?,

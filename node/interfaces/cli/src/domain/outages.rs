@@ -1,4 +1,4 @@
-//! `holdfast domain outages`.
+//! `holdfast domain outages`: lists when a domain's primary was down, and what became of the mail.
 
 use std::time::Duration;
 

@@ -28,7 +28,7 @@ pub(super) async fn run(
         Ok(reply) => finished = reply.finished_messages,
         // Do not ask the operator to confirm a removal that would be refused.
         Err(failure) if dry_run || must_ask => return Err(failure),
-        // The dry run may have read a stale state. The real removal goes through the log, and decides.
+        // The dry run may have read a stale state. The real removal goes through the Raft log, and decides.
         Err(_) => {}
     }
     let with_it = |verb: &str| match finished {
@@ -48,16 +48,16 @@ pub(super) async fn run(
             return output.line("Nothing was changed.");
         }
     }
-    let mut is_left = !dry_run;
-    while is_left {
+    let mut must_repeat = !dry_run;
+    while must_repeat {
         let call = async {
             match client.domain_remove(asked(false)).await {
                 Err(status) if status.code() == Code::Aborted => Ok(Response::new(true)),
                 answer => answer.map(|_| Response::new(false)),
             }
         };
-        is_left = client::answer(&failed, call).await?;
-        if is_left {
+        must_repeat = client::answer(&failed, call).await?;
+        if must_repeat {
             progress::on_stderr("purging its finished mail");
         }
     }

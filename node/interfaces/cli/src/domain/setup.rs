@@ -1,4 +1,4 @@
-//! `holdfast domain setup`: the steps at a domain's own server, and a test message.
+//! `holdfast domain setup`: prints instructions for configuring the primary, or sends it a test message.
 
 use clap::Args;
 use holdfast_admin_proto::{
@@ -47,7 +47,6 @@ async fn ask_guide(client: &mut Client, asked: &Setup) -> Result<DomainGuideRepl
     client::answer(&failed, client.domain_guide(request)).await
 }
 
-/// Prints the steps for the domain's own server.
 async fn guide(client: &mut Client, asked: &Setup, output: Output) -> Result<Exit, Failure> {
     let guide = ask_guide(client, asked).await?;
     if output.is_json() {

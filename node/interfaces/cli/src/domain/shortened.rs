@@ -17,7 +17,7 @@ pub(crate) const EXPIRE_NOW: &str = "A shorter --lifetime applies to queued mail
 pub(crate) const NO_GRACE: &str = "No queued mail has a grace.";
 
 /// The node's sentences, and the commands that undo the change and that end the grace. `set` is the command that
-/// changes the lifetime, as in `domain set example.org`, and `undo` has its options for the way back.
+/// changes the lifetime, as in `domain set example.org`, and `undo` has the options that restore the old lifetime.
 pub(crate) fn lines(shortened: &Shortened, set: &str, undo: &str, is_done: bool) -> Vec<String> {
     let mut lines = shortened.says.clone();
     let how = match (shortened.ending, is_done) {

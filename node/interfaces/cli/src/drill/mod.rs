@@ -149,7 +149,7 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
         Drill::Run(asked) => return begin(&mut client, asked, output).await,
         Drill::List => list(&mut client, output).await?,
         Drill::Show { id, html } => {
-            let all = known(&mut client).await?.drills;
+            let all = read_drills(&mut client).await?.drills;
             let wanted = match &id {
                 Some(id) => all.into_iter().find(|drill| drill.id == *id),
                 None => all.into_iter().next_back(),
@@ -223,10 +223,10 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
     show(&drill, asked.html.as_deref(), output)
 }
 
-fn plan(drill: &DrillRecord, only_asked: bool) -> String {
+fn plan(drill: &DrillRecord, dry_run: bool) -> String {
     let time = output::span(std::time::Duration::from_millis(drill.duration_ms));
     let what = drill::plan(drill, &time);
-    if only_asked {
+    if dry_run {
         return what;
     }
     format!(
@@ -291,13 +291,13 @@ fn as_text(drill: &DrillRecord, output: Output) -> Result<(), Failure> {
     ))
 }
 
-async fn known(client: &mut Client) -> Result<DrillList, Failure> {
+async fn read_drills(client: &mut Client) -> Result<DrillList, Failure> {
     let failed = "the drills could not be read";
     client::answer(failed, client.drill_list(Empty {})).await
 }
 
 async fn list(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let drills = known(client).await?.drills;
+    let drills = read_drills(client).await?.drills;
     let columns = [
         "BEGAN", "KIND", "REGION", "NODES", "RESULT", "GAP", "LOST", "TWICE", "ID",
     ];
@@ -363,7 +363,7 @@ async fn schedule(client: &mut Client, command: Schedule, output: Output) -> Res
 }
 
 async fn schedules(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let schedules = known(client).await?.schedules;
+    let schedules = read_drills(client).await?.schedules;
     let columns = ["NAME", "KIND", "REGION", "EVERY", "AT", "LASTS", "NEXT"];
     let mut list = output.list("drill-schedule/v1", &columns, &[]);
     let span = |ms| output::span(std::time::Duration::from_millis(ms));

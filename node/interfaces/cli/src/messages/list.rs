@@ -47,7 +47,7 @@ pub(super) async fn run(
     output: Output,
 ) -> Result<(), Failure> {
     if let Some(name) = which.names.first() {
-        return Err(Failure::new(with_option(name), "").exit(Exit::Usage));
+        return Err(Failure::new(missing_option(name), "").exit(Exit::Usage));
     }
     let failed = "the mail could not be listed";
     let limit = match which.limit {
@@ -108,7 +108,7 @@ pub(super) async fn run(
 }
 
 /// The error for a domain, an address, an id or a state that was typed without its option.
-fn with_option(name: &str) -> String {
+fn missing_option(name: &str) -> String {
     let states = State::OPEN.into_iter().chain(State::FINISHED);
     let words = states.map(State::word).chain(["finished", "missed"]);
     let line = match words.map(|it| it.replace('_', "-")).find(|it| it == name) {
@@ -202,7 +202,7 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "attempts": mail.attempts,
         "last_reply": mail.last_reply,
         "status": word_of(&mail.state).replace(' ', "_"),
-        // `state` has the released words for `status`.
+        // `state` is `status` in the words of earlier releases.
         "state": mail.state,
         "discard_at": output::time(mail.discard_at_ms),
         "retry_at": output::time(mail.retry_at_ms),
@@ -210,7 +210,7 @@ fn as_json(mail: &Mail) -> serde_json::Value {
         "why": output::non_empty(&mail.why),
         "next_try_at": output::time(mail.next_try_ms),
         "expires_at": expires_at,
-        // This is the released name of `expires_at`.
+        // The name of `expires_at` in earlier releases.
         "given_back_at": expires_at,
         "not_notified": mail.unnotified.iter().map(states::unnotified_as_json).collect::<Vec<_>>(),
         "fates": mail.fates.iter().map(states::fate_as_json).collect::<Vec<_>>(),
@@ -258,7 +258,7 @@ mod tests {
                 "show 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D",
             ),
         ] {
-            let reported = with_option(name);
+            let reported = missing_option(name);
             assert!(
                 reported.ends_with(&format!("holdfast mail {line}")),
                 "{reported}"

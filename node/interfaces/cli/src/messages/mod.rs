@@ -1,4 +1,4 @@
-//! `holdfast mail …`: finds mail, and decides about it.
+//! `holdfast mail …`: lists, shows and traces messages, and changes their state.
 
 mod decide;
 mod deliver;
@@ -147,14 +147,14 @@ pub(crate) async fn run(global: &Global, command: Mail, output: Output) -> Resul
         Mail::Show { .. } | Mail::Trace(_) => None,
     };
     let domain = filter.and_then(|filter| filter.domain.clone());
-    let done = act(global, command, output).await.map(|()| Exit::Done);
+    let done = dispatch(global, command, output).await.map(|()| Exit::Done);
     done.map_err(|failure| match &domain {
         Some(domain) => failure.of("domain", domain),
         None => failure,
     })
 }
 
-async fn act(global: &Global, command: Mail, output: Output) -> Result<(), Failure> {
+async fn dispatch(global: &Global, command: Mail, output: Output) -> Result<(), Failure> {
     let mut client = client::connect(global).await?;
     let (how, decision): (_, Decision) = match command {
         Mail::List(which) => return list::run(&mut client, which, output).await,
@@ -211,7 +211,7 @@ async fn now_for(client: &mut Client, times: [Option<Past>; 2]) -> Result<u64, F
     }
 }
 
-/// Translates the released names of states in a node's reply into the words of the command line.
+/// Translates the names of states on the wire into the words of the command line.
 fn word_of(state: &str) -> &str {
     match state {
         "held" => "queued",

@@ -1,4 +1,4 @@
-//! `holdfast mail show`: all about one message.
+//! `holdfast mail show`: one message's envelope, header and copies, and the state of each recipient.
 
 use holdfast_admin_proto::{MailBody, MailFate, MailKept, MailName, MailRecipient, MailShown};
 use holdfast_mail::released;
@@ -132,7 +132,7 @@ fn bodies(bodies: &[MailBody]) -> String {
 }
 
 /// How a recipient ended, and what can still be done.
-fn ended(fate: &MailFate, kept: &MailKept, now: Now) -> Vec<String> {
+fn fate_lines(fate: &MailFate, kept: &MailKept, now: Now) -> Vec<String> {
     let at = output::rfc3339(fate.at_ms).unwrap_or_default();
     let mut lines = vec![
         fate.says.clone(),
@@ -156,7 +156,7 @@ fn ended(fate: &MailFate, kept: &MailKept, now: Now) -> Vec<String> {
 /// One recipient's state, and the reason for it.
 fn recipient(to: &MailRecipient, now: Now) -> Vec<String> {
     if let (Some(fate), Some(kept)) = (&to.fate, &to.kept) {
-        return ended(fate, kept, now);
+        return fate_lines(fate, kept, now);
     }
     let of_older_node = || released::admin::is_damaged(&to.last_reply);
     let mut lines = vec![match to.state.as_str() {
@@ -262,7 +262,7 @@ fn as_json(mail: &MailShown) -> Value {
         "recipients": mail.recipients.iter().map(|to| states::with_kept(json!({
             "address": to.address,
             "status": word_of(&to.state).replace(' ', "_"),
-            // `state` has the released words for `status`.
+            // `state` is `status` in the words of earlier releases.
             "state": to.state,
             "attempts": to.attempts,
             "last_reply": output::non_empty(&to.last_reply),

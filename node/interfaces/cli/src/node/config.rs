@@ -1,4 +1,4 @@
-//! `holdfast config check`.
+//! `holdfast config check`: validates a node's configuration file without starting the node.
 
 use std::path::{Path, PathBuf};
 
@@ -52,7 +52,7 @@ pub(crate) fn run(command: Config, output: Output) -> Result<Exit, Failure> {
     }
 }
 
-/// Names settings that are valid but may be a mistake. A missing certificate is one: it may be installed later.
+/// Lists settings that are valid but suspicious. A missing certificate is no error: it can be installed later.
 fn warnings(config: &holdfast_config::Config) -> Vec<String> {
     let mut warnings = config.warnings();
     if let (Some(cert), Some(key)) = (&config.smtp.tls_cert, &config.smtp.tls_key)

@@ -38,23 +38,23 @@ impl Owner {
     }
 
     /// Whether this process can make files that the owner can use.
-    pub(crate) fn can_be_served(self) -> bool {
+    pub(crate) fn can_create_files_for(self) -> bool {
         geteuid().is_root() || geteuid() == self.uid
     }
 
-    /// If this process is root's, gives root's files at and below the folder `path` to this owner.
-    pub(crate) fn give(self, path: &Path) -> io::Result<()> {
+    /// If this process runs as root, chowns root's files at and below the folder `path` to this owner.
+    pub(crate) fn chown_tree(self, path: &Path) -> io::Result<()> {
         if !geteuid().is_root() || self.uid.is_root() || !path.exists() {
             return Ok(());
         }
         let folder = openat(CWD, path, folder_flags(), Mode::empty())?;
-        self.give_one(folder.as_fd(), ".".as_ref())?;
-        self.give_all_in(folder.as_fd())
+        self.chown_one(folder.as_fd(), ".".as_ref())?;
+        self.chown_all_in(folder.as_fd())
     }
 
     /// Root works here in another user's folder, where links could lead to any file. So this follows no symbolic links,
     /// and skips files with several hard links.
-    fn give_all_in(self, folder: BorrowedFd<'_>) -> io::Result<()> {
+    fn chown_all_in(self, folder: BorrowedFd<'_>) -> io::Result<()> {
         for entry in Dir::read_from(folder)? {
             let entry = entry?;
             let name = entry.file_name();
@@ -62,15 +62,15 @@ impl Owner {
                 continue;
             }
             let name = Path::new(OsStr::from_bytes(name.to_bytes()));
-            if self.give_one(folder, name)?.is_dir() {
+            if self.chown_one(folder, name)?.is_dir() {
                 let inner = openat(folder, name, folder_flags(), Mode::empty())?;
-                self.give_all_in(inner.as_fd())?;
+                self.chown_all_in(inner.as_fd())?;
             }
         }
         Ok(())
     }
 
-    fn give_one(self, folder: BorrowedFd<'_>, name: &Path) -> io::Result<FileType> {
+    fn chown_one(self, folder: BorrowedFd<'_>, name: &Path) -> io::Result<FileType> {
         let found = statat(folder, name, AtFlags::SYMLINK_NOFOLLOW)?;
         let kind = FileType::from_raw_mode(found.st_mode);
         if Uid::from_raw(found.st_uid).is_root() && (kind.is_dir() || found.st_nlink == 1) {

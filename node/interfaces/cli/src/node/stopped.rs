@@ -1,4 +1,4 @@
-//! The data of a stopped node: who may work on it, who owns it, and advice for each error.
+//! Offline access to a stopped node's data: permission checks, file ownership, and advice for each error.
 
 use std::io;
 use std::os::unix::net::UnixStream;
@@ -56,7 +56,7 @@ impl Data {
             Err(error) => return Err(unseen(error)),
         };
         let owner = Owner::of(&dir).map_err(unseen)?;
-        if is_there && !owner.can_be_served() {
+        if is_there && !owner.can_create_files_for() {
             let why = format!("{} belongs to another user", dir.display());
             return Err(Failure::new(failed, why).fix(AS_ROOT));
         }
@@ -77,21 +77,21 @@ impl Data {
         offline::read(&self.options()).map_err(|error| not_done(failed, &error))
     }
 
-    /// Gives all files to the node's user, also after an error. RocksDB makes files even if it only reads.
+    /// Chowns root's files to the node's user, also after an error. RocksDB creates files even if it only reads.
     pub(crate) fn restore_owner<T>(&self, done: Result<T, Failure>) -> Result<T, Failure> {
-        let given = self.owner.give(&self.dir);
+        let given = self.owner.chown_tree(&self.dir);
         let done = done?;
-        given.map_err(|error| self.not_given(&self.dir, &error))?;
+        given.map_err(|error| self.chown_failure(&self.dir, &error))?;
         Ok(done)
     }
 
-    pub(crate) fn not_given(&self, dir: &Path, error: &io::Error) -> Failure {
+    pub(crate) fn chown_failure(&self, dir: &Path, error: &io::Error) -> Failure {
         let what = format!("some files in {} still belong to root", dir.display());
         Failure::new(what, error).fix(format!("chown -R {} {}", self.owner, dir.display()))
     }
 
     /// Refuses a data directory that cannot be renamed, and says what to type instead.
-    pub(crate) fn can_be_replaced(&self, failed: &str) -> Result<(), Failure> {
+    pub(crate) fn check_renamable(&self, failed: &str) -> Result<(), Failure> {
         // An old kernel does not report mount points. Then the rename itself fails later.
         let found = statx(CWD, &self.dir, AtFlags::empty(), StatxFlags::empty());
         if !found.is_ok_and(|it| it.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) {
@@ -141,7 +141,7 @@ pub(crate) fn not_done(failed: &str, error: &OfflineError) -> Failure {
         ),
         OfflineError::Start(StartError::Store(StoreError::Io { error, .. }))
         | OfflineError::Start(StartError::Io(error))
-        | OfflineError::Io(error) => (Exit::Failed, of_io(error.kind())),
+        | OfflineError::Io(error) => (Exit::Failed, fix_for_io(error.kind())),
         OfflineError::Start(_) | OfflineError::Rows(_) | OfflineError::Entry(_) => (
             Exit::Failed,
             Some("do not change this data: begin with another surviving node, and keep this disk"),
@@ -160,7 +160,7 @@ pub(crate) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     name.into()
 }
 
-fn of_io(kind: io::ErrorKind) -> Option<&'static str> {
+fn fix_for_io(kind: io::ErrorKind) -> Option<&'static str> {
     match kind {
         io::ErrorKind::PermissionDenied => Some(AS_ROOT),
         io::ErrorKind::NotFound => Some("name an existing file"),

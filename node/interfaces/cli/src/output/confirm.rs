@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal, Write};
 
-/// Whether to ask for confirmation. Only a person is asked, because existing scripts may not pass `--yes`.
+/// Whether to ask for confirmation. That happens only at a terminal, so that scripts without `--yes` keep working.
 pub(crate) fn must_ask(yes: bool) -> bool {
     !yes && is_at_a_terminal()
 }

@@ -119,7 +119,7 @@ impl List {
 }
 
 fn with_schema(schema: &str, value: &Value) -> String {
-    // serde_json escapes only the control characters below a space. Others control terminals too.
+    // serde_json escapes only the controls below U+0020. Escape the others too, because terminals interpret them.
     let mut rest = String::new();
     for c in value.to_string().chars() {
         if controls(c) {
@@ -178,7 +178,7 @@ impl Now {
     }
 }
 
-/// RFC 3339 in UTC. None if the number is no time.
+/// Formats Unix milliseconds as RFC 3339 in UTC. `None` if the value is out of range.
 pub(crate) fn rfc3339(ms: u64) -> Option<String> {
     let time = jiff::Timestamp::from_millisecond(i64::try_from(ms).ok()?).ok()?;
     Some(time.to_string())
@@ -212,7 +212,7 @@ pub(crate) fn wrapped(text: &str, columns: usize) -> Vec<String> {
     lines
 }
 
-/// Cuts a line at so many columns.
+/// Truncates a line to `columns` characters, with an ellipsis as the last.
 pub(crate) fn cut(line: &str, columns: usize) -> String {
     if line.chars().count() <= columns {
         return line.to_owned();

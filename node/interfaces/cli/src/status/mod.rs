@@ -88,11 +88,11 @@ pub(crate) fn is_healthy(status: &StatusReply) -> bool {
         && !status.stalled
         && status.incidents.iter().all(|it| it.alert.is_empty())
         && status.copies_min != Some(0)
-        && (status.nodes.iter()).all(|node| takes_its_part(node) || is_joining(node))
+        && (status.nodes.iter()).all(|node| is_node_healthy(node) || is_joining(node))
 }
 
 /// Whether a node does its share of the work. A drained node is not expected to take mail.
-fn takes_its_part(node: &NodeStatus) -> bool {
+fn is_node_healthy(node: &NodeStatus) -> bool {
     node.current
         && node.broken_links.is_empty()
         && node.bodies_missing == 0

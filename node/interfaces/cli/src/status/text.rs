@@ -21,7 +21,7 @@ pub(super) fn print(status: &StatusReply, output: Output, part: Part) -> Result<
         );
         return Ok(());
     }
-    // Other programs, such as grep, get whole lines.
+    // Wrap and truncate only for a terminal, so that programs such as grep get whole lines.
     let columns = if io::stdout().is_terminal() {
         COLUMNS
     } else {
@@ -116,7 +116,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     lines
 }
 
-/// How many domains are not protected, if any is not.
+/// A sentence with the number of unprotected domains, if there are any.
 pub(super) fn protection(status: &StatusReply) -> Option<String> {
     let domains = status
         .protection
@@ -216,14 +216,14 @@ pub(super) fn domains(status: &StatusReply) -> comfy_table::Table {
             output::bytes(domain.bytes),
             now.age(domain.oldest_ms),
             by.map_or_else(|| "-".to_owned(), |node| node.name.clone()),
-            next(domain, now),
+            next_attempt(domain, now),
             output::plain(state_of(domain)),
         ]);
     }
     table
 }
 
-/// An older node says only how much mail a domain has in all.
+/// The number of queued messages. An older node sends only the total of all states, which is used instead.
 fn queued(domain: &DomainStatus) -> u64 {
     if domain.waiting == 0 && domain.state.is_empty() {
         domain.messages
@@ -242,7 +242,7 @@ fn state_of(domain: &DomainStatus) -> &str {
 }
 
 /// The time until the next attempt.
-fn next(domain: &DomainStatus, now: Now) -> String {
+fn next_attempt(domain: &DomainStatus, now: Now) -> String {
     match (domain.next_try_ms, domain.lease_node) {
         (0, 0) => "-".to_owned(),
         (0, _) => "now".to_owned(),

@@ -1,6 +1,6 @@
 //! `holdfast dev --tour`: a sandbox with customers, one of them in an outage.
 //!
-//! This process plays the world around the cluster: the DNS (`name_server.rs`), the senders (`messages.rs`), the
+//! This process simulates the cluster's environment: the DNS (`name_server.rs`), the senders (`messages.rs`), the
 //! customers' servers, and a relay for all other mail. All of it is on loopback.
 
 mod messages;
@@ -50,7 +50,7 @@ const SERVERS: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 3);
 const PRIMARY_IS_UP: &str = "primary-is-up";
 
 /// The nodes notice an outage after ten seconds.
-const NOTICE_TIME_MAX: Duration = Duration::from_secs(90);
+const OUTAGE_WAIT_MAX: Duration = Duration::from_secs(90);
 
 const FAILED: &str = "the tour was not started";
 
@@ -167,7 +167,7 @@ impl Tour {
     }
 
     /// Adds the customers, sends the mail, and waits until the nodes have noticed the outage. A restarted tour skips
-    /// these steps; it knows them to be done by the accounts, which are added last.
+    /// these steps if an account exists, because the accounts are added last.
     pub(super) async fn prepare(
         &mut self,
         sandbox: &Sandbox,
@@ -273,7 +273,7 @@ async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> 
         let mut asked = DomainChange {
             name: name.to_owned(),
             primary: Some(primary),
-            // A visitor does not wait five minutes for the end of the outage.
+            // Short intervals, so that a visitor sees the outage begin and end within seconds.
             settings: Settings(Policy {
                 probe_ms: Some(10_000),
                 notify_after_ms: Some(10_000),
@@ -287,14 +287,14 @@ async fn add_customers(client: &mut Client, plan: &Plan) -> Result<(), Failure> 
             ..Route::default()
         };
         domain::set(client, &asked, Known::Must).await?;
-        // The nodes would read the zone by themselves within two minutes.
+        // Check the zone now. The periodic check could take two minutes.
         client::answer(FAILED, client.domain_check(by_name(name))).await?;
     }
     Ok(())
 }
 
 async fn wait_for_outage(client: &mut Client) -> Result<(), Failure> {
-    let deadline = Instant::now() + NOTICE_TIME_MAX;
+    let deadline = Instant::now() + OUTAGE_WAIT_MAX;
     while Instant::now() < deadline {
         let known = client::answer(FAILED, client.domain_outages(by_name(DOMAIN))).await?;
         if !known.outages.is_empty() {
@@ -329,7 +329,7 @@ async fn add_accounts(client: &mut Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Each Enter switches the server. A job in the background would be stopped if it read from the terminal.
+/// Toggles the customer's server at each Enter. Does nothing in a background job, which would get SIGTTIN.
 fn switch_by_keyboard(file: PathBuf) {
     if !io::stdin().is_terminal() || !is_in_foreground() {
         return;
@@ -343,7 +343,7 @@ fn switch_by_keyboard(file: PathBuf) {
     });
 }
 
-/// Whether the process group is that of the terminal (proc_pid_stat(5), fields 5 and 8).
+/// Whether this is the terminal's foreground process group (proc_pid_stat(5), fields 5 and 8).
 fn is_in_foreground() -> bool {
     let stat = fs::read_to_string("/proc/self/stat").unwrap_or_default();
     let fields = Vec::from_iter(stat.rsplit(") ").take(1).flat_map(|it| it.split(' ')));

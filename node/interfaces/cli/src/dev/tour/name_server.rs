@@ -1,4 +1,4 @@
-//! The DNS of a tour. The customers' zones name the nodes, and every domain asks to reject forged mail.
+//! The DNS server of a tour. The customers' MX records name the nodes, and every domain has DMARC `p=reject`.
 
 use std::net::Ipv4Addr;
 

@@ -9,10 +9,10 @@ use tokio::task::JoinHandle;
 use crate::failure::Failure;
 
 /// The domains in progress at a time. Each waits for the DNS or a quorum, and simultaneous changes share a log entry.
-const AT_ONCE: usize = 128;
+const RUNNING_MAX: usize = 128;
 
-/// So many results may wait for an earlier one, so that a domain with silent name servers does not stall the others.
-const AHEAD: usize = 8192;
+/// The limit for spawned tasks, finished ones included. It is high so that one slow domain does not stall the rest.
+const TASKS_MAX: usize = 8192;
 
 /// Runs the futures of `work` concurrently. After a failure, those that have begun finish, and no others begin.
 pub(crate) struct Concurrent<I, T> {
@@ -31,13 +31,13 @@ where
         Self {
             work,
             tasks: VecDeque::new(),
-            task_slots: Arc::new(Semaphore::new(AT_ONCE)),
+            task_slots: Arc::new(Semaphore::new(RUNNING_MAX)),
         }
     }
 
     pub(crate) async fn next(&mut self) -> Option<Result<T, Failure>> {
         loop {
-            for work in self.work.by_ref().take(AHEAD - self.tasks.len()) {
+            for work in self.work.by_ref().take(TASKS_MAX - self.tasks.len()) {
                 let task_slots = Arc::clone(&self.task_slots);
                 self.tasks.push_back(tokio::spawn(async move {
                     let _slot = task_slots.acquire().await.ok()?;

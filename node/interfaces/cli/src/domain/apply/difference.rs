@@ -30,7 +30,7 @@ pub(crate) struct Change {
     pub(crate) after: String,
 }
 
-/// The options with which an operator permits changes that can cost mail.
+/// The options with which an operator permits changes that can expire or reject mail.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Allowed {
     pub(crate) expire_now: bool,
@@ -129,8 +129,8 @@ impl Difference {
                     )),
             );
         }
-        let subscription = subscription(&entry.subscription, before);
-        let changed = settings(&entry.settings, before);
+        let subscription = changed_subscription(&entry.subscription, before);
+        let changed = changed_settings(&entry.settings, before);
         let ends_grace = self.allowed.expire_now && before.shortened.is_some();
         let mut request = DomainSetRequest {
             name: entry.name.to_string(),
@@ -218,9 +218,9 @@ impl Difference {
         let Checked { request, new } =
             Checked::ask(client, request, entry.primary.as_deref(), primary, failed).await?;
         // Send the route with a new primary even if it seems unchanged: this node's state may be stale.
-        let is_part_of_move = has_new_primary && !self.is_new && asked != Route::default();
+        let goes_with_primary = has_new_primary && !self.is_new && asked != Route::default();
         if !new.changed {
-            self.route = is_part_of_move.then_some(request);
+            self.route = goes_with_primary.then_some(request);
             return Ok(());
         }
         let changes = self.changes.len();
@@ -309,7 +309,7 @@ impl Difference {
         let whole = |names: Vec<String>| -> Vec<String> {
             let names = names.into_iter();
             names
-                .map(|local| recipients::understood(local, name))
+                .map(|local| recipients::unambiguous(local, name))
                 .collect()
         };
         // Send all changes in one request, so that the cluster can notice that the list loses most of its names.
@@ -328,7 +328,7 @@ impl Difference {
     }
 
     /// Sends the requests that the comparison has prepared.
-    pub(crate) async fn make(mut self, mut client: Client) -> Result<Self, Failure> {
+    pub(crate) async fn apply(mut self, mut client: Client) -> Result<Self, Failure> {
         let failed = format!("{} is not yet as the file says", self.name.to_unicode());
         let is_list_first = self.is_list_first();
         if is_list_first {
@@ -358,7 +358,7 @@ impl Difference {
         Ok(self)
     }
 
-    /// Whether the list must be complete before the domain takes mail only for the names on it.
+    /// Whether to send the recipients first: the list must be complete before unlisted names are rejected.
     fn is_list_first(&self) -> bool {
         let policy = self.domain.as_ref().and_then(|request| request.policy);
         !self.is_new && policy.is_some_and(|policy| policy.listed_only == Some(true))
@@ -373,7 +373,7 @@ impl Difference {
 }
 
 /// The plan settings in `asked` that differ from those of the domain.
-fn subscription(asked: &Subscription, before: &Shown) -> Subscription {
+fn changed_subscription(asked: &Subscription, before: &Shown) -> Subscription {
     let plan = asked.plan.clone();
     let own = before.own.unwrap_or_default();
     let has_own = flags::texts(&own).any(|(name, _)| flags::of_plans().any(|known| known == name));
@@ -387,7 +387,7 @@ fn subscription(asked: &Subscription, before: &Shown) -> Subscription {
 }
 
 /// The settings that differ from the file: name, old value and new value.
-fn settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>, String)> {
+fn changed_settings(asked: &Policy, before: &Shown) -> Vec<(&'static str, Option<String>, String)> {
     // Compare with the domain's own value first. If that is out of bounds, the effective value never equals it.
     let own: BTreeMap<&str, String> = flags::texts(&before.own.unwrap_or_default()).collect();
     let all: BTreeMap<&str, String> = flags::texts(&before.policy.unwrap_or_default()).collect();
@@ -423,7 +423,7 @@ mod tests {
             ..Shown::default()
         };
         let reported = |texts: &[(&str, &str)]| -> Vec<String> {
-            settings(&policy(texts), &before)
+            changed_settings(&policy(texts), &before)
                 .into_iter()
                 .map(|(name, old, new)| format!("{name}: {} -> {new}", old.unwrap_or_default()))
                 .collect()

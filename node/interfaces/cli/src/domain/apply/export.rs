@@ -9,7 +9,7 @@ use holdfast_operations::domains::recipients::loss_sentence;
 use serde_json::json;
 
 use super::concurrent::Concurrent;
-use super::is_complete;
+use super::require_own_settings;
 use crate::client::{self, Client};
 use crate::domain::file::Value;
 use crate::domain::file::csv::record;
@@ -43,7 +43,7 @@ pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Resu
     let mut read = Concurrent::new(domains.into_iter().map(|shown| {
         let mut client = client.clone();
         async move {
-            is_complete(&shown, failed)?;
+            require_own_settings(&shown, failed)?;
             if shown.proof.is_some() {
                 let why = format!(
                     "{} is only ordered, and a file would add it without its proof",
@@ -155,7 +155,7 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
     }
     if !listed.is_empty() {
         let listed = listed.into_iter();
-        let listed = listed.map(|local| recipients::understood(local, &shown.name));
+        let listed = listed.map(|local| recipients::unambiguous(local, &shown.name));
         keys.insert("listed".to_owned(), Value::List(listed.collect()));
     }
     keys

@@ -22,7 +22,7 @@ use crate::output::{self, Output, progress};
 use concurrent::Concurrent;
 use difference::{Allowed, Difference};
 
-/// How often a long comparison says how far it is, in domains.
+/// The number of compared domains between two progress lines.
 const PROGRESS_EVERY: usize = 10_000;
 
 #[derive(Args, Debug)]
@@ -50,7 +50,7 @@ pub(crate) struct Apply {
 pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Result<(), Failure> {
     let mut entries = read(&asked.file)?;
     let client = client::connect(global).await?;
-    let mut known = known(&client).await?;
+    let mut known = existing_domains(&client).await?;
     for entry in &mut entries {
         if entry.primary.is_none() && !known.contains_key(&entry.name) {
             entry.primary = asked.primary.as_deref().map(str::to_lowercase);
@@ -69,7 +69,7 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
             if dry_run {
                 Ok(difference)
             } else {
-                difference.make(client).await
+                difference.apply(client).await
             }
         }
     }));
@@ -128,14 +128,13 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
     Ok(entries)
 }
 
-/// All domains of the cluster.
-async fn known(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
+async fn existing_domains(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
     let failed = "nothing was changed";
     let mut known = BTreeMap::new();
     let mut pages = pages(client, failed).await?;
     while let Some(page) = pages.next(failed).await? {
         for shown in page.domains {
-            is_complete(&shown, failed)?;
+            require_own_settings(&shown, failed)?;
             let name = Domain::parse(&shown.name);
             known.insert(name.map_err(|error| Failure::new(failed, error))?, shown);
         }
@@ -144,7 +143,7 @@ async fn known(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
 }
 
 /// Fails if the domain comes from an older node, which does not tell the domain's own settings from inherited ones.
-pub(super) fn is_complete(shown: &Shown, failed: &str) -> Result<(), Failure> {
+pub(super) fn require_own_settings(shown: &Shown, failed: &str) -> Result<(), Failure> {
     if shown.own.is_some() {
         return Ok(());
     }
@@ -278,7 +277,7 @@ impl Counts {
         self.with_lost_names += u64::from(difference.loss.lost > 0);
     }
 
-    /// Repeats the changes that can cost mail, which are easy to overlook in a long output.
+    /// Repeats the changes that can expire or reject mail, which are easy to overlook in a long output.
     fn warnings(&self) -> impl Iterator<Item = String> {
         let shortened = format!(
             "A shorter queue lifetime affects {} of {}. If that is a mistake, correct the file and apply it.",

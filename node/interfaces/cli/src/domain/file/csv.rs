@@ -1,7 +1,7 @@
-//! Tables of domains: a row of titles, and a row for each domain (RFC 4180), with the separators that spreadsheets
-//! use.
+//! Reads and writes CSV (RFC 4180): a header row with the column titles, and a row for each domain. The reader
+//! accepts comma, semicolon or tab as the separator.
 
-use super::entry::{is_own_column, plain_key};
+use super::entry::{is_ignored_column, plain_key};
 use super::{Field, Mistake, Row, Value};
 
 const SEPARATORS: [char; 3] = [',', ';', '\t'];
@@ -21,8 +21,8 @@ impl Record {
     }
 }
 
-/// The row of titles must be among so many first lines, without comments and empty ones.
-const ABOVE_MAX: usize = 20;
+/// The number of lines that are searched for the header row. Comments and empty lines do not count.
+const TITLE_SEARCH_LINES: usize = 20;
 
 pub(super) struct Table {
     pub(super) rows: Vec<Row>,
@@ -42,7 +42,7 @@ pub(super) fn title_line(text: &str) -> Option<usize> {
         .filter(|(_, line)| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
     lines
         .by_ref()
-        .take(ABOVE_MAX)
+        .take(TITLE_SEARCH_LINES)
         .find(|(_, line)| has_title(line))
         .map(|(at, _)| at)
 }
@@ -79,7 +79,7 @@ pub(super) fn table(text: &str) -> Result<Table, Vec<Mistake>> {
         .iter()
         .any(|it| it.trim().eq_ignore_ascii_case("domain"));
     let is_own = |title: &String| {
-        is_own_column(title) || has_domain && title.trim().eq_ignore_ascii_case("name")
+        is_ignored_column(title) || has_domain && title.trim().eq_ignore_ascii_case("name")
     };
     let are_own = Vec::from_iter(titles.cells.iter().map(is_own));
     let mut rows = Vec::new();

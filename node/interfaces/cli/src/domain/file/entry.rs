@@ -1,4 +1,4 @@
-//! The keys of a domain in a file for `domain apply`.
+//! Interprets and validates the keys and values of one domain in a file for `domain apply`.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -96,7 +96,7 @@ impl Entry {
             listed_file: None,
         };
         for field in fields.iter().filter(|field| field.key != "name") {
-            if let Err(mistake) = entry.take(field) {
+            if let Err(mistake) = entry.set_field(field) {
                 mistakes.push(mistake);
             }
         }
@@ -110,7 +110,7 @@ impl Entry {
         }
     }
 
-    fn take(&mut self, field: &Field) -> Result<(), Mistake> {
+    fn set_field(&mut self, field: &Field) -> Result<(), Mistake> {
         let Field {
             key, value, line, ..
         } = field;
@@ -150,7 +150,7 @@ impl Entry {
             );
         }
         // Look for an ambiguous span before the text is lowercased: `1M` may mean a month, and `1m` is a minute.
-        let is_span = notation::span(&clean(text));
+        let parsed_span = notation::span(&clean(text));
         // Plans, logins, pins and paths keep their case.
         let whole = Some(text.to_owned());
         let text = &plain(text);
@@ -161,7 +161,7 @@ impl Entry {
                     "the unit is missing; write \"{text} MB\", or \"{text} B\" for bytes"
                 ));
             }
-            if let Err(why @ NoSpan::Ambiguous(_)) = is_span
+            if let Err(why @ NoSpan::Ambiguous(_)) = parsed_span
                 && setting.value == "TIME"
             {
                 return Err(why.or(""));
@@ -258,7 +258,7 @@ pub(crate) fn plain_key(key: &str) -> String {
 
 /// Whether a column is the user's own, and is ignored. A title that resembles a key is not ignored, so that a typing
 /// error gives a message and does not lose the setting.
-pub(crate) fn is_own_column(title: &str) -> bool {
+pub(crate) fn is_ignored_column(title: &str) -> bool {
     let title = plain_key(title);
     let resembles = |key: &str| {
         let typos_max = match key.len().min(title.len()) {
@@ -267,11 +267,11 @@ pub(crate) fn is_own_column(title: &str) -> bool {
             _ => 2,
         };
         // The title begins with the key, as `quota_(gb)` and `primary_server` do.
-        let goes_on = !["name", "domain"].contains(&key)
+        let extends_key = !["name", "domain"].contains(&key)
             && title
                 .strip_prefix(key)
                 .is_some_and(|rest| rest.starts_with('_'));
-        goes_on || strsim::osa_distance(key, &title) <= typos_max
+        extends_key || strsim::osa_distance(key, &title) <= typos_max
     };
     let keys = keys();
     !title.is_empty()

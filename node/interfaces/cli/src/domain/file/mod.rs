@@ -109,7 +109,7 @@ pub(super) fn read_all(file: &[u8]) -> Result<Read, String> {
     let has_titles = csv::title_line(&text).is_some() && !text.contains("[[domain]]");
     let rows = if !has_titles && is_toml(&text) {
         toml::rows(&text)
-    } else if !has_titles && plain::is_one(&text) {
+    } else if !has_titles && plain::is_plain_list(&text) {
         plain::rows(&text)
     } else {
         csv::table(&text).map(|table| {
@@ -141,9 +141,8 @@ pub(super) fn read(file: &[u8]) -> Result<Vec<Entry>, String> {
     read_all(file).map(|it| it.entries)
 }
 
-/// How many domains a file names.
 #[cfg(test)]
-pub(crate) fn understood(file: &[u8]) -> Result<usize, String> {
+pub(crate) fn count_domains(file: &[u8]) -> Result<usize, String> {
     read(file).map(|entries| entries.len())
 }
 

@@ -1,4 +1,4 @@
-//! Plain lists of domains, one a line: cPanel's `/etc/secondarymx`, and the files behind Exim's `relay_to_domains`.
+//! Reads lists with one domain per line: cPanel's `/etc/secondarymx`, and the files of Exim's `relay_to_domains`.
 
 use std::collections::BTreeSet;
 
@@ -8,7 +8,7 @@ use super::{Field, Mistake, Row, Value};
 const NOT_A_NAME: [char; 7] = ['*', '^', '!', '+', '@', '/', '.'];
 
 /// Whether the text is a plain list. A list begins with a domain, and a table with a title.
-pub(super) fn is_one(text: &str) -> bool {
+pub(super) fn is_plain_list(text: &str) -> bool {
     let first = text.lines().find_map(|line| words(line).next());
     first.is_some_and(|word| word.contains('.') && !word.contains([',', ';']))
 }

@@ -117,7 +117,7 @@ fn tidied(text: &str) -> String {
     text.replace('\u{a0}', " ").replace('\u{feff}', "")
 }
 
-/// Where the lines of a text end.
+/// The byte offsets of a text's line feeds.
 struct Lines(Vec<usize>);
 
 impl Lines {

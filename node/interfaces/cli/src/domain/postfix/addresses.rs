@@ -1,4 +1,4 @@
-//! The addresses of a relay domain that Postfix accepts, as the recipients of a domain.
+//! Derives a domain's recipient list from the addresses that Postfix accepts for a relay domain.
 //!
 //! Postfix accepts an address that `relay_recipient_maps` has, and every address that it rewrites. It looks for the
 //! whole address, for that without its extension, for the name alone if the domain is `myorigin`, and for `@domain`.
@@ -15,7 +15,7 @@ use super::relay::setting;
 use super::report::Report;
 use super::restrictions::Checks;
 use super::table::Maps;
-use crate::domain::recipients::{some, understood};
+use crate::domain::recipients::{some, unambiguous};
 
 const MAPS: &str = "relay_recipient_maps";
 const REWRITING: [&str; 3] = [
@@ -24,7 +24,7 @@ const REWRITING: [&str; 3] = [
     "canonical_maps",
 ];
 
-/// What the nodes do about a domain's recipients.
+/// How the nodes check a domain's recipients.
 pub(super) enum Recipients {
     Any,
     Verified,
@@ -47,7 +47,7 @@ pub(super) struct Addresses {
     /// The domain of the names in `bare` (`myorigin`). `None`: it is unknown, and may be any domain.
     origin: Option<String>,
     /// Whether Postfix rejects every address that is not in the tables.
-    is_closed: bool,
+    rejects_unlisted: bool,
     /// Whether Postfix verifies recipients at the primary.
     is_verified: bool,
     /// Whether a table that rewrites could not be read.
@@ -65,12 +65,12 @@ impl Addresses {
     ) -> Self {
         let parameters = &postfix.parameters;
         let origin = parameters.value("myorigin").to_lowercase();
-        let is_known = parameters.doubt("myorigin").is_none() && !origin.starts_with('/');
+        let is_known = parameters.unresolved("myorigin").is_none() && !origin.starts_with('/');
         let mut all = Self {
             by_domain: BTreeMap::new(),
             bare: Vec::new(),
             origin: is_known.then_some(origin),
-            is_closed: false,
+            rejects_unlisted: false,
             is_verified: checks.is_verified,
             has_unknown_aliases: false,
             delimiter: setting("delimiter", &parameters.value("recipient_delimiter"))
@@ -99,8 +99,8 @@ impl Addresses {
         all.bare
             .retain(|key| !domain(&key.local).is_some_and(is_domain));
         if !parameters.value(MAPS).is_empty() || !listed.unread.is_empty() {
-            let reasons = [listed.unread, beyond_the_tables(postfix, checks)].concat();
-            all.is_closed = reasons.is_empty() && !all.has_unknown_aliases;
+            let reasons = [listed.unread, reasons_against_list(postfix, checks)].concat();
+            all.rejects_unlisted = reasons.is_empty() && !all.has_unknown_aliases;
             let instead = if all.is_verified {
                 "ask the primary"
             } else {
@@ -137,8 +137,8 @@ impl Addresses {
     }
 
     /// Whether Postfix accepts addresses that no table names.
-    pub(super) fn is_open(&self) -> bool {
-        !self.is_closed
+    pub(super) fn accepts_unlisted(&self) -> bool {
+        !self.rejects_unlisted
     }
 
     pub(super) fn has_aliases(&self, name: &Domain) -> bool {
@@ -162,7 +162,7 @@ impl Addresses {
 
     pub(super) fn recipients(&self, name: &Domain, report: &mut Report) -> Recipients {
         self.report_rewritten(name, report);
-        if !self.is_closed || self.keys(name).any(|key| key.local.is_empty()) {
+        if !self.rejects_unlisted || self.keys(name).any(|key| key.local.is_empty()) {
             // Postfix verifies the rewritten address. The nodes would verify the original, which may be unknown there.
             return if self.is_verified && !self.is_rewritten(name) {
                 Recipients::Verified
@@ -178,7 +178,7 @@ impl Addresses {
         let locals: BTreeSet<&str> = self.keys(name).map(|key| key.local.as_str()).collect();
         let listed = locals.into_iter().map(|local| {
             let local = recipients::parse(&format!("{local}@{name}"), name)?;
-            Ok(understood(local, name.as_str()))
+            Ok(unambiguous(local, name.as_str()))
         });
         let why = match listed.collect::<Result<Vec<_>, recipients::NotARecipient>>() {
             Ok(listed) if listed.len() <= RECIPIENTS_MAX => return Recipients::Listed(listed),
@@ -211,7 +211,7 @@ impl Addresses {
 }
 
 /// The reasons why a list of the tables' keys would reject mail that Postfix accepts or defers, without full stops.
-fn beyond_the_tables(postfix: &Postfix<'_>, checks: &Checks) -> Vec<String> {
+fn reasons_against_list(postfix: &Postfix<'_>, checks: &Checks) -> Vec<String> {
     let value = |name: &str| postfix.parameters.value(name);
     let mut reasons = Vec::from_iter(checks.unchecked_by.map(str::to_owned));
     let code = value("unknown_relay_recipient_reject_code");

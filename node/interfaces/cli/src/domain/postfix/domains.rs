@@ -23,7 +23,7 @@ pub(super) struct Domains {
     parents: BTreeSet<Domain>,
     /// Domains that `relay_domains` excludes with `!name`.
     excluded: BTreeSet<Domain>,
-    /// Domains that are not relayed, and the parameter that says so.
+    /// Domains for which Postfix is the final destination, each with the parameter that lists it.
     kept: BTreeMap<Domain, &'static str>,
 }
 
@@ -37,7 +37,7 @@ struct List {
 impl Domains {
     pub(super) fn of(postfix: &Postfix<'_>, report: &mut Report) -> Self {
         let parameters = &postfix.parameters;
-        if parameters.own_value(RELAY).is_empty() && parameters.doubt(RELAY).is_none() {
+        if parameters.own_value(RELAY).is_empty() && parameters.unresolved(RELAY).is_none() {
             report.note("relay_domains is empty: this Postfix relays for no domain by name.");
         }
         let List { names, excluded } = List::of(postfix, RELAY, report);
@@ -64,7 +64,7 @@ impl Domains {
                         .extend(is_parent_enough.then(|| name.clone()));
                     domains.named.push(name);
                 }
-                (None, None) if !is_machine(&name, postfix) => {
+                (None, None) if !is_own_host(&name, postfix) => {
                     report.problem(format!(
                         "relay_domains: `{name}` is not a domain, and is left out."
                     ));
@@ -72,7 +72,7 @@ impl Domains {
                 (None, _) => {}
             }
         }
-        let is_customers = |name: &Domain| !is_machine(name.as_str(), postfix);
+        let is_customers = |name: &Domain| !is_own_host(name.as_str(), postfix);
         let is_named = |name: &Domain| {
             parameters
                 .written()
@@ -94,7 +94,7 @@ impl Domains {
     }
 
     /// The relay domains by name, and then those of `others` that are relayed as subdomains.
-    pub(super) fn to_take<'a>(
+    pub(super) fn to_import<'a>(
         &'a self,
         others: impl Iterator<Item = &'a Domain>,
     ) -> Vec<&'a Domain> {
@@ -128,7 +128,7 @@ impl Domains {
 
     /// Names the domains that Postfix accepts mail for and does not relay. A table of aliases has other words too, so
     /// such a domain counts only if it `has_aliases`.
-    pub(super) fn report_kept(
+    pub(super) fn report_final(
         &self,
         postfix: &Postfix<'_>,
         has_aliases: impl Fn(&Domain) -> bool,
@@ -142,7 +142,7 @@ impl Domains {
                      Add it with a primary that knows these addresses."
                 )),
                 ALIAS => {}
-                _ if is_machine(name.as_str(), postfix) && !self.relayed.contains(name) => {}
+                _ if is_own_host(name.as_str(), postfix) && !self.relayed.contains(name) => {}
                 _ => report.problem(format!(
                     "{shown} is left out: Postfix delivers its mail itself ({parameter}). If the nodes are to take \
                      it, add it with its primary."
@@ -152,14 +152,14 @@ impl Domains {
     }
 }
 
-/// A name in the DNS that others can send mail to.
+/// Parses a fully qualified domain name. Returns `None` for an address literal or a single label.
 pub(super) fn domain(name: &str) -> Option<Domain> {
     let domain = Domain::parse(name).ok();
     domain.filter(|it| !it.is_literal() && it.as_str().contains('.'))
 }
 
 /// Whether `name` is a name of the Postfix machine itself.
-fn is_machine(name: &str, postfix: &Postfix<'_>) -> bool {
+fn is_own_host(name: &str, postfix: &Postfix<'_>) -> bool {
     let host = postfix.parameters.value("myhostname").to_lowercase();
     let first = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
     first(name) == "localhost"
@@ -172,10 +172,10 @@ impl List {
     /// Reads the names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first match counts,
     /// so a name that follows its `!name` is left out.
     fn of(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
-        let mut report_doubt =
+        let mut report_unread =
             |unread: String| report.problem(format!("{unread}. Its domains are missing."));
-        if let Some(doubt) = postfix.parameters.doubt(parameter) {
-            report_doubt(doubt);
+        if let Some(doubt) = postfix.parameters.unresolved(parameter) {
+            report_unread(doubt);
         }
         let mut left = items(&postfix.parameters.value(parameter));
         left.reverse();
@@ -207,9 +207,9 @@ impl List {
             match found {
                 Ok(names) if is_excluded => list.excluded.extend(names),
                 Ok(names) => list.add(names),
-                // An unreadable exclusion costs no mail: it only makes the import accept more.
+                // An unreadable exclusion is harmless: it only makes the import accept more.
                 Err(_) if is_excluded => {}
-                Err(why) => report_doubt(table::unread(parameter, pattern, &why)),
+                Err(why) => report_unread(table::unread(parameter, pattern, &why)),
             }
         }
         list

@@ -16,7 +16,7 @@ use crate::domain::recipients::octets_of;
 pub(super) const FOLDER: &str = "/etc/postfix";
 
 /// Prefixes for Postfix's programs. The PATH of an ordinary user often lacks the sbin folders.
-const PROGRAMS: [&str; 3] = ["", "/usr/sbin/", "/usr/local/sbin/"];
+const PROGRAM_DIRS: [&str; 3] = ["", "/usr/sbin/", "/usr/local/sbin/"];
 
 /// The file extension of each compiled table, and its type (postmap(1)).
 const DATABASES: [(&str, &str); 3] = [("db", "hash"), ("lmdb", "lmdb"), ("cdb", "cdb")];
@@ -52,7 +52,7 @@ impl<'a> Machine<'a> {
     pub(super) fn postfix(&self) -> Result<Postfix<'_>, String> {
         let (parameters, master_cf) = match &self.folder {
             Some(folder) if self.is_installed => {
-                let postconf = |option| ask("postconf", Some(folder), &[option]);
+                let postconf = |option| output_of("postconf", Some(folder), &[option]);
                 let mut parameters = Parameters::answered(&postconf("-n")?, &postconf("-x")?);
                 // On Debian, `myorigin` can be the path of a file with the name: /etc/mailname.
                 let origin = parameters.value("myorigin");
@@ -90,7 +90,8 @@ impl Tables for Machine<'_> {
             return Some(text_of(file).and_then(|text| table::exported(&text)));
         }
         let can_list = self.is_installed && table::is_compiled(name);
-        let listed = can_list.then(|| ask("postmap", self.folder.as_deref(), &["-s", name]))?;
+        let listed =
+            can_list.then(|| output_of("postmap", self.folder.as_deref(), &["-s", name]))?;
         Some(listed.map(|text| table::dumped(&text)))
     }
 }
@@ -99,7 +100,7 @@ impl Tables for Machine<'_> {
 /// name and tables. A second instance has a queue of its own.
 fn is_installed(folder: &Path) -> bool {
     let path = |of: Option<&Path>, name: &str| {
-        let value = ask("postconf", of, &["-hx", name]).ok()?;
+        let value = output_of("postconf", of, &["-hx", name]).ok()?;
         Path::new(value.trim()).canonicalize().ok()
     };
     if !folder.join("master.cf").exists() {
@@ -112,8 +113,8 @@ fn is_installed(folder: &Path) -> bool {
         || path(None, "queue_directory") != Some(queue)
 }
 
-/// What one of Postfix's programs prints.
-fn ask(program: &str, folder: Option<&Path>, arguments: &[&str]) -> Result<String, String> {
+/// Runs a Postfix program, and returns its standard output.
+fn output_of(program: &str, folder: Option<&Path>, arguments: &[&str]) -> Result<String, String> {
     let run = |place: &&str| {
         let mut command = Command::new(format!("{place}{program}"));
         if let Some(folder) = folder {
@@ -121,7 +122,7 @@ fn ask(program: &str, folder: Option<&Path>, arguments: &[&str]) -> Result<Strin
         }
         command.args(arguments).stdin(Stdio::null()).output().ok()
     };
-    let ran = PROGRAMS.iter().find_map(run);
+    let ran = PROGRAM_DIRS.iter().find_map(run);
     let ran = ran.ok_or_else(|| format!("{program} cannot be started"))?;
     let errors = String::from_utf8_lossy(&ran.stderr);
     match (ran.status.success(), errors.lines().last()) {
@@ -131,7 +132,7 @@ fn ask(program: &str, folder: Option<&Path>, arguments: &[&str]) -> Result<Strin
     }
 }
 
-/// Where a copy of Postfix's folder has a file of `/etc/postfix`, `/usr/local/etc/postfix` or `/etc/postfix-in`.
+/// Maps a path below `/etc/postfix`, `/usr/local/etc/postfix` or `/etc/postfix-in` into the copied folder.
 fn in_copy(copy: &Path, file: &Path) -> PathBuf {
     let is_of_postfix = |folder: &&Path| {
         let name = folder.file_name().unwrap_or_default().to_string_lossy();

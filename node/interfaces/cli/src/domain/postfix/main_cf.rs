@@ -1,4 +1,4 @@
-//! Parameters of Postfix, as main.cf has them and as `postconf -n` prints them (postconf(5)).
+//! Parses main.cf or the output of `postconf -n`, and expands `$name` references (postconf(5)).
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -58,8 +58,8 @@ impl Parameters {
     /// Parses the output of `postconf -n` (`written`) and of `postconf -x` (`answers`).
     pub(super) fn answered(written: &str, answers: &str) -> Self {
         Self {
-            written: named(written),
-            answers: named(answers),
+            written: assignments(written),
+            answers: assignments(answers),
         }
     }
 
@@ -97,7 +97,7 @@ impl Parameters {
     }
 
     /// If the value refers to a parameter that only Postfix knows, says so in a sentence without its full stop.
-    pub(super) fn doubt(&self, name: &str) -> Option<String> {
+    pub(super) fn unresolved(&self, name: &str) -> Option<String> {
         let mut expansion = Expansion::new(self);
         expansion.value(name);
         let unknown = expansion.unknown.first()?;
@@ -118,8 +118,8 @@ impl Parameters {
     }
 }
 
-/// The last value of each name.
-fn named(text: &str) -> BTreeMap<String, String> {
+/// Parses `name = value` lines. The last assignment to a name wins.
+fn assignments(text: &str) -> BTreeMap<String, String> {
     let lines = logical_lines(text).into_iter();
     let named = lines.filter_map(|line| {
         let (name, value) = line.split_once('=')?;
@@ -132,7 +132,7 @@ fn named(text: &str) -> BTreeMap<String, String> {
 pub(super) fn references(text: &str) -> impl Iterator<Item = &str> {
     text.split('$').skip(1).map(|after| {
         let after = after.trim_start_matches(['{', '(', ' ']);
-        &after[..after.find(|c| !is_of_name(c)).unwrap_or(after.len())]
+        &after[..after.find(|c| !is_name_char(c)).unwrap_or(after.len())]
     })
 }
 
@@ -190,7 +190,7 @@ impl<'a> Expansion<'a> {
         let mut rest = text;
         while let Some((before, after)) = rest.split_once('$') {
             whole.push_str(before);
-            let name = after.len() - after.trim_start_matches(is_of_name).len();
+            let name = after.len() - after.trim_start_matches(is_name_char).len();
             rest = if let Some(rest) = after.strip_prefix('$') {
                 whole.push('$');
                 rest
@@ -217,7 +217,7 @@ impl<'a> Expansion<'a> {
     fn reference(&mut self, inside: &str) -> String {
         let inside = inside.trim();
         let (value, condition) = self.comparison(inside).unwrap_or_else(|| {
-            let end = inside.find(|c| !is_of_name(c)).unwrap_or(inside.len());
+            let end = inside.find(|c| !is_name_char(c)).unwrap_or(inside.len());
             (self.value(&inside[..end]), &inside[end..])
         });
         let condition = condition.trim_start();
@@ -262,11 +262,11 @@ impl<'a> Expansion<'a> {
     }
 }
 
-fn is_of_name(letter: char) -> bool {
+fn is_name_char(letter: char) -> bool {
     letter.is_ascii_alphanumeric() || letter == '_'
 }
 
-/// What stands in the brackets that a text begins with, and the text behind them.
+/// Splits `{inside}rest` or `(inside)rest` at the matching bracket.
 fn in_brackets(text: &str) -> Option<(&str, &str)> {
     let (open, close) = match text.chars().next()? {
         '{' => ('{', '}'),
@@ -304,7 +304,7 @@ pub(super) fn logical_lines(text: &str) -> Vec<String> {
     lines
 }
 
-/// The parts of a list, between commas and spaces. What stands in braces is not divided.
+/// Splits a list at commas and whitespace, except inside braces.
 pub(super) fn items(list: &str) -> Vec<String> {
     let mut items = Vec::new();
     let mut item = String::new();
@@ -344,7 +344,7 @@ mod tests {
             ["store.example", "other.example"]
         );
         assert_eq!(parameters.value("itself"), "a  b");
-        assert_eq!(parameters.doubt("relay_domains"), None);
+        assert_eq!(parameters.unresolved("relay_domains"), None);
         assert_eq!(parameters.value("nothing"), "");
         for (text, value) in [
             ("mail.$mydomain", "mail.store.example"),
@@ -375,10 +375,10 @@ mod tests {
             known.value("relay_domains"),
             "mydomain.example, shop.example"
         );
-        assert_eq!(known.doubt("relay_domains"), None);
-        let missing = parameters("").doubt("relay_domains").unwrap();
+        assert_eq!(known.unresolved("relay_domains"), None);
+        let missing = parameters("").unresolved("relay_domains").unwrap();
         assert!(missing.starts_with("relay_domains has $mydomain,"));
-        assert_eq!(parameters("").doubt("mydestination"), None);
+        assert_eq!(parameters("").unresolved("mydestination"), None);
     }
 
     #[test]

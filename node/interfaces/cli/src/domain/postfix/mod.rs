@@ -1,9 +1,9 @@
-//! `holdfast domain from-postfix`: what a Postfix backup MX protects, as a file for `domain apply`.
+//! `holdfast domain from-postfix`: converts the relay domains of a Postfix backup MX into a file for `domain apply`.
 //!
 //! The rule: an address for which Postfix accepts mail from untrusted clients is in the file, or a problem names the
-//! setting that stands in the way. Where a list cannot be complete, the file accepts more.
+//! setting that prevents this. Where a recipient list cannot be complete, the file accepts more.
 //!
-//! [`machine`] reads files and asks Postfix's programs. All other files only decide, beginning at [`relay`].
+//! [`machine`] reads files and runs Postfix's programs. The conversion does no I/O itself, and begins in [`relay`].
 
 mod addresses;
 mod domains;

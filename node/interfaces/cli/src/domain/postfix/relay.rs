@@ -1,4 +1,4 @@
-//! What a Postfix backup MX protects, in the keys of a file for `domain apply`.
+//! Combines Postfix's relay domains, recipients and transports into the entries of a file for `domain apply`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,12 +26,12 @@ pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
     let is_known = |key: &str| domain_of(key).is_some_and(|name| domains.has(&name));
     let checks = restrictions::checks(postfix, &is_known, &mut report);
     let addresses = Addresses::of(postfix, &domains, &checks, &mut report);
-    domains.report_kept(postfix, |name| addresses.has_aliases(name), &mut report);
+    domains.report_final(postfix, |name| addresses.has_aliases(name), &mut report);
     let transports = Transports::of(postfix, &mut report);
-    let usual = usual(postfix, &mut report);
+    let usual = shared_settings(postfix, &mut report);
     let routed = transports.table.keys().filter_map(|key| domain_of(key));
     let others: Vec<Domain> = routed.chain(addresses.origin()).collect();
-    let names = domains.to_take(addresses.domains().chain(&others));
+    let names = domains.to_import(addresses.domains().chain(&others));
     let mut relay = Relay {
         single: single_routes(&transports),
         transports,
@@ -44,7 +44,7 @@ pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
         let Some(mut keys) = relay.domain(name) else {
             continue;
         };
-        if addresses.is_open() && domains.has_subdomains(name) {
+        if addresses.accepts_unlisted() && domains.has_subdomains(name) {
             keys.extend([text("hosts", "direct")]);
             with_hosts.insert(name);
         }
@@ -52,7 +52,7 @@ pub(super) fn protected(postfix: &Postfix<'_>) -> (Vec<Keys>, Report) {
         all.push(keys);
     }
     let mut report = relay.report;
-    if addresses.is_open() {
+    if addresses.accepts_unlisted() {
         report_subdomains(domains.parents(), &with_hosts, &mut report);
     }
     settings::check(postfix, &mut report);
@@ -71,7 +71,7 @@ struct Relay<'a> {
 }
 
 impl Relay<'_> {
-    /// `None`: nothing of the domain can be taken over.
+    /// The domain's entry in the file. `None`: the domain cannot be imported.
     fn domain(&mut self, name: &Domain) -> Option<Keys> {
         let shown = name.to_unicode();
         let transport = self.transports.of_domain(name).map(str::to_owned);
@@ -190,7 +190,7 @@ fn report_subdomains(
 }
 
 /// Settings that are the same for all domains.
-fn usual(postfix: &Postfix<'_>, report: &mut Report) -> Keys {
+fn shared_settings(postfix: &Postfix<'_>, report: &mut Report) -> Keys {
     let mut keys = Keys::new();
     for (parameter, name, unit) in TIMES {
         let value = postfix.parameters.own_value(parameter);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-/// Sentences in their order, each once.
+/// Notes and problems in the order of their discovery, without duplicates.
 #[derive(Default)]
 pub(super) struct Report {
     notes: Vec<String>,
@@ -11,7 +11,7 @@ pub(super) struct Report {
 }
 
 impl Report {
-    /// Adds a difference from Postfix that costs no mail.
+    /// Adds a difference from Postfix by which no mail is lost or rejected.
     pub(super) fn note(&mut self, text: impl Into<String>) {
         let text = text.into();
         if self.seen.insert(text.clone()) {

@@ -1,7 +1,7 @@
 //! What Postfix's restrictions do with the recipients of untrusted clients (SMTPD_ACCESS_README).
 //!
-//! A recipient must pass two lists. The first word of a list that permits or rejects decides for that list. So a check
-//! is certain only if no word before it can permit.
+//! A recipient must pass two lists. In each, the first restriction that permits or rejects decides. So a check
+//! is certain to run only if no restriction before it can permit.
 
 use super::Postfix;
 use super::main_cf::items;
@@ -66,7 +66,7 @@ pub(super) fn checks(
     report: &mut Report,
 ) -> Checks {
     let parameters = &postfix.parameters;
-    for doubt in LISTS.iter().filter_map(|list| parameters.doubt(list)) {
+    for doubt in LISTS.iter().filter_map(|list| parameters.unresolved(list)) {
         report.problem(format!("{doubt}."));
     }
     let overrides = overrides(&postfix.master_cf);
@@ -112,7 +112,7 @@ pub(super) fn checks(
     checks
 }
 
-/// Parses a list of restrictions, and leaves out those that `warn_if_reject` disarms.
+/// Parses a list of restrictions, without those that `warn_if_reject` turns into warnings.
 fn steps(list: &'static str, text: &str) -> Vec<Step> {
     let mut steps = Vec::new();
     let mut words = items(text).into_iter();
@@ -209,14 +209,14 @@ fn reaches(steps: &[Step], word: &str, postfix: &Postfix<'_>) -> bool {
     steps[..at].iter().all(is_closed)
 }
 
-/// Names what can let mail in for a domain that no list of domains has.
+/// Reports the restrictions that can permit relaying to a domain outside Postfix's lists of domains.
 fn report_other_domains(
     lists: &[Vec<Step>],
     postfix: &Postfix<'_>,
     is_known: &dyn Fn(&str) -> bool,
     report: &mut Report,
 ) {
-    let is_open = |step: &&Step| {
+    let may_relay = |step: &&Step| {
         let is_closed = |keys: Vec<String>| keys.iter().all(|key| is_known(key));
         !step.is_for_own_domains() && !step.permits(postfix).is_some_and(is_closed)
     };
@@ -235,7 +235,7 @@ fn report_other_domains(
         open.extend(
             steps[..guard(steps).unwrap_or(steps.len())]
                 .iter()
-                .filter(is_open),
+                .filter(may_relay),
         );
         if has_guard && open.len() == before {
             return;

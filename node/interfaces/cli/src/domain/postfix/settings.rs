@@ -1,4 +1,4 @@
-//! Which of Postfix's parameters bear on recipients. A parameter that is not known here is a problem.
+//! Classifies Postfix's parameters by whether they affect recipients. An unknown parameter is reported as a problem.
 
 use std::collections::BTreeSet;
 
@@ -74,7 +74,7 @@ const HARMLESS: &str = "
     ignore_srv_lookup_error non_empty_end_of_header_action relocated_prefix_enable smtpd_reject_filter_maps";
 
 /// Parameters that are not imported, each with advice for the operator.
-const ELSEWHERE: [(&str, &str); 6] = [
+const NOT_IMPORTED: [(&str, &str); 6] = [
     ("relayhost", "the nodes deliver to the primaries themselves"),
     (
         "message_size_limit",
@@ -102,9 +102,9 @@ pub(super) fn check(postfix: &Postfix<'_>, report: &mut Report) {
     let used: BTreeSet<&str> = values.flat_map(|value| references(value)).collect();
     let classes = items(&parameters.value("smtpd_restriction_classes"));
     for name in parameters.written().keys() {
-        let is_own =
+        let is_custom =
             (used.contains(name.as_str()) || classes.contains(name)) && !is_conditional(name);
-        if !is_own && !is_followed(name) && !is_harmless(name, &parameters.value(name)) {
+        if !is_custom && !is_followed(name) && !is_harmless(name, &parameters.value(name)) {
             report.problem(format!(
                 "{name} is not followed. Check whether Postfix accepts or rewrites addresses because of it."
             ));
@@ -128,7 +128,7 @@ pub(super) fn check(postfix: &Postfix<'_>, report: &mut Report) {
 }
 
 pub(super) fn report_counterparts(postfix: &Postfix<'_>, report: &mut Report) {
-    for (parameter, instead) in ELSEWHERE {
+    for (parameter, instead) in NOT_IMPORTED {
         if !postfix.parameters.own_value(parameter).is_empty() {
             report.note(format!("{parameter} is not taken over: {instead}."));
         }
@@ -150,10 +150,10 @@ fn is_harmless(name: &str, value: &str) -> bool {
     if name == "masquerade_classes" {
         return !value.contains("envelope_recipient");
     }
-    let is_it = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
+    let matches = |pattern: &str| match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
         (Some(end), _) => name.ends_with(end),
         (_, Some(begin)) => name.starts_with(begin),
         _ => name == pattern,
     };
-    !is_followed(name) && HARMLESS.split_whitespace().any(is_it)
+    !is_followed(name) && HARMLESS.split_whitespace().any(matches)
 }

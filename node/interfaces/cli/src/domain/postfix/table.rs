@@ -14,7 +14,7 @@ pub(super) type Entries = Vec<(String, String)>;
 
 /// Where the tables come from. An error says why one cannot be read.
 pub(super) trait Tables {
-    /// A file that a parameter names.
+    /// Reads a file that a parameter names.
     fn text(&self, file: &str) -> Result<String, String>;
 
     /// The entries of a table from `postmap -s` or from an export. `None`: the caller must parse its source file.
@@ -33,7 +33,7 @@ pub(super) struct Maps {
 impl Maps {
     pub(super) fn of(postfix: &Postfix<'_>, parameter: &str) -> Self {
         let mut maps = Self::default();
-        maps.unread.extend(postfix.parameters.doubt(parameter));
+        maps.unread.extend(postfix.parameters.unresolved(parameter));
         for table in items(&postfix.parameters.value(parameter)) {
             match entries(&table, postfix.tables) {
                 Ok(entries) => maps.entries.extend(entries),
@@ -70,7 +70,7 @@ pub(super) fn entries(table: &str, tables: &dyn Tables) -> Result<Entries, Strin
         _ if kind == "texthash" || is_compiled(table) => {
             let lines = logical_lines(&tables.text(name)?);
             let entries = lines.iter().map(|line| entry(line));
-            // As for postmap(1), a line without a value counts for nothing.
+            // Like postmap(1), ignore a line without a value.
             Ok(entries.filter(|(_, value)| !value.is_empty()).collect())
         }
         "inline" => Ok(inline(name)),
@@ -96,7 +96,7 @@ pub(super) fn entries(table: &str, tables: &dyn Tables) -> Result<Entries, Strin
     }
 }
 
-/// What `postmap -s` prints, in the order of the keys.
+/// Parses the output of `postmap -s`, and sorts it by key.
 pub(super) fn dumped(text: &str) -> Entries {
     let pairs = text.lines().filter_map(|line| line.split_once('\t'));
     let pairs = pairs.map(|(key, value)| (key.to_lowercase(), value.to_owned()));
@@ -138,7 +138,7 @@ fn inline(text: &str) -> Entries {
     pairs.collect()
 }
 
-/// What stands in the braces around a text.
+/// Removes the braces around a text, if it has any.
 pub(super) fn bare(text: &str) -> &str {
     let text = text.trim();
     let inside = text.strip_prefix('{').and_then(|it| it.strip_suffix('}'));

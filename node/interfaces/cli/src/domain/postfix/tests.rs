@@ -7,7 +7,7 @@ use holdfast_fuzz::Random;
 use super::report::Report;
 use super::table::Entries;
 use super::*;
-use crate::domain::{KeyValue, Keys, as_toml, understood};
+use crate::domain::{KeyValue, Keys, as_toml, count_domains};
 
 const EXAMPLES: &str = include_str!("examples.txt");
 
@@ -131,7 +131,7 @@ fn what_is_found_can_be_applied_whatever_the_files_have() {
         let (domains, _) = found(&files);
         let toml: String = domains.iter().map(as_toml).collect();
         if !toml.is_empty() {
-            let read = understood(toml.as_bytes());
+            let read = count_domains(toml.as_bytes());
             assert_eq!(read, Ok(domains.len()), "{seed}\n{main_cf}\n{toml}");
         }
     }

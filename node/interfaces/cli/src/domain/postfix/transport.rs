@@ -14,7 +14,7 @@ const SMTP: u16 = 25;
 /// Postfix's lmtp_tcp_port.
 const LMTP: u16 = 24;
 
-/// Names of ports that people write instead of numbers.
+/// Service names that a next hop can have instead of a port number.
 const SERVICES: [(&str, u16); 5] = [
     ("smtp", SMTP),
     ("lmtp", LMTP),
@@ -36,7 +36,7 @@ impl Transports {
     pub(super) fn of(postfix: &Postfix<'_>, report: &mut Report) -> Self {
         let parameters = &postfix.parameters;
         let mut maps = Maps::of(postfix, "transport_maps");
-        maps.unread.extend(parameters.doubt("relay_transport"));
+        maps.unread.extend(parameters.unresolved("relay_transport"));
         for unread in &maps.unread {
             report.problem(format!("{unread}. Primaries may be missing or wrong."));
         }
@@ -49,7 +49,7 @@ impl Transports {
         }
     }
 
-    /// `transport:nexthop` of a domain: its own, that of a domain above it, that of all, or the usual one. `None`: it
+    /// Looks up `transport:nexthop` for the domain, its parents and `*`, or uses `relay_transport`. `None`: the entry
     /// may be in a table that cannot be read.
     pub(super) fn of_domain(&self, domain: &Domain) -> Option<&str> {
         let of = |name: &str| {
@@ -61,13 +61,13 @@ impl Transports {
         // Tables may have an international name in either form.
         let found = of(domain.as_str()).or_else(|| of(&domain.to_unicode()));
         let found = found.or_else(|| self.table.get("*"));
-        // A colon alone changes nothing.
+        // An empty transport and next hop select the default.
         let found = found.filter(|it| !matches!(it.as_str(), "" | ":"));
         found.or(self.usual.as_ref()).map(String::as_str)
     }
 }
 
-/// Whether Postfix refuses the mail that has this transport, or throws it away.
+/// Whether this transport rejects, defers or discards all mail.
 pub(super) fn is_dead_end(text: &str) -> bool {
     let transport = text.split(':').next().unwrap_or_default();
     matches!(transport.trim(), "error" | "retry" | "discard")

@@ -73,7 +73,7 @@ async fn print(client: &mut Client, asked: &Recipients, output: Output) -> Resul
     let domain = &asked.name;
     let failed = "the recipients could not be listed";
     let (names, lost) = if asked.lost {
-        let names = all(client.recipients_lost(by_name(domain)).await, failed).await?;
+        let names = all_names(client.recipients_lost(by_name(domain)).await, failed).await?;
         let lost = names.len() as u64;
         (names, lost)
     } else {
@@ -103,7 +103,7 @@ async fn print(client: &mut Client, asked: &Recipients, output: Output) -> Resul
     Ok(())
 }
 
-/// What to type about the names that a list has lost.
+/// Advice with the commands that list the lost names and confirm their removal.
 pub(crate) fn about_lost_names(domain: &str) -> [String; 2] {
     [
         format!(
@@ -160,10 +160,10 @@ pub(crate) async fn listed(
     domain: &str,
     failed: &str,
 ) -> Result<Vec<String>, Failure> {
-    all(client.recipients_list(by_name(domain)).await, failed).await
+    all_names(client.recipients_list(by_name(domain)).await, failed).await
 }
 
-async fn all(
+async fn all_names(
     pages: Result<Response<Streaming<Page>>, Status>,
     failed: &str,
 ) -> Result<Vec<String>, Failure> {
@@ -191,7 +191,7 @@ async fn change(
     if let Some(file) = &asked.import {
         let found = read(file, &asked.name, &failed)?;
         let names = found.names.into_iter();
-        add.extend(names.map(|name| understood(name, &asked.name)));
+        add.extend(names.map(|name| unambiguous(name, &asked.name)));
         left_out = found.left_out;
     }
     let mut difference = None;
@@ -273,7 +273,7 @@ async fn change(
     Ok(())
 }
 
-/// A list changes nothing as long as mail for any recipient is taken.
+/// Warns if the domain accepts any recipient, because then its list has no effect.
 async fn warn_if_list_is_unused(client: &mut Client, domain: &str) {
     // The change has succeeded, so an error here costs only the warning.
     let Ok(shown) = client.domain_get(by_name(domain)).await else {
@@ -328,7 +328,7 @@ fn local_parts(names: &[String]) -> BTreeSet<String> {
 }
 
 /// Adds the domain to a quoted local part with an `@`, which a node would otherwise take for a whole address.
-pub(crate) fn understood(local: String, domain: &str) -> String {
+pub(crate) fn unambiguous(local: String, domain: &str) -> String {
     if local.contains('@') {
         format!("{local}@{domain}")
     } else {
@@ -359,7 +359,7 @@ fn preview(difference: &Difference) -> String {
     )
 }
 
-/// `ann, bob and 7 more`.
+/// Lists the first names, and counts the rest: `ann, bob and 7 more`.
 pub(crate) fn some(names: &[String]) -> String {
     let shown = names.iter().take(SHOWN_MAX).map(String::as_str);
     let shown = shown.collect::<Vec<_>>().join(", ");

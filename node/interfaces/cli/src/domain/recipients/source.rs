@@ -1,4 +1,4 @@
-//! `holdfast domain source`: where a list of recipients comes from.
+//! `holdfast domain source`: sets, fetches or shows the HTTP or LDAP source of a domain's recipient list.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! `holdfast domain verify-cache`: what the primary said of its recipients.
+//! `holdfast domain verify-cache`: the cached results of recipient verification at the primary.
 
 use clap::Args;
 use holdfast_admin_proto::UnlearnRequest;

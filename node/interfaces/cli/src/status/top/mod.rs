@@ -54,18 +54,18 @@ async fn watch(
                 // Keys must work while the node does not answer.
                 tokio::select! {
                     asked = status::ask(client) => screen.show(asked.map_err(|why| why.to_string())),
-                    key = keys.recv() => if acts(screen, key) { return Ok(()) },
+                    key = keys.recv() => if handle_event(screen, key) { return Ok(()) },
                     _ = stop.recv() => return Ok(()),
                 }
             }
-            key = keys.recv() => if acts(screen, key) { return Ok(()) },
+            key = keys.recv() => if handle_event(screen, key) { return Ok(()) },
             _ = stop.recv() => return Ok(()),
         }
     }
 }
 
 /// Handles a key. Returns whether it ends the program, as the loss of the keyboard (`None`) does.
-fn acts(screen: &mut Screen, event: Option<Event>) -> bool {
+fn handle_event(screen: &mut Screen, event: Option<Event>) -> bool {
     match event {
         None => true,
         Some(Event::Key(key)) if key.kind != KeyEventKind::Release => screen.press(key),
@@ -80,7 +80,7 @@ impl Screen {
         match key.code {
             KeyCode::Char('q') | KeyCode::Esc => return true,
             KeyCode::Char('c') if key.modifiers.contains(KeyModifiers::CONTROL) => return true,
-            KeyCode::Char(' ' | 'p') => self.pause(),
+            KeyCode::Char(' ' | 'p') => self.toggle_pause(),
             KeyCode::Down | KeyCode::Char('j') => self.scroll(1),
             KeyCode::Up | KeyCode::Char('k') => self.scroll(-1),
             KeyCode::PageDown => self.scroll(10),

@@ -1,4 +1,4 @@
-//! Draws the screen, without a terminal, a clock or a node.
+//! The state and the layout of the `holdfast top` screen. This file does no I/O.
 
 use holdfast_admin_proto::StatusReply;
 use ratatui::Frame;
@@ -41,7 +41,7 @@ impl Screen {
         self.is_paused
     }
 
-    pub(super) fn pause(&mut self) {
+    pub(super) fn toggle_pause(&mut self) {
         self.is_paused = !self.is_paused;
     }
 
@@ -323,7 +323,7 @@ customer2.example     159  21 MB   2h14m  n2    2s  451 4.7.1 come back 2J in fâ
         let mut screen = Screen::default();
         screen.show(Ok(status(1_709_210_096_000, 0, 0)));
         screen.show(Err("no node answers".to_owned()));
-        screen.pause();
+        screen.toggle_pause();
         let rows = drawn(&screen, 80, 24);
         assert_eq!(rows[2], "No answer, so this is old: no node answers");
         assert!(rows.iter().any(|row| row == "No mail is queued."));
