@@ -68,7 +68,11 @@ fn the_tests_and_the_example_of_the_queue_need_only_the_queue() {
     for manifest in manifests {
         for other in &others {
             let mut words = manifest.split([' ', '.', '\n']);
-assert!(!words.any(|word| word == other.name), "{}:\n{manifest}", other.name);
+            assert!(
+                !words.any(|word| word == other.name),
+                "{}:\n{manifest}",
+                other.name
+            );
         }
     }
 }

@@ -5,7 +5,7 @@ mod cluster;
 mod domains;
 #[path = "../scenarios/files.rs"]
 mod files;
-mod mail;
+mod messages;
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -48,7 +48,7 @@ fn every_reply_is_read_back_as_written() {
     assert_eq!(Replies::decode(&replies.encode()), Ok(replies));
 }
 
-/// `encodings.txt` has the bytes that released versions wrote. If an example has other bytes now, a tag was renumbered
+/// `released.txt` has the bytes that released versions wrote. If an example has other bytes now, a tag was renumbered
 /// or reused, and existing logs could no longer be read. `BLESS=1` adds the lines of new examples. No line may change.
 #[test]
 fn the_encoding_is_the_one_that_is_in_the_field() {
@@ -62,7 +62,7 @@ fn the_encoding_is_the_one_that_is_in_the_field() {
         .map(|reply| format!("{reply:?} {}", hex(&reply.encode())));
     let now: BTreeSet<String> = commands.chain(replies).collect();
 
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/encodings.txt");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/encoding/released.txt");
     let mut text = fs::read_to_string(&path).unwrap();
     let written: BTreeSet<String> = text.lines().map(str::to_owned).collect();
     let changed: Vec<_> = written.difference(&now).collect();
@@ -91,7 +91,7 @@ fn what_a_newer_version_wrote_is_not_guessed_at() {
     let unknown_refusal = [0x50, 0x7f];
     assert!(Reply::decode(&unknown_refusal).is_err());
 
-    let mut unknown_verdict = mail::settle().encode();
+    let mut unknown_verdict = messages::settle().encode();
     let verdict = unknown_verdict
         .windows(2)
         .position(|pair| pair == [0x18, 0x01])
@@ -182,7 +182,7 @@ fn of_scenarios() -> Vec<Command> {
 
 fn examples() -> Vec<Command> {
     [
-        mail::commands(),
+        messages::commands(),
         domains::commands(),
         accounts::commands(),
         cluster::commands(),
