@@ -83,7 +83,7 @@ fn apply_sandbox_settings(config: &Config) -> Result<(), ServeError> {
             .map_err(|error| ServeError::Clock { path, error })?;
     }
     if let Some(seconds) = config.sandbox_certificate_life_seconds {
-        authority::live_short(seconds.into());
+        authority::shorten_certificate_life(seconds.into());
     }
     if let Some(level) = config.sandbox_level {
         holdfast_cluster::level::pretend(level);

@@ -279,7 +279,7 @@ fn a_node_whose_syncs_take_long_holds_up_nobody_as_follower_or_leader() {
         run.wait_for_recovery(Fault::SlowDisk);
         run.wait_for_acknowledged(20);
         run.sandbox.wait_until_healthy();
-        // An heir must flush the leader's log within an election time-out. With this disk and this load it may not.
+        // A successor must flush the leader's log within an election time-out. With this disk and this load it may not.
         let transfer = ["cluster", "transfer-leader", &victim];
         wait_for("the slow node to lead", || {
             run.sandbox

@@ -262,11 +262,11 @@ fn leadership_is_handed_to_nobody_who_is_dead_and_mail_is_taken_meanwhile() {
         let mut sandbox = Sandbox::start(3, DOMAIN, mailbox.address());
         let leader = sandbox.leader().expect("a leader");
         let others = sandbox.names().into_iter().filter(|name| *name != leader);
-        let [dead, heir] = &others.collect::<Vec<_>>()[..] else {
+        let [dead, successor] = &others.collect::<Vec<_>>()[..] else {
             panic!("three nodes");
         };
         sandbox.kill(dead);
-        for asked in [heir, &leader] {
+        for asked in [successor, &leader] {
             for options in [&["--dry-run"][..], &[]] {
                 let command = [&["cluster", "transfer-leader", dead][..], options].concat();
                 let refused = sandbox.ask(asked, &command);
@@ -280,7 +280,7 @@ fn leadership_is_handed_to_nobody_who_is_dead_and_mail_is_taken_meanwhile() {
         }
         assert_eq!(sandbox.leader().as_ref(), Some(&leader));
         sandbox.must(&leader, &["cluster", "transfer-leader"]);
-        assert_eq!(sandbox.leader().as_ref(), Some(heir));
+        assert_eq!(sandbox.leader().as_ref(), Some(successor));
     });
 }
 

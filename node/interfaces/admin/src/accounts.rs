@@ -12,7 +12,7 @@ use holdfast_ledger::{Command, Role, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::change::{self, Change, hashed, parse};
 use holdfast_operations::accounts::{Enrolment, NewToken};
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 
 use super::{Call, pages};
 
@@ -77,7 +77,7 @@ pub(super) fn list(call: &Call) -> Result<wire::AccountList, Error> {
 }
 
 /// All accounts, or the one of that name if there is one.
-pub(super) fn in_pages(call: &Call, name: &str) -> Result<Pieces<wire::AccountList>, Error> {
+pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::AccountList>, Error> {
     let cluster = call.cluster()?;
     if name.is_empty() {
         return Ok(pages::send(reader(cluster), listed));

@@ -3,7 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_ledger::query;
 use holdfast_operations::Error;
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 
 use super::Call;
 use crate::pages;
@@ -12,7 +12,7 @@ use crate::pages;
 /// 4 MiB.
 const PAGE: usize = 100;
 
-pub(super) fn list(call: &Call) -> Result<Pieces<wire::AuditList>, Error> {
+pub(super) fn list(call: &Call) -> Result<ResultStream<wire::AuditList>, Error> {
     let view = call.cluster()?.view();
     Ok(pages::after(move |after| {
         let page = query::audit_after(&view, after, PAGE)?;

@@ -11,7 +11,7 @@ use holdfast_mail::Timestamp;
 use holdfast_operations::drill::plan::{self, DrillRequest};
 use holdfast_operations::drill::{control, schedule};
 use holdfast_operations::{Error, Person};
-use holdfast_reports::{Pieces, drill};
+use holdfast_reports::{ResultStream, drill};
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -25,7 +25,7 @@ pub(super) async fn run(
     cluster: Cluster,
     person: &Person,
     request: wire::DrillRunRequest,
-) -> Result<Pieces<wire::Drill>, Error> {
+) -> Result<ResultStream<wire::Drill>, Error> {
     let plan = control::prepare(&cluster, &drill_request(&request)).await?;
     if request.dry_run {
         return Ok(pages::ready(vec![drill::planned(&cluster, &plan)]));

@@ -2,7 +2,7 @@
 
 use holdfast_ledger::KvError;
 use holdfast_operations::Error;
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -16,7 +16,7 @@ const PAGE_OCTETS: usize = 1 << 20;
 pub(super) fn send<T, P>(
     mut next: impl FnMut() -> Result<Vec<T>, Error> + Send + 'static,
     page: impl Fn(Vec<T>) -> P + Send + 'static,
-) -> Pieces<P>
+) -> ResultStream<P>
 where
     T: Message + 'static,
     P: Send + 'static,
@@ -50,7 +50,7 @@ where
 /// page.
 pub(super) fn after<K, P>(
     mut read: impl FnMut(Option<K>) -> Result<(P, Option<K>), KvError> + Send + 'static,
-) -> Pieces<P>
+) -> ResultStream<P>
 where
     K: Send + 'static,
     P: Send + 'static,
@@ -72,7 +72,10 @@ where
 }
 
 /// Sends rows that are in memory.
-pub(super) fn of<T, P>(mut rows: Vec<T>, page: impl Fn(Vec<T>) -> P + Send + 'static) -> Pieces<P>
+pub(super) fn of<T, P>(
+    mut rows: Vec<T>,
+    page: impl Fn(Vec<T>) -> P + Send + 'static,
+) -> ResultStream<P>
 where
     T: Message + 'static,
     P: Send + 'static,
@@ -110,7 +113,7 @@ pub(super) fn paginate<T: Message>(rows: Vec<T>) -> Vec<Vec<T>> {
 }
 
 /// Sends pages that are in memory.
-pub(super) fn ready<P>(pages: Vec<P>) -> Pieces<P> {
+pub(super) fn ready<P>(pages: Vec<P>) -> ResultStream<P> {
     let (out, pieces) = mpsc::channel(pages.len().max(1));
     for page in pages {
         let _has_room = out.try_send(Ok(page));

@@ -7,7 +7,7 @@ use holdfast_operations::domains::names;
 use holdfast_operations::provider::plans::{self, Wanted};
 use holdfast_operations::provider::usage;
 use holdfast_proto::with_plan_settings;
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 
 use super::{Call, domains, pages};
 
@@ -55,7 +55,7 @@ pub(super) fn list(call: &Call, name: &str) -> Result<wire::PlanList, Error> {
     })
 }
 
-pub(super) fn in_pages(call: &Call, name: &str) -> Result<Pieces<wire::PlanList>, Error> {
+pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::PlanList>, Error> {
     let page = |plans| wire::PlanList { plans };
     Ok(pages::of(list(call, name)?.plans, page))
 }
@@ -80,7 +80,7 @@ fn to_wire(plan: Plan) -> wire::Plan {
 pub(super) fn usage(
     call: &Call,
     request: &wire::UsageRequest,
-) -> Result<Pieces<wire::UsagePage>, Error> {
+) -> Result<ResultStream<wire::UsagePage>, Error> {
     let cluster = call.cluster()?;
     let view = cluster.view();
     let (month, is_over) = usage::month(&view, &request.month)?;

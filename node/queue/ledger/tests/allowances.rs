@@ -348,7 +348,7 @@ fn bounces_beyond_the_bound_have_no_words_and_wait_until_their_turn_or_a_redeliv
     assert!(
         reports
             .iter()
-            .all(|it| it.give_up_at == it.next_at.plus(REPORT_KEPT))
+            .all(|it| it.expires_at == it.next_at.plus(REPORT_KEPT))
     );
     assert!(world.reached().contains(&Bound::Bounces(DAY / 12)));
 

@@ -42,7 +42,7 @@ const BACKDATED: Duration = DAY;
 static SANDBOX_LIFE_S: AtomicU64 = AtomicU64::new(0);
 
 /// Sets the validity of the node certificates that this process signs. Only for sandboxes.
-pub fn live_short(seconds: u64) {
+pub fn shorten_certificate_life(seconds: u64) {
     SANDBOX_LIFE_S.store(seconds, Ordering::Relaxed);
 }
 

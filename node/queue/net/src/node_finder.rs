@@ -80,7 +80,7 @@ impl NodeFinder {
         let (host, port) = address.rsplit_once(':')?;
         let port: u16 = port.parse().ok()?;
         let resolver = Resolver::new(&self.servers, Memory::None).ok()?;
-        let found = resolver.landmark(host, WAIT_MAX).await;
+        let found = resolver.last_known_addresses(host, WAIT_MAX).await;
         let found: Vec<_> = found.into_iter().map(|ip| (ip, port).into()).collect();
         (!found.is_empty()).then(|| self.remember(address, found))
     }

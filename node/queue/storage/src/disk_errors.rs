@@ -20,12 +20,12 @@ pub enum Severity {
     /// No durable data is at risk. The node restarts, and waits until an operator has done what the text says.
     Waits(&'static str),
     /// No durable data is at risk. The node restarts, and reports the problem if its databases do not open.
-    StartsAgain,
+    Restarts,
     /// Durable data may be lost, so the database is not used again.
     Final,
 }
 
-use Severity::{Final, StartsAgain, Waits};
+use Severity::{Final, Restarts, Waits};
 
 /// The first errno found in the text decides. Other errors are final, except [`COMPACTION_READ_ERRORS`].
 const BY_ERRNO: [(Errno, Severity); 13] = [
@@ -53,14 +53,14 @@ const BY_ERRNO: [(Errno, Severity); 13] = [
     ),
     // The file was missing or not writable. The next start shows whether the database lacks a file or the disk
     // needs a repair.
-    (Errno::NOENT, StartsAgain),
-    (Errno::ACCESS, StartsAgain),
-    (Errno::PERM, StartsAgain),
-    (Errno::ROFS, StartsAgain),
-    (Errno::FBIG, StartsAgain),
+    (Errno::NOENT, Restarts),
+    (Errno::ACCESS, Restarts),
+    (Errno::PERM, Restarts),
+    (Errno::ROFS, Restarts),
+    (Errno::FBIG, Restarts),
     // The call had no effect.
-    (Errno::AGAIN, StartsAgain),
-    (Errno::INTR, StartsAgain),
+    (Errno::AGAIN, Restarts),
+    (Errno::INTR, Restarts),
 ];
 
 pub(crate) const NEEDS_RESTART: &str = "the body store has damaged data, and must be opened again";
@@ -80,7 +80,7 @@ impl Severity {
             .find(|(errno, _)| error.contains(&text(*errno)));
         match named {
             Some((_, severity)) => *severity,
-            None if COMPACTION_READ_ERRORS.iter().any(|it| error.contains(it)) => StartsAgain,
+            None if COMPACTION_READ_ERRORS.iter().any(|it| error.contains(it)) => Restarts,
             None => Final,
         }
     }
@@ -120,7 +120,7 @@ mod tests {
             ),
             (
                 "IO error: No such file or directory: While open a file for random read: /d/000007.blob",
-                StartsAgain,
+                Restarts,
             ),
             ("Corruption: block checksum mismatch", Final),
             ("Corruption: Blob CRC mismatch; Input/output error", Final),
@@ -134,6 +134,6 @@ mod tests {
     #[test]
     fn what_rocksdb_says_of_an_error_is_found_in_the_table() {
         let error = rocksdb::DB::open_default("/proc/none/database").unwrap_err();
-        assert_eq!(Severity::of(error.as_ref()), StartsAgain, "{error}");
+        assert_eq!(Severity::of(error.as_ref()), Restarts, "{error}");
     }
 }

@@ -18,7 +18,7 @@ use holdfast_mail::NodeId;
 pub use holdfast_report_proto::*;
 
 /// A streamed result. An error ends it.
-pub type Pieces<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
+pub type ResultStream<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
 
 /// Makes untrusted text safe to show: replaces the characters that [`controls`] names with spaces.
 #[must_use]

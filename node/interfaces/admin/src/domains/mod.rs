@@ -23,9 +23,9 @@ use holdfast_operations::domains::lifetime::Shortened;
 use holdfast_operations::domains::names::{current_record, parse, parse_primary};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
-use holdfast_operations::self_service::Act;
+use holdfast_operations::self_service::DomainActor;
 use holdfast_operations::{Error, erasure};
-use holdfast_reports::{Pieces, domain as report};
+use holdfast_reports::{ResultStream, domain as report};
 
 use super::{Call, pages};
 
@@ -239,7 +239,7 @@ pub(super) async fn pause(
 ) -> Result<wire::Domain, Error> {
     let cluster = call.cluster()?;
     let domain = current_record(&cluster, &request.name).await?.name;
-    let act = Act::new(&cluster, &call.person, &domain);
+    let act = DomainActor::new(&cluster, &call.person, &domain);
     match request.for_ms {
         Some(ms) => act.pause(Duration::from_millis(ms)).await?,
         None => act.end_pause().await?,
@@ -256,7 +256,7 @@ pub(super) async fn cancel_server_change(
     }
     let cluster = call.cluster()?;
     let domain = current_record(&cluster, &request.name).await?.name;
-    let act = Act::new(&cluster, &call.person, &domain);
+    let act = DomainActor::new(&cluster, &call.person, &domain);
     act.cancel_server_change().await?;
     get(&cluster, &request.name).await
 }
@@ -291,7 +291,7 @@ pub(super) fn list(call: &Call) -> Result<wire::DomainList, Error> {
 pub(super) fn in_pages(
     call: &Call,
     filter: Option<wire::DomainFilter>,
-) -> Result<Pieces<wire::DomainList>, Error> {
+) -> Result<ResultStream<wire::DomainList>, Error> {
     let cluster = call.cluster()?;
     let has_orders = filter.is_some();
     let wire::DomainFilter { state, plan } = filter.unwrap_or_default();

@@ -6,7 +6,7 @@ use holdfast_mail::Domain;
 use holdfast_operations::Error;
 use holdfast_operations::domains::names;
 use holdfast_operations::domains::recipients::{self, Change, Changed};
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 
 use crate::{Call, pages};
 
@@ -47,7 +47,7 @@ pub(crate) fn reply(changed: Changed) -> wire::RecipientsSetReply {
     }
 }
 
-type Pages = Pieces<wire::Recipients>;
+type Pages = ResultStream<wire::Recipients>;
 type Read = fn(&dyn KvRead, &Domain, Option<&str>, usize) -> Result<Vec<String>, KvError>;
 
 pub(crate) fn list(call: &Call, name: &str) -> Result<Pages, Error> {

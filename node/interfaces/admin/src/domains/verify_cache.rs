@@ -6,13 +6,13 @@ use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refu
 use holdfast_operations::Error;
 use holdfast_operations::audit::{commit, deadline};
 use holdfast_operations::domains::{names, recipients};
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 
 use crate::{Call, pages};
 
 const PAGE: usize = 500;
 
-pub(crate) fn list(call: &Call, domain: &str) -> Result<Pieces<wire::Knowns>, Error> {
+pub(crate) fn list(call: &Call, domain: &str) -> Result<ResultStream<wire::Knowns>, Error> {
     let cluster = call.cluster()?;
     let view = cluster.view();
     let domain = names::parse(&cluster, domain)?;

@@ -7,7 +7,7 @@ use holdfast_ledger::{Content, Ended, Fate, Finished, KvError, Silence, level, q
 use holdfast_mail::{Domain, Envelope};
 use holdfast_operations::mail_search::{Found, Listed, State, Walk};
 use holdfast_operations::{Error, mail_action};
-use holdfast_reports::{Pieces, status};
+use holdfast_reports::{ResultStream, status};
 use tokio::sync::mpsc;
 
 use super::PAGE;
@@ -20,7 +20,7 @@ const PROGRESS_EVERY: u64 = 10_000;
 pub(crate) async fn list(
     cluster: Cluster,
     request: &wire::MailListRequest,
-) -> Result<Pieces<wire::Mail>, Error> {
+) -> Result<ResultStream<wire::Mail>, Error> {
     let only = mail::domain_filter(&cluster, &request.domain).await?;
     let limit = match request.limit {
         0 => usize::MAX,

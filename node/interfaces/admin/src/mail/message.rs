@@ -164,7 +164,7 @@ fn recipient_to_wire(
             shown.attempts = report.attempts;
             shown.last_reply = report.last_reply;
             shown.next_try_ms = report.next_at.0;
-            shown.expires_at_ms = report.give_up_at.0;
+            shown.expires_at_ms = report.expires_at.0;
         }
         return Ok(shown);
     };

@@ -3,11 +3,11 @@
 use holdfast_admin_proto as wire;
 use holdfast_mail::NodeId;
 use holdfast_operations::Error;
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 use tokio::sync::mpsc;
 
 /// The last step has `done` set. A failure ends the steps.
-pub(crate) type Steps = Pieces<wire::Progress>;
+pub(crate) type Steps = ResultStream<wire::Progress>;
 
 /// How many steps are buffered for a slow client.
 const STEPS_AHEAD: usize = 64;

@@ -11,7 +11,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, query};
 use holdfast_net::authority::Authority;
 use holdfast_operations::Error;
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 use holdfast_reports::status::certificates::{may_finish, names, words};
 use tokio::sync::mpsc;
 
@@ -23,7 +23,7 @@ const REPORT_EVERY: Duration = Duration::from_millis(500);
 pub(crate) async fn rotate(
     call: &Call,
     request: wire::RotateCaRequest,
-) -> Result<Pieces<wire::Progress>, Error> {
+) -> Result<ResultStream<wire::Progress>, Error> {
     let cluster = call.cluster()?;
     let end = |text: String| Ok(pages::ready(vec![progress::step(text, true)]));
     let rotation = query::rotation(&cluster.view())?;

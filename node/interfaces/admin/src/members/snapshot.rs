@@ -6,7 +6,7 @@ use holdfast_admin_proto as wire;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, level, query};
 use holdfast_operations::{Error, is_no_rehearsal};
-use holdfast_reports::Pieces;
+use holdfast_reports::ResultStream;
 use tokio::sync::mpsc;
 
 use crate::Call;
@@ -41,7 +41,7 @@ pub(crate) async fn nodes_back(call: &Call) -> Result<wire::NodesBackReply, Erro
     Ok(wire::NodesBackReply { was_waiting })
 }
 
-pub(crate) async fn save(call: &Call) -> Result<Pieces<wire::Piece>, Error> {
+pub(crate) async fn save(call: &Call) -> Result<ResultStream<wire::Piece>, Error> {
     let cluster = call.cluster()?;
     check_current(&cluster)?;
     let note = "a copy of everything taken".to_owned();

@@ -46,7 +46,7 @@ async fn hand_over(
     to: Option<NodeId>,
     dry_run: bool,
 ) -> Result<(), Error> {
-    let successor = membership::heir(cluster, to).await?;
+    let successor = membership::next_leader(cluster, to).await?;
     let from = cluster.leader();
     let successor_name = name_of(&cluster.members(), successor);
     let from_name = from.map(|leader| name_of(&cluster.members(), leader));

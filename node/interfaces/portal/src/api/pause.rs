@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use holdfast_ledger::query;
 use holdfast_mail::Domain;
-use holdfast_operations::self_service::Act;
+use holdfast_operations::self_service::DomainActor;
 use schemars::JsonSchema;
 
 use super::failure::Failure;
@@ -46,7 +46,7 @@ pub(super) async fn set(
     JsonBody(new): JsonBody<NewPause>,
 ) -> Result<Json<Pause>, Failure> {
     let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
-    let act = Act::new(&portal.cluster, &person, &domain);
+    let act = DomainActor::new(&portal.cluster, &person, &domain);
     act.pause(Duration::from_secs(new.seconds))
         .await
         .map_err(Problem::from)?;
@@ -60,7 +60,7 @@ pub(super) async fn end(
     _: NoBody,
 ) -> Result<Json<Pause>, Failure> {
     let (person, domain) = bearer.actor(&portal, SETTINGS, &name)?;
-    let act = Act::new(&portal.cluster, &person, &domain);
+    let act = DomainActor::new(&portal.cluster, &person, &domain);
     act.end_pause().await.map_err(Problem::from)?;
     shown(&portal, &domain)
 }

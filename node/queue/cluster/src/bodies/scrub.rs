@@ -90,7 +90,8 @@ impl Replica {
         self.read_barrier().await;
         let view = self.view();
         let is_needed = move |id: &MessageId| {
-            query::envelope(&view, *id) != Ok(None) && query::is_given_up(&view, *id) != Ok(true)
+            query::envelope(&view, *id) != Ok(None)
+                && query::is_damaged_and_finished(&view, *id) != Ok(true)
         };
         let bad: Vec<_> = blocking(move || bad.into_iter().filter(is_needed).collect()).await?;
         Ok(BodyCheck {

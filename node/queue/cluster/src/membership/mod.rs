@@ -58,7 +58,7 @@ pub use blocked::blocked;
 pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit};
 use invitation::TOKEN_PREFIX;
 pub use invitation::{invite, redeem};
-pub use leadership::{hand_over, heir};
+pub use leadership::{hand_over, next_leader};
 pub use promotion::promote;
 pub use redundancy::{copies_min, may_spare, others_have_all};
 pub use removal::{leave, may_go};

@@ -169,7 +169,7 @@ impl Attempt {
             }
             if outcome.is_untried {
                 // The session ended first, as at MAILMAX (RFC 9422). The next session takes the message.
-                if outcome.is_too_much() {
+                if outcome.is_rate_limited() {
                     let first = outcome.results.into_iter().next();
                     attempt.on_rate_limit = first.map(|result| result.reply);
                 }

@@ -169,7 +169,7 @@ pub(super) async fn send(
     reports: Vec<OutgoingReport>,
 ) {
     let now = context.cluster.time();
-    let is_old = |outgoing: &OutgoingReport| outgoing.report.give_up_at <= now;
+    let is_old = |outgoing: &OutgoingReport| outgoing.report.expires_at <= now;
     let mut connection = None;
     for (done, report) in reports.iter().enumerate() {
         let item = Item {
@@ -324,7 +324,7 @@ async fn send_one(
             Err(why) => return Some(Sent::new(Ended::Deferred, why)),
         };
         // A server that limits the rate is not asked again at once.
-        if outcome.is_untried && !outcome.is_too_much() {
+        if outcome.is_untried && !outcome.is_rate_limited() {
             return None;
         }
         tried.push(connection.address());

@@ -233,7 +233,7 @@ impl Stage {
                         self.called(report.message),
                         report.attempts,
                         since(report.next_at),
-                        since(report.give_up_at),
+                        since(report.expires_at),
                         report.last_reply
                     )
                     .trim_end()

@@ -211,7 +211,7 @@ impl Resolver {
     /// The addresses of a host that is needed even if the DNS is down. A family without an answer within `wait_max`
     /// keeps its last known addresses. If a host suddenly has no address at all, this is a fault in its zone, so
     /// its last known addresses stay too.
-    pub async fn landmark(&self, host: &str, wait_max: Duration) -> Vec<IpAddr> {
+    pub async fn last_known_addresses(&self, host: &str, wait_max: Duration) -> Vec<IpAddr> {
         let families = self.families(host, Some(wait_max)).await;
         let mut last_known = self.0.last_known.lock();
         let known = last_known.entry(host.to_ascii_lowercase()).or_default();

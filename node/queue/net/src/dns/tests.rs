@@ -290,7 +290,9 @@ async fn a_landmark_stands_where_it_was_until_the_dns_says_where_it_is_now() {
     ] {
         *now.lock() = said;
         let wait_max = Duration::from_millis(200);
-        let found = resolver.landmark("MX1.ours.example", wait_max).await;
+        let found = resolver
+            .last_known_addresses("MX1.ours.example", wait_max)
+            .await;
         assert_eq!(found, expected, "{said:?}");
     }
 }

@@ -65,7 +65,7 @@ impl Outcome {
 
     /// Whether the primary has answered with a rate limit.
     #[must_use]
-    pub fn is_too_much(&self) -> bool {
+    pub fn is_rate_limited(&self) -> bool {
         let mut results = self.results.iter();
         results.any(|result| result.about == Some(Subject::Rate))
     }

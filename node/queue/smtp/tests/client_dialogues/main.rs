@@ -313,7 +313,7 @@ fn described(outcome: &Outcome) -> (String, Vec<String>) {
     if outcome.connection_failed {
         flags.push("connection-failed");
     }
-    if outcome.is_too_much() {
+    if outcome.is_rate_limited() {
         flags.push("too-much");
     }
     let results = outcome

@@ -142,7 +142,7 @@ fn listener(member: &Member, port: u16) -> Option<KnownListener> {
 
 async fn look_up(node: NodeId, known: KnownListener, resolver: &Resolver) -> NodeListener {
     let names = known.names_to_resolve.iter();
-    let looking = names.map(|name| resolver.landmark(name, LOOK_UP_TIME_MAX));
+    let looking = names.map(|name| resolver.last_known_addresses(name, LOOK_UP_TIME_MAX));
     let found = join_all(looking).await.concat();
     let addresses = known.addresses.iter().chain(&found);
     NodeListener {

@@ -290,7 +290,7 @@ impl Walk {
                 attempts: 0,
                 last_reply: "bounced: its sender gets a notification".to_owned(),
                 next_at: pending.not_before,
-                give_up_at: pending.not_before,
+                expires_at: pending.not_before,
             };
             found.extend(self.if_wanted(report, envelope, &recipients));
         }

@@ -9,7 +9,7 @@ use holdfast_ledger::{Command, Refusal};
 use holdfast_mail::Domain;
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 
-use super::{Act, Error};
+use super::{DomainActor, Error};
 
 pub struct NewInvitation {
     /// The name of the colleague's future account.
@@ -27,7 +27,7 @@ pub fn invitation(cluster: &Cluster, domain: &Domain, code: &str) -> Result<Invi
     Ok(found.ok_or(Refusal::BadInvitation)?)
 }
 
-impl Act<'_> {
+impl DomainActor<'_> {
     /// `typed` is an address in the domain, or its local part. `may_read` lets the colleague read the content of mail.
     pub async fn invite(&self, typed: &str, may_read: bool) -> Result<NewInvitation, Error> {
         let mailbox = mailbox(typed, self.domain).map_err(Error::wrong)?;

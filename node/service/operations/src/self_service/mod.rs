@@ -18,13 +18,13 @@ use crate::{Error, Person};
 pub use colleagues::{NewInvitation, invitation};
 
 /// The context of a self-service operation. The caller has checked that the domain belongs to the person.
-pub struct Act<'a> {
+pub struct DomainActor<'a> {
     cluster: &'a Cluster,
     person: &'a Person,
     domain: &'a Domain,
 }
 
-impl<'a> Act<'a> {
+impl<'a> DomainActor<'a> {
     #[must_use]
     pub fn new(cluster: &'a Cluster, person: &'a Person, domain: &'a Domain) -> Self {
         Self {

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use holdfast_ledger::{Command, PAUSE_MAX};
 
-use super::{Act, Error};
+use super::{DomainActor, Error};
 
 const PAUSE_MIN: Duration = Duration::from_secs(60);
 
-impl Act<'_> {
+impl DomainActor<'_> {
     /// Pauses delivery for `time` from now. If a pause is running, this replaces its end.
     pub async fn pause(&self, time: Duration) -> Result<(), Error> {
         if !(PAUSE_MIN..=PAUSE_MAX).contains(&time) {

@@ -8,7 +8,7 @@ use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_transport::primary::hosts::Host;
 use tokio::time::timeout;
 
-use super::{Act, Error};
+use super::{DomainActor, Error};
 use crate::domains::names::parse_primary;
 
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
@@ -16,7 +16,7 @@ const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(10);
 /// Octets of what a person types: a name with international letters, and a port.
 const SERVER_OCTETS_MAX: usize = 1_100;
 
-impl Act<'_> {
+impl DomainActor<'_> {
     /// Parses the new primary, and checks that the person is allowed to send the domain's mail there.
     pub async fn check_server(&self, text: &str) -> Result<Primary, Error> {
         let who = &self.person.who;

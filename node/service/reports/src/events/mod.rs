@@ -33,7 +33,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
 use super::status;
-use crate::Pieces;
+use crate::ResultStream;
 use crate::status::health;
 use cancellations::Cancellations;
 use copies::Copies;
@@ -90,7 +90,11 @@ enum CaRotation {
     AwaitsFinish,
 }
 
-pub fn events(cluster: Cluster, surveys: Arc<Surveys>, follow: bool) -> Pieces<report::Event> {
+pub fn events(
+    cluster: Cluster,
+    surveys: Arc<Surveys>,
+    follow: bool,
+) -> ResultStream<report::Event> {
     let (out, events) = mpsc::channel(64);
     tokio::spawn(async move {
         let watch = UndeliveredCounter::begin(&cluster);

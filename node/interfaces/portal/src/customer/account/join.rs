@@ -10,7 +10,7 @@ use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::accounts::PASSWORD_OCTETS_MIN;
-use holdfast_operations::self_service::{self, Act};
+use holdfast_operations::self_service::{self, DomainActor};
 use holdfast_operations::{Error, Person};
 
 use super::sign_in;
@@ -72,7 +72,7 @@ pub(crate) async fn submit(
         who: invitation.name,
         from: format!("{from} (link)"),
     };
-    Act::new(&portal.cluster, &person, &domain)
+    DomainActor::new(&portal.cluster, &person, &domain)
         .join(&link.code, hash)
         .await?;
     let account = query::account(&portal.cluster.view(), &person.who)?;

@@ -9,7 +9,7 @@ use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::server_change::{self, ServerChange};
 use holdfast_ledger::{Pause, Refusal, query};
 use holdfast_operations::domains::explain::{BY_MX, primary_of, primary_text};
-use holdfast_operations::self_service::Act;
+use holdfast_operations::self_service::DomainActor;
 
 use crate::Portal;
 use crate::customer::account;
@@ -86,7 +86,7 @@ pub(crate) async fn change(
 ) -> Result<Response, Problem> {
     let domain = posted.who.domain(&portal, &name)?.name;
     let person = posted.who.person();
-    let act = Act::new(&portal.cluster, &person, &domain);
+    let act = DomainActor::new(&portal.cluster, &person, &domain);
     let fields = &posted.fields;
     match fields.get("do") {
         "pause" => {

@@ -7,7 +7,7 @@ use axum::extract::{Path, State};
 use axum::response::Response;
 use holdfast_ledger::customers::colleague::{self, INVITATION_TIME};
 use holdfast_mail::Domain;
-use holdfast_operations::self_service::Act;
+use holdfast_operations::self_service::DomainActor;
 
 use crate::Portal;
 use crate::customer::account;
@@ -52,7 +52,7 @@ pub(crate) async fn change(
     let fields = &posted.fields;
     let domain = who.domain(&portal, &name)?.name;
     let person = who.person();
-    let act = Act::new(&portal.cluster, &person, &domain);
+    let act = DomainActor::new(&portal.cluster, &person, &domain);
     let name = fields.get("name");
     let (result, link) = match fields.get("do") {
         "invite" => {

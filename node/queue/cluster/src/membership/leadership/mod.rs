@@ -38,7 +38,7 @@ pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Res
 
 /// The next leader: `to`, or the voter with the most good links and the newest log. Never a drained node, and never one
 /// that cannot win an election at once. An unreachable successor would interrupt the mail until the next election.
-pub async fn heir(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
+pub async fn next_leader(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
     let refuse = |why: Advised| Err(MembershipError::Refused(why));
     let leader = replica.leader();
     if let Some(node) = to {
@@ -126,7 +126,7 @@ pub(crate) async fn transfer(
             "this node does not lead; nothing was changed",
         ));
     }
-    match heir(replica, to).await? {
+    match next_leader(replica, to).await? {
         successor if successor == me => Ok(me),
         successor => step_down(replica, successor, wait_max).await,
     }

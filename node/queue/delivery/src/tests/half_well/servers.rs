@@ -115,7 +115,7 @@ pub(super) struct Servers {
     /// Ends the delivery on each host.
     pub(super) stops: [CancellationToken; HOSTS],
     /// Where the connections of each host go.
-    doors: [Option<mpsc::UnboundedSender<DuplexStream>>; HOSTS],
+    listeners: [Option<mpsc::UnboundedSender<DuplexStream>>; HOSTS],
 }
 
 #[derive(Clone, Debug)]
@@ -159,12 +159,12 @@ fn host() -> usize {
 
 /// Starts the delivery on a host, and the servers as that host sees them.
 pub(super) fn start_node(replica: holdfast_cluster::Replica, history: Shared) {
-    let (door, connections) = mpsc::unbounded_channel();
-    world(|it| it.servers.doors[host()] = Some(door));
+    let (listener, connections) = mpsc::unbounded_channel();
+    world(|it| it.servers.listeners[host()] = Some(listener));
     let switch = simulated::switch().expect("a simulation");
     switch.set_primary(Arc::new(|stream| {
-        let door = world(|it| it.servers.doors[host()].clone());
-        door.expect("a node").send(stream).expect("it runs");
+        let listener = world(|it| it.servers.listeners[host()].clone());
+        listener.expect("a node").send(stream).expect("it runs");
     }));
     let stop = world(|it| it.servers.stops[host()].clone());
     tokio::spawn(accept(

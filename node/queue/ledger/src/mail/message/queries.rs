@@ -34,7 +34,7 @@ pub fn is_damaged(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> 
 }
 
 /// Whether the message is damaged, and a person has ended all its recipients. Its envelope stays for some time.
-pub fn is_given_up(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
+pub fn is_damaged_and_finished(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
     Ok(is_damaged(kv, message)? && !row::exists(kv, &tables::damaged(message))?)
 }
 

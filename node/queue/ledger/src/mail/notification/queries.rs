@@ -42,7 +42,7 @@ pub struct QueuedDsn {
     pub attempts: u32,
     pub last_reply: String,
     pub next_at: Timestamp,
-    pub give_up_at: Timestamp,
+    pub expires_at: Timestamp,
 }
 
 /// Pending notifications, by the message that they are about.
@@ -117,7 +117,7 @@ pub fn reports(
             attempts: row.attempts,
             last_reply: row.last_reply,
             next_at: Timestamp(row.next_at_ms),
-            give_up_at: Timestamp(row.give_up_at_ms),
+            expires_at: Timestamp(row.give_up_at_ms),
         })
     })
 }
