@@ -17,7 +17,7 @@ const RESOLVER_TIME_MAX: Duration = Duration::from_secs(3);
 /// The time limit for the lookups of the node's name, with their retries.
 const DNS_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// All addresses in the configuration file, with the names of their systemd units.
+/// All listen addresses with their names. A listener's socket unit, if it has one, is `holdfast-NAME.socket`.
 fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
     let all = [
         ("smtp", &config.smtp.listen),

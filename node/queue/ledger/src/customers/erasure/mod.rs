@@ -28,7 +28,7 @@ const CHANGE_WORK: usize = 8;
 /// Rows that are read at a time.
 const PAGE: usize = 64;
 
-/// Erases the customer's data from one row, given as key and value. Returns whether the row had any.
+/// Erases the customer's data from one row, given as key and value. Returns whether that counts as a change, for the limit of work.
 type Visit = fn(&mut Tx<'_>, &Step<'_>, &[u8], &[u8]) -> Result<bool, KvError>;
 
 /// The prefixes that an erasure reads, in this order. An `ErasingRow` has an index in this list.

@@ -34,6 +34,7 @@ pub(super) fn audit(
         _ => has_address(tx.kv, step, &old.what)?,
     };
     if is_by_them {
+        // The entry counts against an account's share of the audit, and the key of that index has the account's name.
         let of = tables::audit_of(&key[..1], share_of(&old));
         tx.kv.delete(&[&of[..], &key[1..]].concat());
         (new.by, new.from, new.share) = (ERASED.to_owned(), String::new(), String::new());
@@ -52,6 +53,7 @@ pub(super) fn audit(
     Ok(new != old)
 }
 
+/// Deletes the hourly count of notifications to an address of the customer.
 pub(super) fn notified(
     tx: &mut Tx<'_>,
     step: &Step<'_>,

@@ -1,4 +1,4 @@
-//! Dispose for finished mail: a person has it delivered again, dismisses its alert, or removes it.
+//! The command Dispose, for finished mail: a person has it delivered again, dismisses its alert, or removes it.
 
 use std::collections::BTreeMap;
 
