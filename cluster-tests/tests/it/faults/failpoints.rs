@@ -92,9 +92,7 @@ pub(crate) fn restart_with(run: &mut Run, node: &str, failpoint: String) {
 fn every_step_in_the_sources_is_listed_and_the_other_way_round() {
     let mut found = BTreeSet::new();
     let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node");
-    let crates = fs::read_dir(&node).unwrap().map(|e| e.unwrap().path());
-    let sources = crates.chain([node]).map(|of| of.join("src"));
-    let mut folders: Vec<_> = sources.filter(|it| it.is_dir()).collect();
+    let mut folders = vec![node];
     while let Some(folder) = folders.pop() {
         for path in fs::read_dir(folder).unwrap().map(|e| e.unwrap().path()) {
             if path.is_dir() {

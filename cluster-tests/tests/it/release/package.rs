@@ -43,7 +43,8 @@ pub(crate) fn install(server: &Server) {
 /// Installs the files of the repository as the package has them.
 fn copy_files(server: &Server) {
     let ops = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops");
-    let manifest = std::fs::read_to_string(ops.join("Cargo.toml")).expect("the list");
+    let cli = ops.join("../node/interfaces/cli");
+    let manifest = std::fs::read_to_string(cli.join("Cargo.toml")).expect("the list");
     let (_, assets) = manifest.split_once("\nassets = [\n").expect("a list");
     let (assets, _) = assets.split_once("\n]").expect("its end");
     let assets = assets.lines().map(|line| line.trim().trim_end_matches(','));
@@ -53,7 +54,7 @@ fn copy_files(server: &Server) {
             "target/release/holdfast" => node_binary(),
             // Manual pages and completions are made during the build.
             _ if from.contains('*') || from.contains("target/") => continue,
-            _ => ops.join(&from),
+            _ => cli.join(&from),
         };
         let name = if to.ends_with('/') {
             from.rsplit('/').next().unwrap_or_default()
