@@ -153,7 +153,7 @@ pub enum Stopped {
 
 #[derive(Clone, Debug, PartialEq, Deserialize, Serialize)]
 pub enum Event {
-    /// The run has the machine for itself, so its seconds are those of the product. See [`Limits`].
+    /// The run has the machine for itself, so its seconds are those of the product. See [`super::Limits`].
     Alone,
     /// A sender has a new letter.
     Letter {

@@ -192,7 +192,7 @@ pub enum NodeChange<'a> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Dependents {
     pub names: Vec<String>,
-    /// The number of domains beyond [`LISTED_MAX`].
+    /// The number of domains beyond `LISTED_MAX`.
     pub more: usize,
 }
 
