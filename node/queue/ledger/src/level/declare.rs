@@ -3,6 +3,8 @@
 //! In `Self::Dispose: FIRST(domain, how), FATES(states);` the first group has the level that introduced the command or
 //! type, and its fields at that time. **A new field goes into a new group**, whose level is needed only if the field
 //! is set. The field's value can need a higher level: its type decides that, or the expression in `field = level`.
+//!
+//! The error "pattern requires `..`" in this file means that a field has no level yet. Do not add `..`.
 
 use super::FIRST;
 
