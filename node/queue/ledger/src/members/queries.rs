@@ -45,10 +45,14 @@ pub fn cluster(kv: &dyn KvRead) -> Result<Option<ClusterRecord>, KvError> {
 
 /// The feature level: the highest level of the commands that may be used.
 pub fn level(kv: &dyn KvRead) -> Result<u32, KvError> {
+    Ok(recorded_level(kv)?.unwrap_or(level::NEWEST))
+}
+
+/// The feature level. `None` before the cluster's first entry, which sets it.
+pub fn recorded_level(kv: &dyn KvRead) -> Result<Option<u32>, KvError> {
     match row::get::<proto::LevelRow>(kv, tables::LEVEL)? {
-        Some(row) => Ok(row.level),
-        None if row::exists(kv, tables::CLUSTER)? => Ok(level::FIRST),
-        None => Ok(level::NEWEST),
+        Some(row) => Ok(Some(row.level)),
+        None => Ok(row::exists(kv, tables::CLUSTER)?.then_some(level::FIRST)),
     }
 }
 

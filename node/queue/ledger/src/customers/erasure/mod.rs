@@ -16,7 +16,7 @@ use holdfast_proto::ledger as proto;
 use super::account;
 use crate::customers::account::AccountChange;
 use crate::customers::cancellation::retirement;
-use crate::mail::domain::{self, host};
+use crate::mail::domain;
 use crate::{KvError, KvRead, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// The work of one entry, so that it does not delay the commands after it. A row that is read counts one, and one more
@@ -96,21 +96,6 @@ pub(crate) fn begin(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
     };
     row::put(tx.kv, &tables::erasing(name), &erasing);
     Ok(Reply::Done)
-}
-
-/// Refuses mail if one of these domains is being erased.
-pub(crate) fn refusal<'a>(
-    kv: &dyn KvRead,
-    domains: impl Iterator<Item = &'a Domain>,
-) -> Result<Option<Refusal>, KvError> {
-    for domain in domains {
-        if let Some(accepting) = host::accepting_domain(kv, domain)?
-            && query::is_erasing(kv, &accepting)?
-        {
-            return Ok(Some(Refusal::Erasing));
-        }
-    }
-    Ok(None)
 }
 
 /// Does nothing unless an erasure has begun.

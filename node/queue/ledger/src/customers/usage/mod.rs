@@ -213,10 +213,8 @@ pub(crate) fn up_to_now(
         return Ok(None);
     };
     let this = Month::of(now);
-    let latest = latest(kv, domain, this)?;
-    if let Some((month, mut current)) = latest.clone()
-        && month == this
-    {
+    let mut latest = latest(kv, domain, this)?;
+    if let Some((month, mut current)) = latest.take_if(|(month, _)| *month == this) {
         add_storage(&mut current, stored_bytes, now);
         let closed = Vec::new();
         return Ok(Some(UpToNow {

@@ -13,10 +13,13 @@ use holdfast_mail::{Domain, Envelope, MessageId, mutant};
 use holdfast_proto::ledger as proto;
 
 use crate::customers::usage::apply::Movement;
-use crate::customers::{allowance, erasure, submission};
+use crate::customers::{allowance, submission};
 use crate::mail::domain::host;
 use crate::mail::queue::counts::{self, Change};
-use crate::{BODY_OCTETS_MAX, Effect, KvError, Refusal, Reply, Seq, Tx, refuse, row, tables, wire};
+use crate::{
+    BODY_OCTETS_MAX, Effect, KvError, KvRead, Refusal, Reply, Seq, Tx, query, refuse, row, tables,
+    wire,
+};
 use tombstone::Tombstone;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,12 +69,7 @@ pub(crate) fn accept(
         };
         recipients.entry(domain).or_default().push(index);
     }
-    for domain in recipients.keys() {
-        if sent.is_none() && host::accepting_domain(tx.kv, domain)?.is_none() {
-            return refuse(Refusal::UnknownDomain);
-        }
-    }
-    if let Some(refusal) = erasure::refusal(tx.kv, recipients.keys().copied())? {
+    if let Some(refusal) = domain_refusal(tx.kv, recipients.keys().copied(), by)? {
         return refuse(refusal);
     }
     // The message is queued from now on, by logged time, because the receiving node's clock may be years off.
@@ -132,6 +130,23 @@ pub(crate) fn accept(
         });
     }
     Ok(Reply::Accepted { seq: tx.seq })
+}
+
+/// Why one of these domains gets no mail. An unknown domain comes before one that is being erased.
+fn domain_refusal<'a>(
+    kv: &dyn KvRead,
+    domains: impl Iterator<Item = &'a Domain>,
+    by: By<'_>,
+) -> Result<Option<Refusal>, KvError> {
+    let mut is_erasing = false;
+    for domain in domains {
+        match host::accepting_domain(kv, domain)? {
+            Some(accepting) => is_erasing |= query::is_erasing(kv, &accepting)?,
+            None if by == By::AnyClient => return Ok(Some(Refusal::UnknownDomain)),
+            None => {}
+        }
+    }
+    Ok(is_erasing.then_some(Refusal::Erasing))
 }
 
 /// The reply for an id that is known, or too old. Callers check this first: a proposal whose reply was lost is

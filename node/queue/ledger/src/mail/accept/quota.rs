@@ -10,7 +10,7 @@ use holdfast_proto::ledger as proto;
 use prost::Message;
 
 use crate::mail::domain::host;
-use crate::{HOSTS_MAX, KvError, KvRead, Refusal, level, query, row, tables};
+use crate::{HOSTS_MAX, KvError, KvRead, Policy, Refusal, level, query, row, tables};
 
 /// An envelope of up to so many bytes takes nothing of a quota. That is enough for some twenty recipients.
 pub const FREE_ENVELOPE_BYTES: usize = 1024;
@@ -31,6 +31,17 @@ struct QuotaNeed {
     messages: u64,
     bytes: u64,
     has_too_many_hosts: bool,
+}
+
+impl QuotaNeed {
+    fn fits(&self, kv: &dyn KvRead, owner: &Domain, policy: &Policy) -> Result<bool, KvError> {
+        if !policy.has_quota() {
+            return Ok(true);
+        }
+        let used = query::quota_used(kv, owner)?;
+        let messages = used.messages.saturating_add(self.messages - 1);
+        Ok(policy.has_room(messages, used.bytes, self.bytes))
+    }
 }
 
 /// Why a message does not fit. `shares` has its domains, each with the bytes that it would take there.
@@ -58,9 +69,7 @@ pub(crate) fn refusal<'a>(
     let mut full_for_good = true;
     for (owner, share) in &by_owner {
         let policy = query::policy(kv, owner)?;
-        let used = query::quota_used(kv, owner)?;
-        let messages = used.messages.saturating_add(share.messages - 1);
-        let has_room = policy.has_room(messages, used.bytes, share.bytes);
+        let has_room = share.fits(kv, owner, &policy)?;
         full += usize::from(!has_room || share.has_too_many_hosts);
         full_for_good &= !has_room
             && !share.has_too_many_hosts

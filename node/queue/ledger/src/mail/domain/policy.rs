@@ -294,6 +294,10 @@ impl Policy {
         self.quota_bytes.is_some_and(|quota| len > quota)
     }
 
+    pub(crate) fn has_quota(&self) -> bool {
+        self.quota_messages.is_some() || self.quota_bytes.is_some()
+    }
+
     /// Whether a message of `len` bytes fits into the rest of the quota.
     #[must_use]
     pub fn has_room(&self, messages: u64, bytes: u64, len: u64) -> bool {

@@ -35,7 +35,7 @@ pub enum Verdict {
     Stalled,
     /// The node has skipped its attempt in this round, because other messages have shown the result. The reply is empty
     /// if their answers differed from this message's. From the node that was refused, an empty reply means that the
-    /// server has accepted later mail.
+    /// server has accepted later mail, and has then repeated this refusal.
     Spared,
     /// A refusal that every node would get, such as a certain "no such user".
     RefusedForAll,

@@ -226,6 +226,13 @@ pub fn queued_at(
     kv.get(&key)?.map(|value| entry(&key, &value)).transpose()
 }
 
+/// The first field of a `MessageRow`. Decoding it skips the envelope.
+#[derive(prost::Message)]
+struct MessagePosition {
+    #[prost(uint64, tag = "1")]
+    seq: u64,
+}
+
 /// Tells the store that these messages, and their rows in the domain's queue, are read next.
 pub fn prefetch_queued(
     kv: &dyn KvRead,
@@ -236,7 +243,7 @@ pub fn prefetch_queued(
     kv.prefetch(keys.clone());
     let mut queued = Vec::with_capacity(keys.len());
     for key in keys {
-        let message: Option<proto::MessageRow> = row::get(kv, &key)?;
+        let message: Option<MessagePosition> = row::get(kv, &key)?;
         queued.extend(message.map(|it| tables::queued(domain, Seq(it.seq))));
     }
     kv.prefetch(queued);
