@@ -6,7 +6,7 @@ use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::drill::{DrillKind, DrillSchedule, SCHEDULE_EVERY_MIN};
-use holdfast_ledger::{Command, PLAN_NAME_OCTETS_MAX, Refusal};
+use holdfast_ledger::{Command, Effect, PLAN_NAME_OCTETS_MAX, Refusal};
 use holdfast_mail::Timestamp;
 use holdfast_operations::drill::plan::{self, DrillRequest};
 use holdfast_operations::drill::{control, schedule};
@@ -30,7 +30,7 @@ pub(super) async fn run(
     if request.dry_run {
         return Ok(pages::ready(vec![drill::planned(&cluster, &plan)]));
     }
-    let mut effects = cluster.effects();
+    let mut effects = cluster.effects(|it| matches!(it, Effect::DrillChanged));
     let id = control::begin(&cluster, person, plan).await?;
     let (progress, steps) = mpsc::channel(16);
     tokio::spawn(async move {

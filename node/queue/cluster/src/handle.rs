@@ -21,6 +21,7 @@ use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::bodies::{Bodies, Copies};
+use crate::effects::Effects;
 use crate::faults::Faults;
 use crate::membership::credentials::NodeCredentials;
 use crate::membership::identity::Identity;
@@ -80,7 +81,7 @@ pub(crate) struct Inner {
     pub(crate) profile: WanProfile,
     pub(crate) proposals: mpsc::Sender<Waiting>,
     pub(crate) applied: watch::Receiver<Option<LogId>>,
-    pub(crate) effects: broadcast::Sender<Effect>,
+    pub(crate) effects: Arc<Effects>,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) leading: Leading,
     pub(crate) placement: Placement,
@@ -171,9 +172,10 @@ impl Replica {
     ) -> Result<Vec<Reply>, ProposeError> {
         // Nodes that do not know a command would stop at it.
         let is_too_new = |command: &Command| {
-            command.level() > holdfast_ledger::level::FIRST
+            let needed = command.level();
+            needed > holdfast_ledger::level::FIRST
                 && !raises_level(command)
-                && command.level() > self.level()
+                && needed > self.level()
         };
         if commands.iter().any(is_too_new) {
             return Ok(vec![Reply::Refused(Refusal::NotFinalized); commands.len()]);
@@ -203,10 +205,10 @@ impl Replica {
         holdfast_system::blocking(move || StateHash::of(&view)).await?
     }
 
-    /// The effects from now on. They are hints: at the start and after `Lagged`, scan the state.
+    /// The wanted effects from now on. They are hints: at the start and after `Lagged`, scan the state.
     #[must_use]
-    pub fn effects(&self) -> broadcast::Receiver<Effect> {
-        self.0.effects.subscribe()
+    pub fn effects(&self, is_wanted: fn(&Effect) -> bool) -> broadcast::Receiver<Effect> {
+        self.0.effects.subscribe(is_wanted)
     }
 
     #[must_use]
@@ -242,11 +244,9 @@ impl Replica {
     /// The cluster's feature level, as far as this node has applied the log.
     #[must_use]
     pub fn level(&self) -> u32 {
-        self.read_or_stop("the feature level", |view| match query::cluster(view)? {
-            // The first entry sets the level. This node may be about to propose it.
-            None => Ok(level::known()),
-            Some(_) => query::level(view),
-        })
+        let recorded = self.read_or_stop("the feature level", |view| query::recorded_level(view));
+        // The first entry sets the level. This node may be about to propose it.
+        recorded.unwrap_or_else(level::known)
     }
 
     /// Reads rows for which no default is safe: with "level 1" or "no members", callers would drop fields of an

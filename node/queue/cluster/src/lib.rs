@@ -38,6 +38,7 @@
 
 pub mod acceptor;
 mod bodies;
+mod effects;
 mod faults;
 mod founding;
 #[cfg(test)]

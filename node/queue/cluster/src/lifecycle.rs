@@ -11,10 +11,11 @@ use holdfast_net::listen::Listener;
 use holdfast_storage::Disk;
 use holdfast_system::vital;
 use openraft::async_runtime::watch::WatchReceiver;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use crate::bodies::{repair, scrub};
+use crate::effects::Effects;
 use crate::founding::{FOUNDER, first_command, found_cluster};
 use crate::handle::{DiskBytes, Hooks, Inner, Leading, Phase};
 use crate::membership::credentials::NodeCredentials;
@@ -41,9 +42,6 @@ use crate::stores::{Stores, complete};
 use crate::upkeep::disk_space::DiskSpace;
 use crate::upkeep::{self, comparison, migration, sweeping};
 use crate::{Bodies, Identity, Options, Replica, StartError, acceptor, level, links};
-
-/// Effects that are kept for a slow receiver. A receiver that misses some scans the state.
-const EFFECTS_KEPT: usize = 8192;
 
 /// How long openraft may take to report why it has ended.
 const REASON_TIME_MAX: Duration = Duration::from_secs(2);
@@ -97,7 +95,7 @@ pub async fn start(
     let disk_space = Arc::new(DiskSpace::new(me.id.0, voters.clone()));
 
     let snapshots = Snapshots::open(&options.data_dir)?;
-    let (effects, _) = broadcast::channel(EFFECTS_KEPT);
+    let effects = Arc::new(Effects::default());
     let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
     let applied = machine.applied();
     let snapshots_installed = machine.snapshots_installed();
@@ -302,6 +300,7 @@ async fn follow_membership(
             {
                 inner.leader_changes.fetch_add(1, Ordering::Relaxed);
             }
+            inner.bodies.set_leader(now.current_leader);
             let membership = now.membership_config.membership();
             let nodes = membership.nodes().map(|(id, node)| (*id, node.clone()));
             publish(&members, nodes.collect());

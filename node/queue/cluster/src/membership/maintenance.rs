@@ -115,15 +115,14 @@ impl Duties {
 
 /// Follows this node's drain flag, and transfers leadership away while the node is drained or nearly full.
 pub(crate) async fn follow(replica: Replica) {
-    let mut effects = replica.effects();
+    let mut effects = replica.effects(|it| matches!(it, Effect::MembersChanged));
     let mut ticks = interval(CHECK_EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leaderless: Option<Instant> = None;
     loop {
         tokio::select! {
             effect = effects.recv() => match effect {
-                Ok(Effect::MembersChanged) | Err(RecvError::Lagged(_)) => {}
-                Ok(_) => continue,
+                Ok(_) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             },
             _ = ticks.tick() => {}

@@ -19,10 +19,11 @@ use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
-use tokio::sync::{broadcast, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{clock, codec, divergence, log_storage};
+use crate::effects::Effects;
 use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
 use crate::raft::types::{LogId, Replies, SnapshotMeta, StoredMembership, Types};
@@ -35,7 +36,7 @@ pub(crate) const MEMBERSHIP: &[u8] = b"membership";
 
 pub(crate) struct StateMachine {
     store: Arc<Store>,
-    effects: broadcast::Sender<Effect>,
+    effects: Arc<Effects>,
     clock: Arc<Clock>,
     applied: watch::Sender<Option<LogId>>,
     membership: StoredMembership,
@@ -53,7 +54,7 @@ impl Drop for StateMachine {
 impl StateMachine {
     pub(crate) fn open(
         store: Arc<Store>,
-        effects: broadcast::Sender<Effect>,
+        effects: Arc<Effects>,
         clock: Arc<Clock>,
     ) -> io::Result<Self> {
         let applied = log_storage::stored_log_id(&store, APPLIED)?;
@@ -172,9 +173,11 @@ impl RaftStateMachine<Types> for StateMachine {
             if let Some(responder) = responder {
                 responder.send(replies);
             }
+            // One hint is enough for consecutive messages to a domain.
+            effects
+                .dedup_by(|next, last| matches!(next, Effect::MailQueued { .. }) && next == last);
             for effect in effects.drain(..) {
-                // An error means that there is no receiver yet. A new receiver scans the state.
-                let _unheard = self.effects.send(effect);
+                self.effects.send(&effect);
             }
         }
         Ok(())
@@ -217,7 +220,7 @@ impl RaftStateMachine<Types> for StateMachine {
         );
         self.membership = meta.last_membership.clone();
         self.applied.send_replace(meta.last_log_id);
-        let _unheard = self.effects.send(Effect::MembersChanged);
+        self.effects.send(&Effect::MembersChanged);
         Ok(())
     }
 

@@ -72,7 +72,7 @@ impl Replica {
 }
 
 pub(crate) async fn release_bodies(replica: Replica) {
-    let mut effects = replica.effects();
+    let mut effects = replica.effects(|it| matches!(it, Effect::BodyReleased { .. }));
     loop {
         match effects.recv().await {
             Ok(Effect::BodyReleased { body }) => replica.bodies().release(body),

@@ -82,7 +82,7 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
         }
     };
     let _sink = AbortOnDropHandle::new(sink);
-    let mut effects = cluster.effects();
+    let mut effects = cluster.effects(|it| matches!(it, Effect::DrillChanged));
     let mut scheduler = DrillScheduler {
         cluster,
         resolver,
@@ -97,8 +97,7 @@ pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationTo
             () = stop.cancelled() => return,
             () = ticker.after(ticks.tick()) => {}
             effect = effects.recv() => match effect {
-                Ok(Effect::DrillChanged) => {}
-                Ok(_) | Err(RecvError::Lagged(_)) => continue,
+                Ok(_) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
             },
         }

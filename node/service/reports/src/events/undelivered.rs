@@ -24,7 +24,7 @@ pub(super) struct UndeliveredCounter {
 impl UndeliveredCounter {
     pub(super) fn begin(cluster: &Cluster) -> Self {
         let ended = Arc::new(Mutex::new(ByDomain::new()));
-        let mut effects = cluster.effects();
+        let mut effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
         let counts = ended.clone();
         let task = tokio::spawn(async move {
             loop {
