@@ -16,6 +16,7 @@ use rocksdb::{
 };
 use tokio::sync::oneshot;
 
+use crate::cost::Cost;
 use crate::durability_mark::{self, Mark};
 use crate::flusher::Flusher;
 use crate::old_files::{OldFiles, rewrite_all};
@@ -171,6 +172,8 @@ impl Store {
         let log = self.family(LOG)?;
         let mut batch = self.begin_write();
         for (index, bytes) in &entries {
+            Cost::LogEntries.add(1);
+            Cost::LogBytes.add(bytes.as_ref().len());
             batch.put_cf(&log, index.to_be_bytes(), bytes);
         }
         self.write(batch)?;
@@ -320,6 +323,7 @@ impl Store {
         for (key, value) in meta_rows {
             batch.put_cf(&meta, key, value);
         }
+        Cost::RowsWritten.add(batch.len());
         self.write(batch)?;
         self.publish(rows.written());
         Ok(())

@@ -11,6 +11,7 @@ use holdfast_ledger::{Kv, KvError, KvRead, Row};
 use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
+use crate::cost::Cost;
 use crate::ledger::{Database, META, STATE};
 use crate::row_cache::{RowCache, Version};
 
@@ -101,6 +102,7 @@ impl View {
         from: &[u8],
     ) -> Result<impl Iterator<Item = Result<Row, KvError>> + use<'_>, KvError> {
         let family = self.family()?;
+        Cost::UncachedScans.add_key(prefix);
         let start = row_key(self.0.generation, prefix.max(from));
         let mode = IteratorMode::From(&start, Direction::Forward);
         let snapshot = self.0.frozen.borrow_dependent();
@@ -122,6 +124,7 @@ impl View {
         options.set_max_skippable_internal_keys(GAP_DELETIONS_MAX);
         let snapshot = self.0.frozen.borrow_dependent();
         let mut rows = snapshot.raw_iterator_cf_opt(&family, options);
+        Cost::UncachedScans.add_key(first);
         rows.seek(row_key(self.0.generation, first));
         let mut found = Vec::with_capacity(keys.len());
         for key in keys {
@@ -163,8 +166,10 @@ impl View {
 
 impl KvRead for View {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        Cost::Reads.add_key(key);
         let moment = &*self.0;
         let read = || {
+            Cost::UncachedReads.add_key(key);
             let key = row_key(moment.generation, key);
             let snapshot = moment.frozen.borrow_dependent();
             snapshot.get_cf(&self.family()?, key).map_err(kv_error)
@@ -174,6 +179,7 @@ impl KvRead for View {
     }
 
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        Cost::Reads.add_key(prefix);
         let read = || self.stored(prefix, from)?.take(limit).collect();
         match (prefix, from) {
             ([table], []) => self.0.cache.head(self.0.version, *table, limit, read),
@@ -193,6 +199,7 @@ impl KvRead for View {
         );
         let snapshot = self.0.frozen.borrow_dependent();
         let mut rows = snapshot.raw_iterator_cf_opt(&family, options);
+        Cost::UncachedScans.add_key(from);
         rows.seek_to_last();
         while let Some(key) = rows.key().filter(|_| keys.len() < limit) {
             keys.push(key[1..].to_vec());
