@@ -1,6 +1,6 @@
 //! The replies of the server.
 
-use std::fmt;
+use std::fmt::{self, Write};
 
 use holdfast_mail::Status;
 
@@ -64,24 +64,22 @@ impl Reply {
     /// comes from the client.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
-        let mut bytes = Vec::new();
+        let length = |line: &String| "250 2.0.0 \r\n".len() + line.len();
+        let mut text = String::with_capacity(self.lines.iter().map(length).sum());
         for (number, line) in self.lines.iter().enumerate() {
             let mark = if number + 1 < self.lines.len() {
                 '-'
             } else {
                 ' '
             };
-            let status = self
-                .status
-                .map(|status| format!("{status} "))
-                .unwrap_or_default();
-            let text: String = line
-                .chars()
-                .map(|c| if c.is_control() { '?' } else { c })
-                .collect();
-            bytes.extend_from_slice(format!("{}{mark}{status}{text}\r\n", self.code).as_bytes());
+            let _never_fails = match self.status {
+                Some(status) => write!(text, "{}{mark}{status} ", self.code),
+                None => write!(text, "{}{mark}", self.code),
+            };
+            text.extend(line.chars().map(|c| if c.is_control() { '?' } else { c }));
+            text.push_str("\r\n");
         }
-        bytes
+        text.into_bytes()
     }
 }
 

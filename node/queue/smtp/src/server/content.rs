@@ -47,6 +47,7 @@ impl Session {
         }
         let before = self.piece.len();
         let now = &rest[..rest.len().min(PIECE_BYTES - before)];
+        reserve(&mut self.piece, self.transaction.bytes + now.len() as u64);
         let progress = content.read(now, &mut self.piece);
         let used = match progress {
             Progress::More => now.len(),
@@ -77,6 +78,7 @@ impl Session {
         if now == 0 && left > 0 {
             return false;
         }
+        reserve(&mut self.piece, self.transaction.bytes + now as u64);
         content.read(&rest[..now], &mut self.piece);
         let left = left - now as u64;
         if left == 0 && last {
@@ -147,6 +149,13 @@ impl Session {
             self.ask(Question::Message);
         }
     }
+}
+
+/// Makes room in a piece of a message that has `message_bytes` so far. A piece that grew line by line would be copied
+/// many times.
+fn reserve(piece: &mut Vec<u8>, message_bytes: u64) {
+    let size = message_bytes.min(PIECE_BYTES as u64).next_power_of_two() as usize;
+    piece.reserve_exact(size.saturating_sub(piece.len()));
 }
 
 pub(super) fn too_large() -> Reply {

@@ -466,6 +466,8 @@ impl Session {
             }
             if self.piece.len() >= PIECE_BYTES {
                 let rest = self.piece.split_off(PIECE_BYTES);
+                // Repaired line ends can have doubled the buffer, and the caller may keep it.
+                self.piece.shrink_to_fit();
                 return Step::Body(std::mem::replace(&mut self.piece, rest));
             }
             let progressed = match &self.state {
