@@ -52,10 +52,12 @@ impl Message {
         self.body.id = None;
         let account = self.envelope.account.clone();
         level::fit(&mut self.envelope, self.level);
-        let envelope = self.envelope.clone();
-        let command = match account {
-            None => Command::Accept { envelope },
-            Some(account) => Command::Submit { account, envelope },
+        let command = || {
+            let envelope = self.envelope.clone();
+            match account.clone() {
+                None => Command::Accept { envelope },
+                Some(account) => Command::Submit { account, envelope },
+            }
         };
         let mut proposal = Proposal {
             message: &self,
@@ -75,11 +77,11 @@ impl Proposal<'_> {
     }
 
     /// The reply is [`Reply::Equal`] if the message repeats another one, whose sender did not get its answer.
-    async fn propose(&mut self, command: Command) -> Result<Reply, ProposeError> {
+    async fn propose(&mut self, command: impl Fn() -> Command) -> Result<Reply, ProposeError> {
         let message = self.message;
         let needs_origin = message.fingerprint.is_some() || message.has_reached_a_mailbox;
         if !needs_origin || message.level < level::FINGERPRINTS {
-            return self.replica.propose(command, self.deadline).await;
+            return self.replica.propose(command(), self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
             self.open_answer = Some(PendingAnswer::new(self.replica, self.id(), fingerprint).await);
@@ -103,7 +105,7 @@ impl Proposal<'_> {
                 origin.client_may_be_gone = true;
                 open_answer.reported_as_gone = true;
             }
-            let command = Box::new(command.clone());
+            let command = Box::new(command());
             let receive = Command::Receive { origin, command };
             let reply = self.replica.propose(receive, self.deadline).await?;
             let check_deadline =
@@ -111,7 +113,8 @@ impl Proposal<'_> {
             match reply {
                 Reply::Unconfirmed { attempt, node } => {
                     self.may_commit_late = true;
-                    self.confirm(origin.fingerprint, attempt, node, check_deadline)
+                    // This step is rare, and its future is large.
+                    Box::pin(self.confirm(origin.fingerprint, attempt, node, check_deadline))
                         .await?;
                     origin.wants_confirmation = false;
                 }

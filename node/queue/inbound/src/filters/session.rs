@@ -244,7 +244,7 @@ impl<'a> SessionFilters<'a> {
     /// The blocklists that have the client. They are asked once in a session.
     async fn listed_on(&mut self) -> &[&'a Blocklist] {
         if self.listed_on.is_none() {
-            self.listed_on = Some(self.ask_blocklists().await);
+            self.listed_on = Some(Box::pin(self.ask_blocklists()).await);
         }
         self.listed_on.as_deref().unwrap_or_default()
     }

@@ -253,7 +253,7 @@ pub async fn no_room(
     let refusal = || query::quota_refusal(&cluster.view(), domain, size).ok()?;
     refusal()?;
     // A node that is behind may count mail that is gone. If it cannot catch up now, the ledger decides.
-    if !cluster.read_barrier().await {
+    if !Box::pin(cluster.read_barrier()).await {
         return None;
     }
     Some(NoRoom::Quota {

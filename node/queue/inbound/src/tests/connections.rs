@@ -83,3 +83,13 @@ async fn a_primary_with_queued_mail_is_known_by_its_address() {
     keeping.abort();
     node.close().await;
 }
+
+/// Each connection copies this future, and each command a part of it. Box the step that makes it larger.
+#[test]
+fn the_future_of_a_session_stays_small() {
+    fn size_of_result<A, B, C, D, E, F, R>(_: impl Fn(A, B, C, D, E, F) -> R) -> usize {
+        size_of::<R>()
+    }
+    let bytes = size_of_result(session);
+    assert!(bytes <= 12 << 10, "{bytes} bytes");
+}

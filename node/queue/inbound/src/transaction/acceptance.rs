@@ -17,7 +17,7 @@ use holdfast_smtp::server::Session;
 use holdfast_smtp::smtputf8;
 use tokio::time::Instant;
 
-use super::content::{Content, message_id};
+use super::content::message_id;
 use super::{Transaction, disk_low, mail_loop, quota_exceeded};
 use crate::metrics::Reason;
 use crate::submission::Rejected;
@@ -96,17 +96,9 @@ impl Transaction<'_> {
         else {
             return Err(self.reject("sequence", Reply::new(503, 5, 1, "no transaction")));
         };
-        let Content {
-            draft,
-            header,
-            hash,
-            summarizer,
-            has_message_id,
-            is_eight_bit,
-            signer,
-            ..
-        } = content;
-        let signature = self.signature(signer).await?;
+        let signature = self.signature(content.signer).await?;
+        let summary = Box::new(content.summarizer.finish());
+        let is_eight_bit = content.is_eight_bit;
         let recipients = std::mem::take(&mut self.recipients);
         let from = match &mail.reverse_path {
             ReversePath::Null => None,
@@ -115,7 +107,7 @@ impl Transaction<'_> {
         let mut addresses = from
             .into_iter()
             .chain(recipients.iter().map(|to| &to.address));
-        let needs_smtputf8 = smtputf8::has_ascii_header(&header) == Some(false)
+        let needs_smtputf8 = smtputf8::has_ascii_header(&content.header) == Some(false)
             || addresses.any(|address| smtputf8::ascii(address).is_none());
         let envelope = |body| Envelope {
             id,
@@ -137,14 +129,15 @@ impl Transaction<'_> {
             client: self.client.to_string(),
             account: self.account.as_ref().map(|account| account.name.clone()),
             authentication,
-            summary: Some(Box::new(summarizer.finish())),
+            summary: Some(summary),
             signature,
         };
+        let hash = &content.hash;
         let sender = Sender {
-            content_hash: has_message_id.then(|| hash.finalize().into()),
+            content_hash: content.has_message_id.then(|| hash.finalize().into()),
             may_be_gone: self.is_half_closed.clone(),
         };
-        let finished = draft.finish(sender, envelope).await;
+        let finished = content.draft.finish(sender, envelope).await;
         let message = finished.map_err(|error| self.not_stored(&error))?;
         let envelope = message.envelope();
         self.received = Some(TraceEvent {
@@ -156,7 +149,7 @@ impl Transaction<'_> {
                 .collect(),
             client: envelope.client.clone(),
             bytes: envelope.body.len,
-            header_id: message_id(&header),
+            header_id: message_id(&content.header),
             sent_by: self.sent_by(),
             ..history::about("accepted", id)
         });

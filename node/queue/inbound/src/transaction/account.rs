@@ -57,7 +57,7 @@ impl Transaction<'_> {
     ) -> Result<Option<String>, Reply> {
         let signed = match signer {
             Ok(None) => return Ok(None),
-            Ok(Some(signer)) => signer.finish().await,
+            Ok(Some(signer)) => Box::pin(signer.finish()).await,
             Err(why) => Err(why),
         };
         signed.map(Some).map_err(|why| {

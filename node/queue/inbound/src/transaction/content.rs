@@ -100,7 +100,7 @@ impl Transaction<'_> {
             failed: None,
         };
         content.write(Bytes::from(line));
-        self.content = Some(content);
+        self.content = Some(Box::new(content));
         Reply::new(250, 0, 0, "Ok")
     }
 
@@ -130,7 +130,11 @@ impl Transaction<'_> {
         match &mut content.unwritten {
             None => content.write(Bytes::from(bytes)),
             Some(unwritten) => {
-                unwritten.append(&mut bytes);
+                if unwritten.is_empty() {
+                    *unwritten = bytes;
+                } else {
+                    unwritten.append(&mut bytes);
+                }
                 if content.has_header {
                     self.write_header();
                 }
@@ -230,12 +234,11 @@ impl Content {
         let room = HEADER_BYTES_MAX - before;
         // The empty line may have begun in the last piece.
         let from = before.saturating_sub(3);
-        self.header
-            .extend_from_slice(&bytes[..bytes.len().min(room)]);
-        let mut windows = self.header[from..].windows(4);
-        let end = windows.position(|window| window == b"\r\n\r\n");
+        let wanted = after_empty_line(bytes).unwrap_or(bytes.len());
+        self.header.extend_from_slice(&bytes[..wanted.min(room)]);
+        let end = after_empty_line(&self.header[from..]);
         let is_empty = self.header.starts_with(b"\r\n");
-        self.header_end = is_empty.then_some(2).or(end.map(|end| from + end + 4));
+        self.header_end = is_empty.then_some(2).or(end.map(|end| from + end));
         self.has_header = self.header_end.is_some() || self.header.len() == HEADER_BYTES_MAX;
         if let Some(end) = self.header_end
             && self.sender_check != SenderCheck::Off
@@ -254,6 +257,11 @@ impl Content {
             self.failed = self.draft.write(bytes).err();
         }
     }
+}
+
+fn after_empty_line(bytes: &[u8]) -> Option<usize> {
+    let mut line_ends = memchr::memchr_iter(b'\n', bytes).map(|at| at + 1);
+    line_ends.find(|end| bytes[..*end].ends_with(b"\r\n\r\n"))
 }
 
 /// The value of the Message-ID field without angle brackets. Empty if there is none.

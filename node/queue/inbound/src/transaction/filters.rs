@@ -38,7 +38,7 @@ impl Transaction<'_> {
             recipients: &self.recipients,
             header: &content.header,
         };
-        let checked = self.filters.check(&message, copy, authentication).await;
+        let checked = Box::pin(self.filters.check(&message, copy, authentication)).await;
         checked.map_err(|rejection| self.reject("filter", rejection))
     }
 }

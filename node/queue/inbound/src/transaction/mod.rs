@@ -12,6 +12,9 @@
 //! | `pass_through.rs` | RCPT and the end of the content: the primary answers itself |
 //! | `overtaking.rs` | the end of the content: must it wait behind queued mail? |
 //! | `rejection.rs` | all: rejections are counted, and written to the log and the history |
+//!
+//! A future is as large as its largest step, and each call copies it. So large values are boxed, and so are the steps
+//! that most commands do not reach.
 
 mod acceptance;
 mod account;
@@ -78,12 +81,12 @@ pub(super) struct Transaction<'a> {
     /// The length of these recipients with their ORCPT parameters.
     recipient_octets: usize,
     /// The session with the primary, if this transaction is passed through. All recipients are in its domain.
-    primary: Option<PrimarySession>,
+    primary: Option<Box<PrimarySession>>,
     /// How long this transaction has waited for the primary's answers about recipients.
     waited_for_primary: Duration,
     /// The last message whose content has begun, for the log lines of this transaction.
     message: Option<MessageId>,
-    content: Option<Content>,
+    content: Option<Box<Content>>,
     /// The metric label for the last rejection by this handler. `None` for rejections by the SMTP session itself.
     reason: Option<&'static str>,
     rejections: u64,
@@ -176,13 +179,18 @@ impl<'a> Transaction<'a> {
     /// Whether no domain can accept a message of this size. If the state cannot be read, the answer is no.
     fn is_too_large(&self, size: u64) -> bool {
         let view = self.shared.cluster.view();
-        let domains = query::domains(&view, None, CHECKED_DOMAINS_MAX + 1).unwrap_or_default();
         // Mail that is passed through needs no space in the quota.
         let is_beyond_quota = |record: &DomainRecord| {
             query::policy(&view, &record.name)
                 .is_ok_and(|policy| policy.while_up != WhileUp::Pass && policy.is_too_large(size))
         };
-        (1..=CHECKED_DOMAINS_MAX).contains(&domains.len()) && domains.iter().all(is_beyond_quota)
+        let fits_none_of_first = |count| {
+            let domains = query::domains(&view, None, count).unwrap_or_default();
+            (1..=CHECKED_DOMAINS_MAX).contains(&domains.len())
+                && domains.iter().all(is_beyond_quota)
+        };
+        // Nearly every message fits the first domain, and then the others are not read.
+        fits_none_of_first(1) && fits_none_of_first(CHECKED_DOMAINS_MAX + 1)
     }
 
     fn reset_transaction(&mut self) {
@@ -216,15 +224,15 @@ impl SessionHandler for Transaction<'_> {
             Question::Mail(mail) => Some(self.mail(mail).await),
             Question::Rcpt(recipient) => Some(self.rcpt(recipient, session).await),
             Question::Content => Some(self.begin_content(session).await),
-            Question::Message => self.message(session).await,
+            Question::Message => Box::pin(self.message(session)).await,
             Question::Etrn(etrn) => {
-                let reply = etrn::answer(self.shared, self.client, etrn).await;
+                let reply = Box::pin(etrn::answer(self.shared, self.client, etrn)).await;
                 if !reply.is_positive() {
                     self.reason = Some("etrn");
                 }
                 Some(reply)
             }
-            Question::Login(login) => Some(self.log_in(login).await),
+            Question::Login(login) => Some(Box::pin(self.log_in(login)).await),
             // The session does not offer these here.
             Question::Proof(_) | Question::Atrn(_) => Some(Reply::new(502, 5, 1, "not here")),
         }

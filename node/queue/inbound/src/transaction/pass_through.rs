@@ -114,7 +114,7 @@ impl Transaction<'_> {
                 helo: session.helo().to_owned(),
             };
             let opened = PrimarySession::open(self.shared, slot, &client, refusals).await;
-            self.primary = Some(opened?);
+            self.primary = Some(Box::new(opened?));
         }
         Ok(())
     }
@@ -204,7 +204,7 @@ impl Transaction<'_> {
         };
         let bodies = self.shared.cluster.bodies();
         let domain = primary.domain().clone();
-        match primary.deliver(bodies, message.envelope()).await {
+        match Box::pin(primary.deliver(bodies, message.envelope())).await {
             Passed::Answered(reply) => {
                 let envelope = message.envelope();
                 if reply.is_positive() {
@@ -232,7 +232,7 @@ impl Transaction<'_> {
         if !self.is_for_a_passing_domain(message.envelope()) {
             return None;
         }
-        match message.earlier_pass().await {
+        match Box::pin(message.earlier_pass()).await {
             Earlier::None => None,
             Earlier::Delivered(receipt) => {
                 let text = format!("Ok: {} was delivered already", receipt.message());
@@ -261,12 +261,12 @@ impl Transaction<'_> {
         let Some(primary) = &self.primary else {
             return false;
         };
-        if !primary.is_still_wanted().await {
+        if !Box::pin(primary.is_still_wanted()).await {
             return false;
         }
         let domain = primary.domain();
         // A node that stops may be gone before the primary answers, and then the sender gets no answer.
-        if *self.closing.borrow() || !message.begin_pass(domain).await {
+        if *self.closing.borrow() || !Box::pin(message.begin_pass(domain)).await {
             return false;
         }
         let domain = domain.clone();

@@ -75,22 +75,28 @@ impl Transaction<'_> {
             return self.reject("relay", Reply::new(451, 7, 1, text));
         }
         // Any sender can invent host names, and the number of hosts with queued mail is limited.
-        if record.name != *domain && self.shared.verification.is_no_host(domain).await {
+        if record.name != *domain && Box::pin(self.shared.verification.is_no_host(domain)).await {
             let text = format!("there is no host {domain}");
             return self.reject("no_host", Reply::new(550, 1, 2, text));
         }
         if let Some((reason, rejection)) = self.verify(address, domain).await {
             return self.reject(reason, rejection);
         }
-        if let Some(rejection) = self.defer_to_primary(record, domain, address) {
+        let policy = query::policy(&self.shared.cluster.view(), domain);
+        let while_up = policy.ok().map(|policy| policy.while_up);
+        if while_up == Some(WhileUp::Defer)
+            && let Some(rejection) = self.defer_to_primary(record, domain, address)
+        {
             return self.reject("primary_is_up", rejection);
         }
         if let Some(rejection) = self.filter_client(address, domain).await {
             return self.reject("filter", rejection);
         }
-        let rejection = self.primary_refusal(&recipient, record, domain, session);
-        if let Some(rejection) = rejection.await {
-            return self.reject("primary", rejection);
+        if while_up == Some(WhileUp::Pass) || self.primary.is_some() {
+            let refusal = Box::pin(self.primary_refusal(&recipient, record, domain, session));
+            if let Some(refusal) = refusal.await {
+                return self.reject("primary", refusal);
+            }
         }
         // Mail that is passed through is not queued, so it needs no space in the quota.
         if !self.is_passed_to(domain) {
@@ -193,10 +199,7 @@ impl Transaction<'_> {
             RecipientStatus::Taken => return None,
             RecipientStatus::Refused => Answer::Unknown,
             RecipientStatus::Unknown | RecipientStatus::TakenUnlessRefused => {
-                self.shared
-                    .verification
-                    .ask(address, domain, self.client)
-                    .await
+                Box::pin(self.shared.verification.ask(address, domain, self.client)).await
             }
         };
         match (answer, listing) {

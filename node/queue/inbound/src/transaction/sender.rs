@@ -68,7 +68,7 @@ impl Transaction<'_> {
             body: std::mem::take(&mut content.body_hashes),
             is_repaired: session.is_content_repaired(),
         };
-        let checked = sender_check::check(&self.shared.resolver, arrived).await;
+        let checked = Box::pin(sender_check::check(&self.shared.resolver, arrived)).await;
         let checked = checked.map_err(|busy| {
             let text = format!("{busy} to check a header of this length; please try again");
             self.reject("limit", Reply::new(451, 3, 2, text))

@@ -69,7 +69,7 @@ impl FinalAnswers {
     }
 
     async fn catch_up(&mut self, replica: &Replica) -> bool {
-        self.is_far_behind = self.is_far_behind || !replica.catch_up().await;
+        self.is_far_behind = self.is_far_behind || !Box::pin(replica.catch_up()).await;
         !self.is_far_behind
     }
 }

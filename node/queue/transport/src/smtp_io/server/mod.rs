@@ -5,6 +5,7 @@ mod final_answer;
 pub(crate) mod tests;
 
 use std::io;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -88,7 +89,7 @@ impl Stream {
     /// Runs the server's TLS handshake, for implicit TLS (RFC 8314) or after STARTTLS.
     pub async fn secured(stream: TcpStream, tls: &SmtpServer) -> io::Result<Self> {
         let late = |_| io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long");
-        let secured = timeout(TLS_TIME_MAX, tls.accept(stream)).await;
+        let secured = timeout(TLS_TIME_MAX, Box::pin(tls.accept(stream))).await;
         Ok(Self::Tls(Box::new(secured.map_err(late)??)))
     }
 
@@ -97,6 +98,12 @@ impl Stream {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream,
         }
+    }
+
+    /// Replaces the content of `buffer` by the next bytes, up to its capacity. Returns their number.
+    async fn read(&mut self, buffer: &mut Vec<u8>) -> io::Result<usize> {
+        buffer.clear();
+        self.io().read_buf(buffer).await
     }
 
     fn into_caller(self) -> Caller {
@@ -139,7 +146,7 @@ pub async fn serve(
     mut stop: watch::Receiver<bool>,
 ) -> io::Result<Option<Caller>> {
     let mut stream = stream.into();
-    let mut buffer = vec![0; READ_BYTES];
+    let mut buffer = Vec::with_capacity(READ_BYTES);
     let mut waiting = Waiting::new(&session);
     let mut final_answers = FinalAnswers::default();
     let mut is_half_closed = false;
@@ -167,11 +174,10 @@ pub async fn serve(
                 let is_message = question == Question::Message;
                 let silence = handler.silence();
                 let (reply, early) = {
-                    let asked = final_answers.ask(handler, question, &session);
-                    tokio::pin!(asked);
+                    let mut asked = pin!(final_answers.ask(handler, question, &session));
                     tokio::select! {
                         reply = &mut asked => (reply, None),
-                        read = stream.io().read(&mut buffer), if is_message => {
+                        read = stream.read(&mut buffer), if is_message => {
                             is_half_closed = !matches!(read, Ok(1..));
                             silence.store(is_half_closed, Ordering::Relaxed);
                             (asked.as_mut().await, read.ok())
@@ -210,7 +216,7 @@ pub async fn serve(
                     continue;
                 }
                 let read = tokio::select! {
-                    read = timeout_at(waiting.deadline(&session), stream.io().read(&mut buffer)) => read,
+                    read = timeout_at(waiting.deadline(&session), stream.read(&mut buffer)) => read,
                     changed = stop.changed(), if session.is_idle() => {
                         if changed.is_err() {
                             session.shut_down("this server is shutting down");
@@ -264,12 +270,12 @@ impl Waiting {
 }
 
 /// Closes the connection so that the client can read the last reply. The client may have closed it already.
-async fn linger_and_close(mut stream: Stream, buffer: &mut [u8]) {
+async fn linger_and_close(mut stream: Stream, buffer: &mut Vec<u8>) {
     let listen = async {
         stream.io().shutdown().await?;
         let mut heard = 0;
         while heard < LINGER_BYTES_MAX {
-            match stream.io().read(buffer).await? {
+            match stream.read(buffer).await? {
                 0 => break,
                 count => heard += count,
             }
