@@ -269,6 +269,10 @@ impl Server for Sandbox {
         self.nodes.iter().map(|node| node.smtp).collect()
     }
 
+    fn follower(&self) -> io::Result<SocketAddr> {
+        Ok(self.nodes[usize::from(self.first_leads()?)].smtp)
+    }
+
     fn primary(&self) -> SocketAddr {
         self.primary
     }

@@ -44,9 +44,11 @@ pub(crate) fn bytes_written() -> io::Result<u64> {
     Ok(kib.ok_or_else(|| io::Error::other("/proc/vmstat has an unknown format"))? << 10)
 }
 
-/// Waits ten seconds at most until the work of the last load has ended, so that it does not count for the next one.
+/// Writes all that waits for the disk. Then waits ten seconds at most until the work of the last load has ended, so
+/// that it does not count for the next one.
 pub(crate) fn wait_until_quiet() -> io::Result<()> {
     const LOOK: Duration = Duration::from_millis(500);
+    rustix::fs::sync();
     for _ in 0..20 {
         let before = Work::so_far()?.cpu;
         std::thread::sleep(LOOK);

@@ -4,31 +4,29 @@
 mod chart;
 mod checks;
 mod child;
+mod counts;
 mod depth;
 mod holdfast;
 mod load;
 mod machine;
 mod mix;
-mod name_server;
 mod postfix;
 mod regions;
 mod relay;
 mod report;
-mod rspamd;
 mod senders;
 mod session;
 mod side_by_side;
-mod signed;
 mod tls;
 
 use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 
-use report::{Better, HOLDFAST, POSTFIX, Report};
+use report::{BEFORE, Better, HOLDFAST, POSTFIX, Report};
 
 /// The domain that both hold mail for.
 pub(crate) const DOMAIN: &str = "example.test";
@@ -46,7 +44,7 @@ struct Options {
     /// What to measure; the steps from `flow` to `regions` when left out.
     #[arg(value_enum)]
     steps: Vec<Step>,
-    /// Rounds; the median of each figure is printed.
+    /// Rounds; the median of each figure is printed, with its range.
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Messages of one load in `flow`. The other loads have a fixed share of them.
@@ -55,7 +53,7 @@ struct Options {
     /// The holdfast binary.
     #[arg(long)]
     holdfast: PathBuf,
-    /// The binary of an earlier release. It gets the loads that Postfix gets, except in `checks`.
+    /// The binary of an earlier release. It gets the same loads, except in `checks`, `held-*` and `depth`.
     #[arg(long, value_name = "BINARY")]
     before: Option<PathBuf>,
     /// Prints one JSON object.
@@ -66,6 +64,14 @@ struct Options {
     chart: Option<PathBuf>,
     #[command(flatten)]
     depth: depth::Sizes,
+}
+
+impl Options {
+    /// Each version of Holdfast, with its name in the report.
+    fn binaries(&self) -> impl Iterator<Item = (&'static str, &Path)> {
+        let before = self.before.as_deref().map(|binary| (BEFORE, binary));
+        std::iter::once((HOLDFAST, self.holdfast.as_path())).chain(before)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
@@ -84,6 +90,12 @@ enum Step {
     Delivery,
     /// Holdfast on three continents: the wait for the 250 at each node, and the delivery rate.
     Regions,
+    /// The mix on three continents: the wait for the 250 at each node.
+    RegionsMix,
+    /// What a release must keep, in short: the mix, the CPU for 10 KiB, and the longest waits for 1 MB.
+    Targets,
+    /// System calls, allocations, rows and log entries for a message. It needs binaries with symbols.
+    Counts,
     /// Memory and start-up time with 20,000 messages queued.
     #[value(name = "held-20000")]
     Queued20k,
@@ -98,6 +110,10 @@ enum Step {
 pub(crate) trait Server {
     /// Where it takes mail.
     fn addresses(&self) -> Vec<SocketAddr>;
+    /// Where a node that does not lead takes mail. Postfix is one node.
+    fn follower(&self) -> io::Result<SocketAddr> {
+        Ok(self.addresses()[0])
+    }
     /// Where it expects the primary.
     fn primary(&self) -> SocketAddr;
     /// The primary is up: deliver the queued mail.
@@ -162,7 +178,14 @@ fn measure(options: &Options) -> io::Result<Report> {
             Step::Mix => beside_postfix(side_by_side::mix)?,
             Step::Latency => beside_postfix(side_by_side::latency)?,
             Step::Delivery => beside_postfix(side_by_side::delivery)?,
-            Step::Regions => regions::measure(options, scratch.path(), &mut report)?,
+            Step::Targets => beside_postfix(side_by_side::targets)?,
+            Step::Regions => {
+                regions::measure(options, scratch.path(), regions::small, &mut report)?
+            }
+            Step::RegionsMix => {
+                regions::measure(options, scratch.path(), regions::mix, &mut report)?
+            }
+            Step::Counts => counts::measure(options, scratch.path(), &mut report)?,
             Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
             Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,
             Step::Checks => checks::measure(options, scratch.path(), &mut report)?,
@@ -188,12 +211,7 @@ fn drain(server: &mut dyn Server, messages: usize) -> io::Result<Duration> {
     Ok(took)
 }
 
-fn queued(
-    options: &Options,
-    messages: usize,
-    scratch: &std::path::Path,
-    to: &mut Report,
-) -> io::Result<()> {
+fn queued(options: &Options, messages: usize, scratch: &Path, to: &mut Report) -> io::Result<()> {
     for name in [HOLDFAST, POSTFIX] {
         let mut server: Box<dyn Server> = if name == HOLDFAST {
             Box::new(holdfast::Sandbox::start(&options.holdfast, scratch, &[])?)

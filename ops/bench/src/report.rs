@@ -24,24 +24,53 @@ struct Row {
     figures: BTreeMap<String, Vec<f64>>,
 }
 
-impl Row {
-    fn median(&self, of: &str) -> f64 {
-        let mut figures = self.figures.get(of).cloned().unwrap_or_default();
+/// One figure of each round, sorted. Empty if a server was not measured.
+struct Rounds(Vec<f64>);
+
+impl Rounds {
+    fn new(figures: impl Iterator<Item = f64>) -> Self {
+        let mut figures: Vec<_> = figures.filter(|figure| !figure.is_nan()).collect();
         figures.sort_by(f64::total_cmp);
-        figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+        Self(figures)
+    }
+
+    fn median(&self) -> f64 {
+        self.0.get(self.0.len() / 2).copied().unwrap_or(f64::NAN)
+    }
+
+    fn cell(&self) -> String {
+        match self.0[..] {
+            [] => String::new(),
+            [only] => rounded(only),
+            [least, .., most] => {
+                let [median, least, most] = [self.median(), least, most].map(rounded);
+                format!("{median} ({least} to {most})")
+            }
+        }
+    }
+}
+
+impl Row {
+    fn figures(&self, of: &str) -> impl Iterator<Item = f64> {
+        self.figures.get(of).into_iter().flatten().copied()
+    }
+
+    fn rounds(&self, of: &str) -> Rounds {
+        Rounds::new(self.figures(of))
     }
 
     fn ratio(&self) -> f64 {
-        self.ratio_to(POSTFIX)
+        self.ratios_to(POSTFIX).median()
     }
 
-    /// How many times better Holdfast is: above 1 it wins.
-    fn ratio_to(&self, other: &str) -> f64 {
-        let ratio = self.median(HOLDFAST) / self.median(other);
-        match self.better {
-            Better::More => ratio,
-            Better::Less => 1.0 / ratio,
-        }
+    /// How many times better Holdfast is: above 1 it wins. Each ratio is within one round, because the machine's speed
+    /// drifts.
+    fn ratios_to(&self, other: &str) -> Rounds {
+        let pairs = self.figures(HOLDFAST).zip(self.figures(other));
+        Rounds::new(pairs.map(|(ours, theirs)| match self.better {
+            Better::More => ours / theirs,
+            Better::Less => theirs / ours,
+        }))
     }
 }
 
@@ -66,27 +95,31 @@ impl Report {
 
     /// A table in Markdown.
     pub(crate) fn table(&self) -> String {
-        let width = self.rows.iter().map(|row| row.what.len()).max();
-        let width = width.unwrap_or_default();
-        let has_before = self.rows.iter().any(|row| row.figures.contains_key(BEFORE));
-        let line = |what: &str, cells: [&str; 5]| {
-            let shown = &cells[..if has_before { 5 } else { 3 }];
-            let cells: Vec<_> = shown.iter().map(|cell| format!("{cell:>8}")).collect();
-            format!("| {what:<width$} | {} |", cells.join(" | "))
-        };
-        let mut lines = vec![
-            line(
-                "median",
-                ["Holdfast", "Postfix", "better", "before", "better"],
-            ),
-            line(&"-".repeat(width), ["-------:"; 5]),
+        let mut columns = vec![
+            self.column("median (range)", |row| row.what.clone()),
+            self.column("Holdfast", |row| row.rounds(HOLDFAST).cell()),
         ];
-        lines.extend(self.rows.iter().map(|row| {
-            let [ours, theirs, before] = [HOLDFAST, POSTFIX, BEFORE].map(|of| row.median(of));
-            let cells = [ours, theirs, row.ratio(), before, row.ratio_to(BEFORE)].map(cell);
-            line(&row.what, cells.each_ref().map(String::as_str))
-        }));
+        for (other, title) in [(POSTFIX, "Postfix"), (BEFORE, "before")] {
+            if self.rows.iter().any(|row| row.figures.contains_key(other)) {
+                columns.push(self.column(title, |row| row.rounds(other).cell()));
+                columns.push(self.column("better", |row| row.ratios_to(other).cell()));
+            }
+        }
+        let line = |at: usize| {
+            let cells: Vec<_> = columns.iter().map(|column| column[at].as_str()).collect();
+            format!("| {} |", cells.join(" | "))
+        };
+        let lines: Vec<_> = (0..columns[0].len()).map(line).collect();
         lines.join("\n")
+    }
+
+    /// The title, the rule below it, and a cell for each row, all of one width.
+    fn column(&self, title: &str, cell: impl Fn(&Row) -> String) -> Vec<String> {
+        let mut cells = vec![title.to_owned()];
+        cells.extend(self.rows.iter().map(cell));
+        let width = cells.iter().map(String::len).max().unwrap_or_default();
+        cells.insert(1, "-".repeat(width));
+        cells.iter().map(|cell| format!("{cell:width$}")).collect()
     }
 
     /// Each rate that both have, and its ratio.
@@ -103,8 +136,8 @@ impl Report {
             .map(|row| {
                 serde_json::json!({
                     "what": row.what,
-                    "holdfast": row.median(HOLDFAST),
-                    "postfix": row.median(POSTFIX),
+                    "holdfast": row.rounds(HOLDFAST).median(),
+                    "postfix": row.rounds(POSTFIX).median(),
                     "times_better": row.ratio(),
                     "rounds": row.figures,
                 })
@@ -114,12 +147,27 @@ impl Report {
     }
 }
 
-/// Some steps measure Holdfast alone.
-fn cell(figure: f64) -> String {
+fn rounded(figure: f64) -> String {
     match figure {
         100.0.. => format!("{figure:.0}"),
         10.0.. => format!("{figure:.1}"),
-        _ if figure.is_nan() => String::new(),
+        ..0.1 => format!("{figure:.3}"),
         _ => format!("{figure:.2}"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ratio_compares_the_figures_of_one_round() {
+        let mut report = Report::default();
+        for (ours, before) in [(1.0, 3.0), (4.0, 8.0), (2.0, 1.0)] {
+            report.add("CPU", Better::Less, HOLDFAST, ours);
+            report.add("CPU", Better::Less, BEFORE, before);
+        }
+        let cells = "| 2.00 (1.00 to 4.00) | 3.00 (1.00 to 8.00) | 2.00 (0.50 to 3.00) |";
+        assert!(report.table().ends_with(cells), "{}", report.table());
     }
 }

@@ -26,7 +26,7 @@ pub(crate) struct Senders<'a> {
     pub(crate) pause_max: Duration,
 }
 
-/// The waits from the end of the data to the 250.
+/// The waits from the start of the content to the 250.
 pub(crate) struct Waits(Vec<Duration>);
 
 impl Waits {

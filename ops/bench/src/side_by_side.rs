@@ -1,45 +1,96 @@
 //! The steps in which Holdfast and Postfix get the same load, one after the other in each round.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::net::SocketAddr;
+use std::path::Path;
 use std::time::{Duration, Instant};
 
 use crate::holdfast::Sandbox;
 use crate::load::{self, Connections};
 use crate::machine::{self, Work};
 use crate::mix::{Contents, REAL_MIX};
-use crate::report::{BEFORE, Better, HOLDFAST, POSTFIX, Report};
+use crate::report::{Better, HOLDFAST, POSTFIX, Report};
 use crate::senders::Senders;
 use crate::{MESSAGE_BYTES, Options, SESSIONS, Server, drain, postfix, rate};
 
 /// One server's part of a round: its name, the usual number of messages, and the report.
 pub(crate) type Turn = fn(&str, &mut dyn Server, usize, &mut Report) -> io::Result<()>;
 
+/// Sessions that send messages of 1 MB at a time, in `targets`.
+const LARGE_SESSIONS: usize = 32;
+
+/// Each turn has a new server, and no other one runs. An idle one would delete and compact during the next turn.
 pub(crate) fn measure(
     options: &Options,
     scratch: &Path,
     turn: Turn,
     to: &mut Report,
 ) -> io::Result<()> {
-    let mut ours = Sandbox::start(&options.holdfast, scratch, &[])?;
-    let mut theirs = postfix::Instance::start(scratch)?;
-    let start = |binary: &PathBuf| Sandbox::start(binary, scratch, &[]);
-    let mut before = options.before.as_ref().map(start).transpose()?;
+    let versions = options
+        .binaries()
+        .map(|(name, binary)| (name, Some(binary)));
+    let mut order: Vec<_> = versions.chain([(POSTFIX, None)]).collect();
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
         let fsync = machine::fsync_time(scratch)?.as_secs_f64() * 1e3;
         to.add("one fsync of this disk, ms", Better::Less, HOLDFAST, fsync);
-        let mut all: Vec<(_, &mut dyn Server)> =
-            vec![(HOLDFAST, &mut ours), (POSTFIX, &mut theirs)];
-        if let Some(before) = &mut before {
-            all.push((BEFORE, before));
-        }
-        let first = round % all.len();
-        all.rotate_left(first);
-        for (name, server) in all {
+        order.rotate_left(1);
+        for &(name, binary) in &order {
+            let mut server: Box<dyn Server> = match binary {
+                Some(binary) => Box::new(Sandbox::start(binary, scratch, &[])?),
+                None => Box::new(postfix::Instance::start(scratch)?),
+            };
             machine::wait_until_quiet()?;
-            turn(name, server, options.messages, to)?;
+            turn(name, &mut *server, options.messages, to)?;
         }
+    }
+    Ok(())
+}
+
+pub(crate) fn targets(
+    name: &str,
+    server: &mut dyn Server,
+    messages: usize,
+    to: &mut Report,
+) -> io::Result<()> {
+    mix(name, server, messages / 2, to)?;
+    let (small, connections) = (messages * 2 / 3, Connections::OneEach);
+    let (took, cpu) = with_cpu(server, small, |server| {
+        load::send(&server.addresses(), small, MESSAGE_BYTES, connections)
+    })?;
+    to.add("accept 10 KiB, 1/s", Better::More, name, rate(small, took));
+    let key = "CPU of all nodes to accept 10 KiB, ms";
+    to.add(key, Better::Less, name, cpu.all_nodes);
+    large(name, "all nodes", &server.addresses(), messages / 20, to)?;
+    machine::wait_until_quiet()?;
+    let follower = server.follower()?;
+    large(name, "one follower", &[follower], messages / 20, to)
+}
+
+/// Each message has its own connection.
+fn large(
+    name: &str,
+    place: &str,
+    nodes: &[SocketAddr],
+    messages: usize,
+    to: &mut Report,
+) -> io::Result<()> {
+    let senders = Senders {
+        contents: &Contents::of_size(1_000_000),
+        sessions: LARGE_SESSIONS,
+        connections: Connections::OneEach,
+        ..Senders::usual(messages)
+    };
+    let begin = Instant::now();
+    let waits = senders.send(nodes)?;
+    let [p50, p99] = [50, 99].map(|percent| waits.percentile(percent));
+    for (what, better, figure) in [
+        ("accept, 1/s", Better::More, rate(messages, begin.elapsed())),
+        ("wait, p50, ms", Better::Less, p50),
+        ("wait, p99, ms", Better::Less, p99),
+        ("p99 / p50", Better::Less, p99 / p50),
+    ] {
+        to.add(&format!("1 MB at {place}: {what}"), better, name, figure);
     }
     Ok(())
 }
@@ -147,7 +198,7 @@ pub(crate) fn mix(
         "CPU of one node to deliver the mix, ms",
         Better::Less,
         name,
-        cpu,
+        cpu.busiest_node,
     );
     machine::wait_until_quiet()?;
     let of_all_nodes = server.addresses().len() * REAL_MIX.bytes(messages);
@@ -188,7 +239,7 @@ fn accept_with_tls(
         &format!("CPU of one node to accept {size}, ms"),
         Better::Less,
         name,
-        cpu,
+        cpu.busiest_node,
     );
     to.add(
         &format!("wait for the 250, {size}, p99, ms"),
@@ -199,21 +250,29 @@ fn accept_with_tls(
     Ok(())
 }
 
-/// Also returns what the busiest node has used for one message, until the machine is quiet again, milliseconds.
+/// The CPU time for one message, milliseconds.
+struct Cpu {
+    busiest_node: f64,
+    all_nodes: f64,
+}
+
+/// Also returns what the server has used until the machine is quiet again.
 fn with_cpu<T>(
     server: &mut dyn Server,
     messages: usize,
     work: impl FnOnce(&mut dyn Server) -> io::Result<T>,
-) -> io::Result<(T, f64)> {
+) -> io::Result<(T, Cpu)> {
     let before = server.cpu_times()?;
     let result = work(server)?;
     machine::wait_until_quiet()?;
     let each = server.cpu_times()?.into_iter().zip(before);
-    let most = each
-        .map(|(now, then)| now.saturating_sub(then))
-        .max()
-        .unwrap_or_default();
-    Ok((result, most.as_secs_f64() * 1e3 / messages as f64))
+    let each =
+        each.map(|(now, then)| now.saturating_sub(then).as_secs_f64() * 1e3 / messages as f64);
+    let cpu = Cpu {
+        busiest_node: each.clone().fold(0.0, f64::max),
+        all_nodes: each.sum(),
+    };
+    Ok((result, cpu))
 }
 
 pub(crate) fn latency(

@@ -1,5 +1,9 @@
 //! The accept rate with checks of the sender and the content. Connections are re-used.
 
+mod name_server;
+mod rspamd;
+mod signed;
+
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
@@ -12,8 +16,8 @@ use crate::holdfast::Sandbox;
 use crate::report::{Better, HOLDFAST, POSTFIX, Report};
 use crate::senders::{in_parallel, timed};
 use crate::session::Session;
-use crate::signed::Signed;
-use crate::{DOMAIN, Options, SESSIONS, Server, name_server, postfix, rate, rspamd, signed};
+use crate::{DOMAIN, Options, SESSIONS, Server, postfix, rate};
+use signed::Signed;
 
 /// The address of the client. A node does not check senders with a private one, so `ops/bench/run` gives the machine
 /// this address.
