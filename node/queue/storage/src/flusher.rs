@@ -14,6 +14,7 @@ use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
 use tokio::time::Instant;
 
+use crate::cost::Cost;
 use crate::{Options, Severity};
 
 /// How long the thread waits for another write before it calls `after` with [`Moment::Idle`].
@@ -71,6 +72,7 @@ impl FlushTimes {
     }
 
     fn begin(&self, dir: &Path) {
+        Cost::Flushes.add(1);
         let mut latest = self.latest.lock();
         latest.entry(dir.to_owned()).or_default().running_since = Some(Instant::now());
     }
@@ -167,6 +169,7 @@ fn run(
     mut after: impl FnMut(Moment) -> io::Result<()>,
 ) {
     let mut idle = true;
+    let mut last_shared: Option<Instant> = None;
     loop {
         let next = if idle {
             waiting.recv().map_err(|_| RecvTimeoutError::Disconnected)
@@ -176,9 +179,17 @@ fn run(
         let mut covered = Vec::new();
         let outcome = match next {
             Ok(first) => {
+                // A woken thread preempts its writers, and would flush for each of them. So while flushes are shared,
+                // the writers run first. This returns at once if no other thread wants the core.
+                if last_shared.is_some_and(|at| at.elapsed() < IDLE) {
+                    std::thread::yield_now();
+                }
                 // All of these were queued after their writes, so one flush covers them.
                 covered.push(first);
                 covered.extend(waiting.try_iter());
+                if covered.len() > 1 {
+                    last_shared = Some(Instant::now());
+                }
                 if mutant("acknowledged-before-flush") {
                     covered.drain(..).for_each(|done| done(Ok(())));
                 }

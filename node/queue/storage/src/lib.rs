@@ -27,6 +27,7 @@
 mod bodies;
 mod body_database;
 mod broken_blobs;
+pub mod cost;
 mod disk_errors;
 mod durability_mark;
 mod flusher;
