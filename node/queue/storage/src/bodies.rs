@@ -23,6 +23,7 @@ use rocksdb::{Cache, DB, DBRawIterator, ReadOptions, WriteBatch};
 use tokio::time::Instant;
 
 use crate::body_database::{BodyDatabase, Compaction};
+use crate::cost::Cost;
 use crate::durability_mark::{self, Mark, Reached};
 use crate::flusher::Flusher;
 use crate::tuning::{block_cache, database_options, family_options};
@@ -113,11 +114,14 @@ impl Inner {
         self.database.write(|| {
             let mut batch = wal::begin_write(self.durable.load(Ordering::Relaxed));
             fill(&mut batch);
+            Cost::BodyWrites.add(1);
+            Cost::BodyBytes.add(batch.size_in_bytes());
             batch
         })
     }
 
     fn get(&self, id: MessageId, chunk: u32) -> io::Result<Option<Vec<u8>>> {
+        Cost::BodyReads.add_key(&id.to_bytes());
         self.database.db()?.get(key(id, chunk)).map_err(broken)
     }
 

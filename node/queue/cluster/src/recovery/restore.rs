@@ -189,7 +189,7 @@ fn write_bodies(
             }
             Item::Chunk(chunk) => {
                 if let Some((_, writer)) = &mut open {
-                    writer.write(&chunk)?;
+                    writer.write(chunk)?;
                 }
             }
             Item::Head(_) | Item::Row(_) => {}

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use holdfast_mail::{MessageId, mutant};
 use rocksdb::WriteBatch;
 
@@ -15,11 +15,11 @@ impl BodyStore {
         Writer {
             store: self.0.clone(),
             id,
-            chunk: Vec::new(),
+            chunk: Bytes::new(),
             hashed: 0,
             written: 0,
             len: 0,
-            hasher: blake3::Hasher::new(),
+            hasher: Box::default(),
         }
     }
 
@@ -37,7 +37,7 @@ impl BodyStore {
             end,
             next: 0,
             read: 0,
-            hasher: blake3::Hasher::new(),
+            hasher: Box::default(),
         })
     }
 }
@@ -47,42 +47,55 @@ pub struct Writer {
     store: Arc<Inner>,
     id: MessageId,
     /// The beginning of the next chunk, and how much of it the hasher has.
-    chunk: Vec<u8>,
+    chunk: Bytes,
     hashed: usize,
     written: u32,
     len: u64,
     /// The hasher is fastest with whole chunks, so it gets the bytes as late as possible.
-    hasher: blake3::Hasher,
+    hasher: Box<blake3::Hasher>,
 }
 
 impl Writer {
-    pub fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
+    /// Returns the chunks that these bytes have completed.
+    pub fn write(&mut self, mut bytes: Bytes) -> io::Result<Vec<Bytes>> {
+        let mut completed = Vec::new();
         self.len += bytes.len() as u64;
         while self.chunk.len() + bytes.len() >= CHUNK_BYTES {
-            let (now, rest) = bytes.split_at(CHUNK_BYTES - self.chunk.len());
-            // A peer sends whole chunks, which need no copy.
-            let chunk = if self.chunk.is_empty() {
-                now
-            } else {
-                self.chunk.extend_from_slice(now);
-                &self.chunk
-            };
+            self.append(bytes.split_to(CHUNK_BYTES - self.chunk.len()));
+            let chunk = std::mem::take(&mut self.chunk);
             self.hasher
                 .update(&chunk[std::mem::take(&mut self.hashed)..]);
             let row = key(self.id, self.written);
-            self.store.write(|batch| batch.put(row, chunk))?;
+            self.store.write(|batch| batch.put(row, &chunk))?;
             self.written += 1;
-            self.chunk.clear();
-            bytes = rest;
+            completed.push(chunk);
         }
-        self.chunk.extend_from_slice(bytes);
-        Ok(())
+        self.append(bytes);
+        Ok(completed)
+    }
+
+    /// A chunk that comes in one piece is not copied.
+    fn append(&mut self, bytes: Bytes) {
+        if bytes.is_empty() {
+            return;
+        }
+        if self.chunk.is_empty() {
+            self.chunk = bytes;
+            return;
+        }
+        // This takes over the buffer of the last call, with its capacity.
+        let mut chunk = BytesMut::from(std::mem::take(&mut self.chunk));
+        if self.written > 0 {
+            chunk.reserve(CHUNK_BYTES - chunk.len());
+        }
+        chunk.extend_from_slice(&bytes);
+        self.chunk = chunk.freeze();
     }
 
     /// The bytes after the last whole chunk: all of a body that is shorter than one.
     #[must_use]
-    pub fn tail(&self) -> &[u8] {
-        &self.chunk
+    pub fn tail(&self) -> Bytes {
+        self.chunk.clone()
     }
 
     /// The BLAKE3 digest of the bytes written so far.
@@ -118,10 +131,11 @@ impl Writer {
         end[..8].copy_from_slice(&len.to_be_bytes());
         end[8..].copy_from_slice(&digest);
         let last_rows = |batch: &mut WriteBatch| {
+            // The long row comes last, because a batch that grows copies all its rows.
+            batch.put(key(self.id, END), end);
             if !self.chunk.is_empty() {
                 batch.put(key(self.id, self.written), &self.chunk);
             }
-            batch.put(key(self.id, END), end);
         };
         let id = self.id;
         self.store.id_cache.lock().pending.insert(id);
@@ -146,7 +160,7 @@ pub struct Reader {
     end: End,
     next: u32,
     read: u64,
-    hasher: blake3::Hasher,
+    hasher: Box<blake3::Hasher>,
 }
 
 impl Reader {

@@ -42,10 +42,10 @@ fn the_digest_is_that_of_all_bytes_however_they_come_and_whenever_it_is_asked() 
         let mut writer = store.begin(id(1));
         let mut len = 0;
         for piece in all.chunks(step) {
-            writer.write(piece).unwrap();
+            writer.write(piece.to_vec().into()).unwrap();
             len += piece.len();
             assert_eq!(writer.digest(), *blake3::hash(&all[..len]).as_bytes());
-            assert!(writer.tail() == &all[len - len % crate::CHUNK_BYTES..len]);
+            assert!(writer.tail() == all[len - len % crate::CHUNK_BYTES..len]);
         }
     }
 }
@@ -105,7 +105,7 @@ fn a_body_without_its_end_is_not_present() {
     let dir = tempfile::tempdir().unwrap();
     let store = BodyStore::open(dir.path(), options()).unwrap();
     let mut writer = store.begin(id(1));
-    writer.write(&content(1, 600_000)).unwrap();
+    writer.write(content(1, 600_000).into()).unwrap();
     drop(writer);
     assert!(!store.present(id(1)).unwrap());
     assert_eq!(store.ids(None, 9).unwrap(), [id(1)]);
@@ -131,7 +131,7 @@ fn a_body_that_is_not_what_was_written_of_it_gets_no_end() {
     let store = BodyStore::open(dir.path(), options()).unwrap();
     for (len, flip) in [(3, 1), (4, 0), (2, 0)] {
         let mut writer = store.begin(id(1));
-        writer.write(b"abc").unwrap();
+        writer.write("abc".into()).unwrap();
         let mut digest = writer.digest();
         digest[0] ^= flip;
         let (tx, rx) = mpsc::channel();
@@ -222,7 +222,7 @@ fn bodies_that_broke_off_are_listed_and_deleted_though_their_file_is_gone() {
     let last = MessageId(u128::MAX);
     for broken_off in [MessageId(0), id(2), id(3), last] {
         let mut writer = store.begin(broken_off);
-        writer.write(&content(1, 600_000)).unwrap();
+        writer.write(content(1, 600_000).into()).unwrap();
     }
     (1..5)
         .step_by(3)

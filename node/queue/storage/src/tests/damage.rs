@@ -49,7 +49,7 @@ fn goes_on_after_a_flip(at: i64, bad: u64) {
     flip(&damaged, at);
     let bytes = content(20, 600_000);
     let mut begun = store.begin(id(20));
-    begun.write(&bytes[..300_000]).unwrap();
+    begun.write(bytes[..300_000].to_vec().into()).unwrap();
     std::thread::scope(|scope| {
         let store = &store;
         scope.spawn(|| store.move_all().unwrap());
@@ -57,7 +57,7 @@ fn goes_on_after_a_flip(at: i64, bad: u64) {
             scope.spawn(move || write_until_damage_is_met(store, first));
         }
     });
-    begun.write(&bytes[300_000..]).unwrap();
+    begun.write(bytes[300_000..].to_vec().into()).unwrap();
     let digest = begun.digest();
     begun.finish(600_000, digest, Result::unwrap);
     assert_eq!(read_body(&store, 20).unwrap(), bytes);

@@ -221,7 +221,7 @@ fn put_body(store: &BodyStore, n: u64, len: usize, done: impl FnOnce() + Send + 
     let bytes = content(n, len);
     let mut writer = store.begin(id(n));
     for piece in bytes.chunks(70_000) {
-        writer.write(piece).unwrap();
+        writer.write(piece.to_vec().into()).unwrap();
     }
     let digest = writer.digest();
     writer.finish(bytes.len() as u64, digest, move |result| {

@@ -155,7 +155,7 @@ fn bodies_open_after_a_power_cut_that_left_zeros_or_a_gap() {
     let log = wal(dir.path());
     let synced = log.metadata().unwrap().len() as usize;
     let mut writer = store.begin(id(2));
-    writer.write(&content(2, 700_000)).unwrap();
+    writer.write(content(2, 700_000).into()).unwrap();
     store.write_out();
     let whole = std::fs::read(&log).unwrap();
     for border in [synced, synced + 512, synced + 40_000, whole.len() - 4096] {
@@ -182,7 +182,7 @@ fn a_gap_in_bodies_that_were_synced_is_damage() {
         size()
     });
     let mut writer = store.begin(id(3));
-    writer.write(&content(3, 700_000)).unwrap();
+    writer.write(content(3, 700_000).into()).unwrap();
     store.write_out();
     for page in (synced[0].next_multiple_of(4096)..synced[1] - 4096).step_by(16_384) {
         let killed = with_gap(dir.path(), &log, page..page + 4096);

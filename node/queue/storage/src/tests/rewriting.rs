@@ -65,7 +65,7 @@ fn a_deleted_body_leaves_the_files_that_it_shares_with_others() {
     for id in 1..=60 {
         let mut writer = store.begin(MessageId(id));
         let bytes = content(id);
-        writer.write(&bytes).unwrap();
+        writer.write(bytes.clone().into()).unwrap();
         let digest = writer.digest();
         writer.finish(bytes.len() as u64, digest, drop);
         if id % 10 == 5 {
@@ -96,7 +96,7 @@ fn add_a_blob_file(dir: &Path, id: u128) -> PathBuf {
     let store = BodyStore::open(dir, options()).unwrap();
     let mut writer = store.begin(MessageId(id));
     let bytes = TEXT.repeat(100);
-    writer.write(&bytes).unwrap();
+    writer.write(bytes.clone().into()).unwrap();
     let digest = writer.digest();
     writer.finish(bytes.len() as u64, digest, drop);
     store.settle();
