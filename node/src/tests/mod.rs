@@ -1,6 +1,7 @@
 //! Whole nodes in this process.
 
 mod books;
+mod budget;
 mod simulation;
 
 use std::path::Path;

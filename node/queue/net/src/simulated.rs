@@ -45,6 +45,7 @@ pub struct Switch(Arc<Mutex<Inner>>);
 struct Inner {
     now: u64,
     rng_state: u64,
+    is_lossless: bool,
     /// The links that are cut: from, to.
     cut: BTreeSet<(usize, usize)>,
     /// The links on which the first host's connections to the second are refused.
@@ -171,6 +172,11 @@ impl Switch {
     pub fn set_distance_between(&self, one: usize, other: usize, ms: u64) {
         let links = [((one, other), ms), ((other, one), ms)];
         self.0.lock().distances.extend(links);
+    }
+
+    /// No packet is lost from now on.
+    pub fn set_lossless(&self) {
+        self.0.lock().is_lossless = true;
     }
 
     pub fn heal(&self) {
@@ -334,7 +340,7 @@ impl Pipe {
         let distance = inner.distances.get(&(flow.from, flow.to));
         let mut delay = distance.unwrap_or(&inner.distance) + DELAY.0;
         delay += inner.random() % (DELAY.1 - DELAY.0);
-        if inner.random().is_multiple_of(LOST_ONE_IN) {
+        if inner.random().is_multiple_of(LOST_ONE_IN) && !inner.is_lossless {
             delay += SENT_AGAIN_AFTER;
         }
         let now = inner.now;
