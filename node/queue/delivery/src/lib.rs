@@ -53,6 +53,7 @@ use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_context::Cluster;
+use holdfast_ledger::Effect;
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
 use holdfast_transport::primary::relay::Relay;
@@ -125,7 +126,8 @@ pub async fn run(
     resolver: Arc<Resolver>,
     stop: CancellationToken,
 ) {
-    let ends = outcomes::follow(cluster.clone(), options.counters.clone(), cluster.effects());
+    let effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
+    let ends = outcomes::follow(cluster.clone(), options.counters.clone(), effects);
     let _ends = AbortOnDropHandle::new(tokio::spawn(ends));
     let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
     let _comparing = AbortOnDropHandle::new(tokio::spawn(comparing));

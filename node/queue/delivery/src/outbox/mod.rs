@@ -33,6 +33,7 @@
 //!    five days a notification is dropped, logged and counted. Before that, and after a refusal, the other nodes try
 //!    (`turns.rs`, `other_nodes.rs`).
 
+mod lanes;
 pub(crate) mod notices;
 pub(crate) mod other_nodes;
 mod pending;
@@ -43,7 +44,6 @@ pub(crate) mod send;
 mod turns;
 pub(crate) mod write;
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -56,7 +56,6 @@ use holdfast_system::select;
 use holdfast_system::ticker::Ticker;
 use holdfast_transport::primary::relay::Relay;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
@@ -64,6 +63,7 @@ use super::{Options, outcomes};
 use crate::lease::policy::{ObservedLease, RANK_DELAY, RENEW_INTERVAL};
 use crate::lease::{Lease, requests};
 use crate::metrics::Counters;
+use lanes::Lanes;
 
 /// How often to look for work, in case an effect was lost.
 const PASS_INTERVAL: Duration = Duration::from_secs(1);
@@ -104,19 +104,11 @@ pub(super) struct Outbox {
     seen: ObservedLease,
     /// Since when there has been work while no node has the lease.
     waiting_since: Option<Instant>,
-    sending: JoinSet<Lane>,
-    /// The destinations of the tasks in `sending`.
-    busy_domains: BTreeSet<Domain>,
-    busy_targets: BTreeSet<notices::Lane>,
+    busy_domains: Lanes<Domain>,
+    busy_targets: Lanes<notices::Lane>,
     /// The cursors of the searches.
     last_report: Option<Seq>,
     last_notice: Option<QueuedNotice>,
-}
-
-/// The destination of one task.
-enum Lane {
-    Domain(Domain),
-    Target(notices::Lane),
 }
 
 struct Work {
@@ -144,16 +136,18 @@ impl Outbox {
             lease: None,
             renewed_at: Instant::now(),
             waiting_since: None,
-            sending: JoinSet::new(),
-            busy_domains: BTreeSet::new(),
-            busy_targets: BTreeSet::new(),
+            busy_domains: Lanes::new(),
+            busy_targets: Lanes::new(),
             last_report: None,
             last_notice: None,
         }
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut effects = self.context.cluster.effects();
+        let mut effects = self
+            .context
+            .cluster
+            .effects(|it| matches!(it, Effect::ReportDue | Effect::PolicyChanged { .. }));
         let mut effects_open = true;
         let mut ticks = interval(PASS_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -163,20 +157,14 @@ impl Outbox {
             select! {
                 () = stop.cancelled() => return,
                 effect = effects.recv(), if effects_open => match effect {
-                    Ok(Effect::ReportDue | Effect::PolicyChanged { .. })
-                    | Err(RecvError::Lagged(_)) => {}
-                    Ok(_) => continue,
+                    Ok(_) | Err(RecvError::Lagged(_)) => {}
                     Err(RecvError::Closed) => {
                         effects_open = false;
                         continue;
                     }
                 },
-                Some(sent) = self.sending.join_next(), if !self.sending.is_empty() => {
-                    self.sent(sent);
-                    while let Some(sent) = self.sending.try_join_next() {
-                        self.sent(sent);
-                    }
-                }
+                () = self.busy_domains.freed() => {}
+                () = self.busy_targets.freed() => {}
                 _ = ticks.tick() => {}
                 () = ticker.asked(is_busy) => self.reviewer.search_now(),
             }
@@ -190,7 +178,11 @@ impl Outbox {
 
     /// Whether work is under way, or waits for this node's turn to ask for the lease.
     fn is_busy(&self) -> bool {
-        !self.sending.is_empty() || self.rechecker.is_busy() || self.waiting_since.is_some()
+        self.is_sending() || self.rechecker.is_busy() || self.waiting_since.is_some()
+    }
+
+    fn is_sending(&self) -> bool {
+        !self.busy_domains.is_empty() || !self.busy_targets.is_empty()
     }
 
     async fn pass(&mut self) -> Result<(), KvError> {
@@ -201,7 +193,7 @@ impl Outbox {
         (self.seen).see(query::bounce_sender(&cluster.view())?, Instant::now());
         if cluster.is_drained() {
             // A drained node keeps the lease only until its open sessions are recorded.
-            if !self.sending.is_empty() {
+            if self.is_sending() {
                 self.ensure_lease().await?;
             }
             return Ok(());
@@ -210,7 +202,7 @@ impl Outbox {
         let work = self.find_work().await?;
         let has_nothing_to_send = work.reports.by_domain.is_empty() && work.notices.due.is_empty();
         let idle = self.reviews.is_empty() && !self.finder.has_work() && has_nothing_to_send;
-        if idle && self.sending.is_empty() {
+        if idle && !self.is_sending() {
             self.last_report = work.reports.next;
             self.last_notice = work.notices.next;
             self.waiting_since = None;
@@ -266,8 +258,8 @@ impl Outbox {
         let cluster = &self.context.cluster;
         let mut finder = std::mem::take(&mut self.finder);
         let now = cluster.time();
-        let domains = self.busy_domains.clone();
-        let targets = self.busy_targets.clone();
+        let domains = self.busy_domains.destinations();
+        let targets = self.busy_targets.destinations();
         let report = self.last_report;
         let notice = self.last_notice.clone();
         let search = cluster.read_long(move |view| {
@@ -310,7 +302,7 @@ impl Outbox {
     async fn ensure_lease(&mut self) -> Result<bool, KvError> {
         let cluster = self.context.cluster.clone();
         // Without work under way, a lapsed lease is requested anew, in the order of the ranks.
-        let is_used = !self.sending.is_empty();
+        let is_used = self.is_sending();
         self.lease
             .take_if(|it| it.is_lost() || !it.is_live() && !is_used);
         if self.lease.as_ref().is_some_and(Lease::is_live)
@@ -457,12 +449,10 @@ impl Outbox {
         self.last_report = reports.next;
         self.last_notice = notices.next;
         for (domain, reports) in reports.by_domain {
-            self.busy_domains.insert(domain.clone());
             let context = Arc::clone(&self.context);
             let lease = lease.clone();
-            self.sending.spawn(async move {
+            self.busy_domains.spawn(domain.clone(), async move {
                 send::send(&context, &lease, &domain, reports).await;
-                Lane::Domain(domain)
             });
         }
         for lane in notices
@@ -470,28 +460,14 @@ impl Outbox {
             .into_iter()
             .map(|first| (first.owner, first.target))
         {
-            self.busy_targets.insert(lane.clone());
             let context = Arc::clone(&self.context);
             let lease = lease.clone();
-            self.sending.spawn(async move {
+            self.busy_targets.spawn(lane.clone(), async move {
                 if let Err(error) = notices::send(&context, &lease, &lane).await {
                     tracing::error!(%error, "the queued notices cannot be read");
                     sleep(PASS_INTERVAL).await;
                 }
-                Lane::Target(lane)
             });
-        }
-    }
-
-    fn sent(&mut self, sent: Result<Lane, tokio::task::JoinError>) {
-        match sent {
-            Ok(Lane::Domain(domain)) => drop(self.busy_domains.remove(&domain)),
-            Ok(Lane::Target(target)) => drop(self.busy_targets.remove(&target)),
-            Err(error) => {
-                tracing::error!(%error, "a task of the outbox failed");
-                self.busy_domains.clear();
-                self.busy_targets.clear();
-            }
         }
     }
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 use holdfast_context::{Cluster, rank};
-use holdfast_ledger::KvError;
 use holdfast_ledger::mail::round::ServerRecord;
 use holdfast_ledger::query::{self, queued_domains};
+use holdfast_ledger::{Effect, KvError};
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
 use holdfast_system::select;
@@ -100,7 +100,9 @@ impl Scheduler {
     }
 
     pub(super) async fn run(mut self, stop: CancellationToken) {
-        let mut effects = self.cluster.effects();
+        let mut effects = self
+            .cluster
+            .effects(|it| !matches!(it, Effect::BodyReleased { .. }));
         let mut effects_open = true;
         let [mut scan, mut plan] = [SCAN_INTERVAL, PLAN_INTERVAL].map(ticks);
         let mut drained = self.cluster.drained();
