@@ -113,7 +113,7 @@ fn survive_with_people(machines: u8) {
             let mut blows = plan(seed ^ (number << 32), machines, DOMAINS.len(), length);
             // The office sets the clocks, has the only name server, and knows only the first nodes.
             blows.retain(|blow| match blow.what {
-                // Here the probation is over, so the first refusals of a node that was welcome count.
+                // One domain has no probation, so each refusal counts at once.
                 What::HalfWell {
                     ailment: Ailment::Blocked(Block::Refusal(_) | Block::Tarpit),
                     ..

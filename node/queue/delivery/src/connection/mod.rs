@@ -411,7 +411,8 @@ impl DeliveryConnection {
             tracing::error!(msg = %message, %error, "a queued message cannot be read");
             After::Retry(delay)
         };
-        let row = state.row(job.entry.seq).map_err(unreadable)?;
+        let view = state.cluster().view();
+        let row = query::queued_at(&view, state.domain(), job.entry.seq).map_err(unreadable)?;
         job.entry = row.ok_or(After::Done)?;
         let pending = &job.entry.pending;
         job.rcpts.retain(|rcpt| pending.contains(&rcpt.recipient));
@@ -419,7 +420,7 @@ impl DeliveryConnection {
             // These recipients were decided meanwhile. There may be others.
             return Err(After::GoOn);
         }
-        let envelope = query::envelope(&state.cluster().view(), message).map_err(unreadable)?;
+        let envelope = query::envelope(&view, message).map_err(unreadable)?;
         envelope.map(Arc::new).ok_or(After::Done)
     }
 

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::{Cluster, history};
 use holdfast_ledger::query::{Leaving, QueueEntry};
-use holdfast_ledger::{KvError, Seq, query};
+use holdfast_ledger::{KvError, Seq, level, query};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_storage::View;
 use holdfast_transport::primary::health;
@@ -34,6 +34,8 @@ pub(crate) struct DeliveryState {
     pub(crate) destination: Destination,
     /// The domain belongs to no customer. Its server is tried rarely, and its refusals are final.
     pub(crate) is_external: bool,
+    /// A level never falls, so the newest one need not be read again.
+    has_newest_level: bool,
     pub(crate) lease: Lease,
     pub(crate) counters: Counters,
     probes: Arc<Probes>,
@@ -55,6 +57,8 @@ pub(crate) struct DeliveryState {
     /// Lock order: `queue_state` first, then `hand_over`.
     pub(crate) hand_over: Mutex<HandOver>,
     pub(crate) samples: Arc<Samples>,
+    /// The samples among this node's second tries. Unlike `samples`, each of them follows a delivery.
+    pub(crate) second_tries: Samples,
     /// See [`ServerName::shared`].
     pub(crate) shared_server: Mutex<Option<String>>,
     /// When the next mail is due, if none is due now and no session is open.
@@ -73,6 +77,7 @@ impl DeliveryState {
     ) -> Self {
         let connections_max = options.connections_max.load(Ordering::Relaxed);
         Self {
+            has_newest_level: destination.cluster.level() == level::NEWEST,
             destination,
             is_external,
             lease,
@@ -90,6 +95,7 @@ impl DeliveryState {
             tls_fallback: Mutex::default(),
             hand_over: Mutex::default(),
             samples: Arc::clone(&options.samples),
+            second_tries: Samples::default(),
             shared_server: Mutex::default(),
             idle_until: Mutex::default(),
             is_slot_wanted: AtomicBool::new(false),
@@ -106,7 +112,11 @@ impl DeliveryState {
     }
 
     pub(crate) fn level(&self) -> u32 {
-        self.cluster().level()
+        if self.has_newest_level {
+            level::NEWEST
+        } else {
+            self.cluster().level()
+        }
     }
 
     pub(crate) fn me(&self) -> NodeId {
@@ -401,8 +411,9 @@ impl DeliveryState {
 
 impl Rows for DeliveryState {
     fn read_row(&self, seq: Seq, now: Instant) -> Result<Option<QueuedMessage>, Unreadable> {
-        let row = self.row(seq).map_err(|error| self.unreadable(&error))?;
         let view = self.cluster().view();
+        let row = query::queued_at(&view, self.domain(), seq);
+        let row = row.map_err(|error| self.unreadable(&error))?;
         let queued = row.map(|row| self.queued(&view, row, now)).transpose();
         queued.map_err(|error| self.unreadable(&error))
     }

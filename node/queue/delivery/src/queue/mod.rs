@@ -488,6 +488,10 @@ impl Queue {
         if known.at.is_some() {
             known.retry_at = Some(now);
             self.wait(seq, now, now);
+        } else if known.retry_at > Some(now) {
+            // Recipients outside the current attempt wait for that time.
+            known.retry_at = Some(now);
+            known.later = Some(now);
         }
     }
 

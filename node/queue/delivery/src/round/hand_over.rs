@@ -45,10 +45,20 @@ pub(super) enum Tried {
         begun: Instant,
     },
     Refused,
+    /// The second try has got the same refusal as the first.
+    RefusedAgain,
     Deferred(Deferral),
     /// The server is known to take no mail at all from this node.
     ShutOut,
     Otherwise,
+}
+
+/// The server has refused a message, and has then accepted other mail from this node. The refusal may be about the
+/// message, or from a block that has ended. Only another try shows which.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum SecondTry {
+    Due,
+    Failed,
 }
 
 /// An answer that may be greylisting.
@@ -84,8 +94,8 @@ pub(crate) struct HandOver {
     failed_with: u32,
     /// The time of each refusal whose round may still be open.
     refused: BTreeMap<Seq, Instant>,
-    /// Refused messages that need no round any more, because this node has delivered a later one.
-    confirmed: BTreeSet<Seq>,
+    /// These messages wait for no other node.
+    second_tries: BTreeMap<Seq, SecondTry>,
     /// Failures since the last delivery.
     failures: u32,
     is_shut_out: bool,
@@ -105,8 +115,9 @@ struct Asked {
 }
 
 impl HandOver {
-    /// Notes an attempt. A delivery proves that this node is not blocked, and returns the refusals that it confirms.
+    /// Notes an attempt. Returns the refused messages that are due for their second try.
     pub(super) fn tried(&mut self, seq: Seq, tried: Tried, now: Instant) -> Vec<Seq> {
+        let was_refused = self.refused.contains_key(&seq);
         self.forget(seq);
         self.deferred.remove(&seq);
         self.has_waited_in_vain |= self
@@ -114,7 +125,13 @@ impl HandOver {
             .remove(&seq)
             .is_some_and(|since| since + SLOW_CONTENT <= now);
         match tried {
-            Tried::Delivered { begun } => return self.delivered(begun, now),
+            Tried::Delivered { begun } => {
+                let mut due = self.delivered(begun, now);
+                // The refusal may have been for other recipients of this message.
+                due.extend(was_refused.then_some(seq));
+                return due;
+            }
+            Tried::RefusedAgain => drop(self.second_tries.insert(seq, SecondTry::Failed)),
             Tried::Refused if self.refused.len() < WAITS_MAX => drop(self.refused.insert(seq, now)),
             Tried::Deferred(deferral) => {
                 self.is_shut_out = false;
@@ -141,12 +158,19 @@ impl HandOver {
         self.quiet_since = Some(now);
         // A message that began before a refusal may have got in just before the server shut this node out.
         let earlier = self.refused.iter().filter(|(_, at)| **at <= begun);
-        let confirmed: Vec<Seq> = earlier.map(|(seq, _)| *seq).collect();
-        for seq in confirmed.iter().chain(&std::mem::take(&mut self.hanging)) {
-            self.forget(*seq);
+        let due: Vec<Seq> = earlier.map(|(seq, _)| *seq).collect();
+        for seq in std::mem::take(&mut self.hanging) {
+            self.forget(seq);
         }
-        self.confirmed.extend(&confirmed);
-        confirmed
+        for seq in &due {
+            self.try_again(*seq);
+        }
+        due
+    }
+
+    pub(super) fn try_again(&mut self, seq: Seq) {
+        self.forget(seq);
+        self.second_tries.insert(seq, SecondTry::Due);
     }
 
     pub(crate) fn content_begins(&mut self, seq: Seq, now: Instant) {
@@ -166,7 +190,7 @@ impl HandOver {
 
     pub(super) fn wait_for(&mut self, seq: Seq, awaited: Awaited, now: Instant, clock: Timestamp) {
         if awaited.nodes.is_empty()
-            || self.confirmed.contains(&seq)
+            || self.second_tries.contains_key(&seq) && !self.hanging.contains(&seq)
             || self.awaited.len() >= WAITS_MAX
         {
             return;
@@ -195,15 +219,15 @@ impl HandOver {
         self.awaited.remove(&seq);
         self.hanging.remove(&seq);
         self.refused.remove(&seq);
-        self.confirmed.remove(&seq);
+        self.second_tries.remove(&seq);
     }
 
     pub(super) fn is_hanging(&self, seq: Seq) -> bool {
         self.hanging.contains(&seq)
     }
 
-    pub(super) fn is_confirmed(&self, seq: Seq) -> bool {
-        self.confirmed.contains(&seq)
+    pub(super) fn second_try(&self, seq: Seq) -> Option<SecondTry> {
+        self.second_tries.get(&seq).copied()
     }
 
     pub(super) fn has_delivered(&self) -> bool {
@@ -320,6 +344,25 @@ mod tests {
             }
         }
         hand_over
+    }
+
+    #[test]
+    fn a_refusal_gets_one_second_try_after_a_delivery_that_began_later() {
+        let start = Instant::now();
+        let later = start + Duration::from_secs(10);
+        let mut hand_over = play("refused refused refused", start);
+        let since = |begun| Tried::Delivered { begun };
+        assert_eq!(hand_over.tried(Seq(7), since(start), later), [Seq(0)]);
+        hand_over.tried(Seq(0), Tried::RefusedAgain, later);
+        // Another recipient of the third message is accepted.
+        assert_eq!(
+            hand_over.tried(Seq(2), since(later), later),
+            [Seq(1), Seq(2)]
+        );
+        assert_eq!(
+            [0, 1, 2].map(|seq| hand_over.second_try(Seq(seq))),
+            [Some(SecondTry::Failed), Some(SecondTry::Due), None]
+        );
     }
 
     #[test]

@@ -21,7 +21,7 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 pub(super) use hand_over::HandOver;
-use hand_over::{Awaited, Deferral, Tried};
+use hand_over::{Awaited, Deferral, SecondTry, Tried};
 pub(super) use samples::Samples;
 use samples::{FailedSamples, Sample};
 
@@ -40,6 +40,18 @@ pub(super) enum Step {
     Spare(Vec<Outcome>),
 }
 
+impl Step {
+    fn spare(job: &Job, reply: &str) -> Self {
+        let outcomes = job.rcpts.iter().map(|rcpt| Outcome {
+            message: job.entry.message,
+            recipient: rcpt.recipient,
+            verdict: Verdict::Spared,
+            reply: reply.to_owned(),
+        });
+        Self::Spare(outcomes.collect())
+    }
+}
+
 pub(super) struct Sampling {
     sample: Sample,
     earlier: OwnedMutexGuard<FailedSamples>,
@@ -47,14 +59,19 @@ pub(super) struct Sampling {
 
 impl Sampling {
     pub(super) fn end(mut self, attempt: &Attempt) {
-        let is_alike = attempt
-            .results
-            .iter()
-            .any(|result| likeness(&result.reply) == self.sample.likeness);
+        let is_alike = attempt.has_reply_like(self.sample.likeness);
         if !attempt.results.is_empty() {
             self.earlier
                 .add(self.sample, is_alike && !attempt.has_delivered());
         }
+    }
+}
+
+impl Attempt {
+    fn has_reply_like(&self, earlier: u32) -> bool {
+        self.results
+            .iter()
+            .any(|result| likeness(&result.reply) == earlier)
     }
 }
 
@@ -78,37 +95,28 @@ impl DeliveryState {
     /// Decides whether to try a message. In the last round before expiry each node tries, whatever the samples say.
     pub(super) async fn step(&self, job: &Job) -> Step {
         let round = &job.entry.round;
-        let spare = |reply: &str| {
-            let outcomes = job.rcpts.iter().map(|rcpt| Outcome {
-                message: job.entry.message,
-                recipient: rcpt.recipient,
-                verdict: Verdict::Spared,
-                reply: reply.to_owned(),
-            });
-            Step::Spare(outcomes.collect())
-        };
+        let spare = |reply: &str| Step::spare(job, reply);
         if !round.is_open() || round.is_last() || !self.has_rounds(level::ROUNDS) {
             return Step::Try(None);
         }
         let now = self.cluster().time();
         let on_duty = self.cluster().on_duty();
+        let has_delivered = self.hand_over.lock().has_delivered();
         if round.failed.contains(&self.me()) && round.failure() == Failure::Refused {
-            if self.hand_over.lock().is_confirmed(job.entry.seq) {
-                return spare("");
+            let second_try = self.hand_over.lock().second_try(job.entry.seq);
+            if let Some(second_try) = second_try {
+                return self.step_of_second_try(job, second_try).await;
             }
-            // The round has waited long enough for the nodes that are down, and can end without another try.
-            if round.failed.len() > 1 && round.next(&on_duty, now).may_end {
+            // The round has waited long enough for the nodes that are down. It can end without another try, unless a
+            // block of this node may be over.
+            if round.failed.len() > 1 && round.next(&on_duty, now).may_end && !has_delivered {
                 return spare(&job.entry.last_reply);
             }
         }
         // Only extra tries of incoming mail are sampled. Due retries and customers' outgoing mail are always tried.
         let is_extra_try = round.waits_for(self.me()) && job.entry.retry_at > Some(now);
         let is_incoming = matches!(self.destination.is_external(), Ok(false));
-        if !is_extra_try
-            || !is_incoming
-            || self.hand_over.lock().has_delivered()
-            || mutant("round-tries-the-queue")
-        {
+        if !is_extra_try || !is_incoming || has_delivered || mutant("round-tries-the-queue") {
             return Step::Try(None);
         }
         let server = self.shared_server.lock().clone();
@@ -119,12 +127,7 @@ impl DeliveryState {
         else {
             return Step::Try(None);
         };
-        let sample = Sample {
-            likeness: round.likeness(),
-            domain: self.domain().clone(),
-            epoch: self.lease.epoch,
-            at: now,
-        };
+        let sample = self.sample(job);
         let needs_own_answer = self.server_record(self.domain()).is_welcome(self.me(), now);
         let is_common = |domain: &Domain| {
             !needs_own_answer && self.server_record(domain).is_common(sample.likeness, now)
@@ -136,6 +139,34 @@ impl DeliveryState {
             spare("")
         } else {
             Step::Try(Some(Sampling { sample, earlier }))
+        }
+    }
+
+    /// Tries a refused message again, unless the server repeats that refusal although it accepts this node's mail.
+    /// Then the round ends without the other nodes.
+    async fn step_of_second_try(&self, job: &Job, second_try: SecondTry) -> Step {
+        if second_try == SecondTry::Due && !mutant("delivery-confirms-refusals") {
+            if self.is_external {
+                return Step::Try(None);
+            }
+            let Some(earlier) = self.second_tries.at(self.domain().to_string()).await else {
+                return Step::Try(None);
+            };
+            let sample = self.sample(job);
+            if !earlier.repeat_reply_of(&sample) {
+                return Step::Try(Some(Sampling { sample, earlier }));
+            }
+        }
+        self.hand_over.lock().forget(job.entry.seq);
+        Step::spare(job, "")
+    }
+
+    fn sample(&self, job: &Job) -> Sample {
+        Sample {
+            likeness: job.entry.round.likeness(),
+            domain: self.domain().clone(),
+            epoch: self.lease.epoch,
+            at: self.cluster().time(),
         }
     }
 
@@ -174,16 +205,31 @@ impl DeliveryState {
         } else if !attempt.results.is_empty()
             && results().all(|result| result.fate == Fate::Refused)
         {
-            Tried::Refused
+            self.kind_of_refusal(&job.entry, attempt)
         } else {
             Tried::Otherwise
         };
-        let confirmed = self
-            .hand_over
-            .lock()
-            .tried(job.entry.seq, tried, Instant::now());
-        self.retry_now(&confirmed);
+        let mut hand_over = self.hand_over.lock();
+        let due = hand_over.tried(job.entry.seq, tried, Instant::now());
+        // A block can also begin or end between two recipients.
+        if attempt.has_delivered() && results().any(|result| result.fate == Fate::Refused) {
+            hand_over.try_again(job.entry.seq);
+        }
+        drop(hand_over);
+        self.retry_now(&due);
         verdict
+    }
+
+    /// The other nodes try in any case before the expiry, and if the second try is refused in new words.
+    fn kind_of_refusal(&self, row: &QueueEntry, attempt: &Attempt) -> Tried {
+        match self.hand_over.lock().second_try(row.seq) {
+            _ if row.round.is_last() => Tried::Otherwise,
+            None => Tried::Refused,
+            Some(SecondTry::Due) if attempt.has_reply_like(row.round.likeness()) => {
+                Tried::RefusedAgain
+            }
+            Some(_) => Tried::Otherwise,
+        }
     }
 
     /// `Deferred` may be greylisting, so the ledger gives this node time. `Blocked` and `Stalled` count as its failure
@@ -297,6 +343,12 @@ impl DeliveryState {
         {
             Some(row) => {
                 self.hand_over.lock().failed(row.round.likeness());
+                let second_try = self.hand_over.lock().second_try(seq);
+                match second_try {
+                    Some(_) if row.round.failure() == Failure::Refused => self.retry_now(&[seq]),
+                    Some(_) => self.hand_over.lock().forget(seq),
+                    None => {}
+                }
                 self.wait_for_others(row);
             }
             None => self.hand_over.lock().forget(seq),

@@ -2,7 +2,7 @@
 //!
 //! A backup MX carries mostly spam, and a server may ban an address for its refused mail. So a node repeats only a few
 //! *samples* of what a server has not taken from another node. If those get the same answer, the node skips the rest,
-//! for all domains of that server.
+//! for all domains of that server. The second tries of a node's own refusals are sampled too, for each domain.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -29,10 +29,10 @@ const WAIT_MAX: Duration = Duration::from_secs(10);
 const SERVERS_MAX: usize = 4096;
 const SAMPLES_MAX: usize = 16;
 
-/// The attempt at a message that another node has failed with.
+/// The attempt at a message that a node has failed with.
 #[derive(Clone, Debug)]
 pub(super) struct Sample {
-    /// The fingerprint of the reply that the other node got.
+    /// The fingerprint of the reply to the failed attempt.
     pub(super) likeness: u32,
     pub(super) domain: Domain,
     /// The epoch of the domain's lease.
@@ -40,7 +40,7 @@ pub(super) struct Sample {
     pub(super) at: Timestamp,
 }
 
-/// The samples at one server that have got the same answer as the other node.
+/// The samples at one server that have got the same answer as the attempt before.
 #[derive(Debug, Default)]
 pub(super) struct FailedSamples(Vec<Sample>);
 
@@ -65,6 +65,12 @@ impl FailedSamples {
             || alike()
                 .filter(is_other)
                 .any(|known| is_common(&known.domain))
+    }
+
+    /// Whether enough samples of this turn have got the reply of `next` again.
+    pub(super) fn repeat_reply_of(&self, next: &Sample) -> bool {
+        let is_alike = |known: &&Sample| known.likeness == next.likeness && known.is_of_turn(next);
+        self.0.iter().filter(is_alike).count() >= ALIKE_MAX
     }
 
     /// Whether this node has tried enough in its turn, with whatever answers.

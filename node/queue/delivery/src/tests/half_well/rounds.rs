@@ -154,9 +154,45 @@ fn real_mail_behind_spam_finds_the_one_node_that_is_welcome() {
 fn spam_needs_no_round_if_the_same_node_delivers_the_next_message() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let domains = scene.add_domains(&[0]);
+    let twenty = vec![domains[0].clone(); 20];
+    scene.after_outage(&[(SPAM, &twenty)]);
+    scene.within(30_000, "all spam is tried", |world| {
+        world.servers.tries.len() == 20
+    });
+    scene.send(ANN, &domains, 0);
+    scene.tries_until_refused(20);
+    // Two of the refusals get a second try.
+    assert_eq!(hosts(&scene.end().servers.tries), [0; 23]);
+}
+
+#[test]
+fn a_block_that_ends_in_the_middle_of_a_backlog_keeps_no_mail_back() {
+    let _empty = NoPhrases::in_this_thread();
+    let mut scene = Scene::begin(0, WanProfile::Lan);
+    for at in [Step::Sender, Step::Recipient, Step::Content] {
+        world(|it| it.servers.barriers[0] = Some(Barrier::Words { at, seed: 0 }));
+        world(|it| it.servers.refusals_left = Some(10));
+        let domains = vec![scene.add_domains(&[0]).remove(0); 12];
+        scene.after_outage(&[(ANN, &domains)]);
+        scene.within(10_000, "all letters arrive", nothing_waits);
+    }
+    assert_eq!(hosts(&scene.end().servers.arrivals), [0; 36]);
+}
+
+#[test]
+fn spam_that_a_short_block_has_met_does_not_speak_for_the_real_mail_behind_it() {
+    let mut scene = Scene::begin(0, WanProfile::Lan);
+    world(|it| it.servers.barriers[0] = Some(SHUT_OUT));
+    world(|it| it.servers.refusals_left = Some(10));
+    let domains = vec![scene.add_domains(&[0]).remove(0); 5];
     scene.after_outage(&[(SPAM, &domains), (ANN, &domains)]);
-    scene.tries_until_refused(1);
-    assert_eq!(hosts(&scene.end().servers.tries), [0, 0]);
+    scene.within(30_000, "the block ends", |world| {
+        world.servers.refusals_left.is_none()
+    });
+    scene.send(ANN, &domains[..1], 0);
+    scene.within(5_000, "the real letters arrive", nothing_waits);
+    scene.tries_until_refused(5);
+    scene.end();
 }
 
 #[test]

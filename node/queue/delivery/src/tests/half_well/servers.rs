@@ -71,7 +71,10 @@ fn barrier() -> Option<Barrier> {
 /// What the servers say against this host.
 async fn objection(step: Step) -> Option<String> {
     match (barrier()?, step) {
-        (Barrier::Words { at, seed }, _) if at == step => Some(random_refusal(seed)),
+        (Barrier::Words { at, seed }, _) if at == step => {
+            world(|it| it.servers.count_refusal());
+            Some(random_refusal(seed))
+        }
         (Barrier::Throttled, Step::Sender) => Some("451 4.7.650 not now".to_owned()),
         (barrier @ (Barrier::Tarpit | Barrier::Slow), Step::Recipient) => {
             sleep(TARPIT).await;
@@ -101,6 +104,8 @@ fn random_refusal(seed: u64) -> String {
 pub(super) struct Servers {
     pub(super) are_down: bool,
     pub(super) barriers: [Option<Barrier>; HOSTS],
+    /// The barriers end after so many refusals in random words.
+    pub(super) refusals_left: Option<usize>,
     /// How long the servers take to answer the end of a message.
     pub(super) answer_ms: u64,
     /// The host of each session.
@@ -145,6 +150,13 @@ impl Servers {
             SPAM => "550 5.7.1 we do not like this",
             FULL => "452 4.2.2 mailbox full",
             _ => "250 2.1.5 ok",
+        }
+    }
+
+    fn count_refusal(&mut self) {
+        self.refusals_left = self.refusals_left.map(|left| left - 1);
+        if self.refusals_left.take_if(|left| *left == 0).is_some() {
+            self.barriers = [None; HOSTS];
         }
     }
 

@@ -1,8 +1,9 @@
 //! Begins, continues and ends the rounds of messages ([`crate::mail::round`]).
 //!
 //! A message stays queued during its round, also if it was refused. A refusal needs no round if the probation lets it
-//! count and the node is *welcome*: the server has lately accepted other mail from that node. No round begins for an
-//! answer that all nodes got within a day, or for a message that had one within a day, except before the message
+//! count, its words are familiar, and the node is *welcome*: the server has lately accepted other mail from that node.
+//! Accepted mail alone proves nothing, because a block can begin just after it, or end just before it. No round begins
+//! for an answer that all nodes got within a day, or for a message that had one within a day, except before the message
 //! expires.
 
 use std::time::Duration;
@@ -102,12 +103,21 @@ impl RoundJudge {
         if is_delivered {
             self.delivered(&mut round);
         }
-        let needs_no_round = is_delivered
-            || books.policy.probation == Probation::For(Duration::ZERO) && !self.is_external
-            || would_count && self.server.is_welcome(self.node, self.now);
+        let is_welcome = is_delivered || would_count && self.server.is_welcome(self.node, self.now);
+        let needs_no_round = books.policy.probation == Probation::For(Duration::ZERO)
+            && !self.is_external
+            || is_welcome && (self.is_external || self.are_familiar(rows, outcomes));
+        let spared = outcomes
+            .iter()
+            .find(|outcome| outcome.verdict == Verdict::Spared);
         let mut ruling = if self.on_duty.is_empty() {
             round.failed.clear();
             Ruling::now(Standing::Counts)
+        } else if let Some(spared) = spared {
+            let was_kept = outcomes
+                .iter()
+                .all(|outcome| message_rows::answer(&rows.queued, outcome.recipient).refusals > 0);
+            self.spared(&mut round, &spared.reply, was_kept)
         } else {
             self.not_delivered(&mut round, outcomes, needs_no_round)
         };
@@ -122,6 +132,20 @@ impl RoundJudge {
         }
         round.store(&mut rows.queued);
         ruling
+    }
+
+    /// Whether each refusal has words that all nodes got, or for which its recipient was kept before.
+    fn are_familiar(&self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) -> bool {
+        let mut refusals = outcomes
+            .iter()
+            .filter(|outcome| matches!(outcome.verdict, Verdict::Refused | Verdict::RefusedAsSpam));
+        refusals.all(|refusal| {
+            let words = likeness(&refusal.reply);
+            let before = message_rows::answer(&rows.queued, refusal.recipient);
+            self.is_common(words)
+                || before.refusals > 0 && likeness(&before.reply) == words
+                || mutant("welcome-confirms-refusals")
+        })
     }
 
     fn delivered(&mut self, round: &mut Round) {
@@ -144,9 +168,6 @@ impl RoundJudge {
         needs_no_round: bool,
     ) -> Ruling {
         let find = |verdict| outcomes.iter().find(|outcome| outcome.verdict == verdict);
-        if let Some(spared) = find(Verdict::Spared) {
-            return self.spared(round, &spared.reply);
-        }
         let refusal = find(Verdict::Refused).or_else(|| find(Verdict::RefusedAsSpam));
         if refusal.is_some_and(|refusal| !self.is_common(likeness(&refusal.reply))) {
             self.server.refused(self.node, self.now);
@@ -241,8 +262,8 @@ impl RoundJudge {
     }
 
     /// The node has skipped its attempt. `reply` is the answer that it got for similar messages, or empty if it has
-    /// none.
-    fn spared(&mut self, round: &mut Round, reply: &str) -> Ruling {
+    /// none. `was_kept`: the message was kept as refused before this round.
+    fn spared(&mut self, round: &mut Round, reply: &str, was_kept: bool) -> Ruling {
         if !round.is_open() {
             return Ruling {
                 refusals: None,
@@ -250,9 +271,14 @@ impl RoundJudge {
             };
         }
         if round.notes.tried_by == self.node.0 && reply.is_empty() {
-            // The node has delivered other mail since it was refused, so the refusal is about the message.
+            // The server accepts the node's other mail, and still gives this refusal. A short block may have had the
+            // same words, so the message must be refused at two separate times.
             round.failed.clear();
-            return Ruling::now(Standing::Counts);
+            return Ruling::now(if was_kept || mutant("delivery-confirms-refusals") {
+                Standing::Counts
+            } else {
+                Standing::AwaitsRound
+            });
         }
         round.notes.is_mixed |= reply.is_empty();
         self.end_turn(round)
