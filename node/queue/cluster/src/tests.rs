@@ -18,7 +18,7 @@ use holdfast_storage::{Options, Store};
 use openraft::StorageError;
 use openraft::storage::RaftStateMachine;
 use openraft::testing::log::{StoreBuilder, Suite};
-use tokio::sync::{broadcast, mpsc};
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use crate::bodies::gate;
@@ -38,8 +38,7 @@ impl StoreBuilder<Types, LogStorage, StateMachine, tempfile::TempDir> for Builde
     ) -> Result<(tempfile::TempDir, LogStorage, StateMachine), StorageError<Types>> {
         let dir = tempfile::tempdir().unwrap();
         let store = Arc::new(Store::open(&dir.path().join("ledger"), fatal()).unwrap());
-        let (effects, _) = broadcast::channel(16);
-        let machine = StateMachine::open(store.clone(), effects, Arc::default()).unwrap();
+        let machine = StateMachine::open(store.clone(), Arc::default(), Arc::default()).unwrap();
         Ok((dir, LogStorage::new(store), machine))
     }
 }
@@ -86,8 +85,7 @@ fn entry(index: u64, at: u64, command: Command) -> Entry {
 async fn rows_of(entries: Vec<Entry>) -> (Vec<(Vec<u8>, Vec<u8>)>, Option<u64>) {
     let dir = tempfile::tempdir().unwrap();
     let store = Arc::new(Store::open(&dir.path().join("ledger"), fatal()).unwrap());
-    let (effects, _) = broadcast::channel(16);
-    let open = || StateMachine::open(store.clone(), effects.clone(), Arc::default()).unwrap();
+    let open = || StateMachine::open(store.clone(), Arc::default(), Arc::default()).unwrap();
     let entries = entries.into_iter().map(|entry| Ok((entry, None)));
     open().apply(futures::stream::iter(entries)).await.unwrap();
     let rows = store.view().rows().map(Result::unwrap).collect();

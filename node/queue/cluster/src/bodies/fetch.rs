@@ -147,6 +147,8 @@ impl Bodies {
                         return Fetched::Completed(index);
                     }
                     Err(status) if status.code() == Code::Aborted => return Fetched::Damaged,
+                    // A stream was quicker.
+                    Err(_) if self.present(body.id).unwrap_or(false) => return Fetched::Here,
                     Err(status) => {
                         tracing::debug!(body = %body.id, source, "cannot fetch a body: {}", status.message());
                         if status.code() == Code::DataLoss {

@@ -73,8 +73,7 @@ pub(crate) async fn before_append(
     sender: u64,
 ) -> Result<(), Closed> {
     let missing = lacking(bodies, entries.iter().flat_map(needed_by))?;
-    let deadline = Instant::now() + WAIT_MAX;
-    wait_for_bodies(bodies, missing, sender, || deadline).await
+    wait_for_new_bodies(bodies, missing, sender).await
 }
 
 /// Does what [`before_append`] does, for some of the bodies that a snapshot needs, and that are not on this disk.
@@ -108,8 +107,7 @@ pub(crate) async fn before_proposal(
     }
     // A proposal has no index yet. With `u64::MAX`, only a tombstone shows that the message is completed.
     let missing = lacking(bodies, needed(proposal).map(|body| (*body, u64::MAX)))?;
-    let deadline = Instant::now() + WAIT_MAX;
-    wait_for_bodies(bodies, missing, sender, || deadline).await
+    wait_for_new_bodies(bodies, missing, sender).await
 }
 
 fn lacking(
@@ -125,25 +123,37 @@ fn lacking(
     Ok(missing)
 }
 
+/// Does what [`wait_for_bodies`] does, for bodies that a stream may still bring.
+async fn wait_for_new_bodies(
+    bodies: &Bodies,
+    missing: Vec<(BodyRef, u64)>,
+    sender: u64,
+) -> Result<(), Closed> {
+    if missing.is_empty() {
+        return Ok(());
+    }
+    let deadline = Instant::now() + WAIT_MAX;
+    bodies.wait_for_streams(&missing).await;
+    wait_for_bodies(bodies, missing, sender, || deadline).await
+}
+
 /// Waits until each body is here, or its entry may pass without it. `deadline` gives the limit for a step that begins
 /// now.
 async fn wait_for_bodies(
     bodies: &Bodies,
-    mut missing: Vec<(BodyRef, u64)>,
+    missing: Vec<(BodyRef, u64)>,
     sender: u64,
     deadline: impl Fn() -> Instant + Sync,
 ) -> Result<(), Closed> {
     // Under load, many bodies are on their way or wait for their flush. Wait for those, and do not fetch them.
-    while missing.len() > FETCHES_MAX
-        && let Some((newest, _)) = missing.last()
-        && bodies.arrives(newest.id).await?
-    {
-        missing = lacking(bodies, missing)?;
-    }
+    let (mut missing, coming): (Vec<_>, Vec<_>) = missing
+        .into_iter()
+        .partition(|(body, _)| bodies.is_absent(body.id));
     if missing.len() > FETCHES_MAX && sender != bodies.0.me {
         fetch_in_bulk(bodies, &missing, sender, &deadline).await;
         missing = still_needed(bodies, lacking(bodies, missing)?, sender).await;
     }
+    missing.extend(coming);
     // A node that was away needs many bodies, so they are fetched in parallel.
     futures::stream::iter(missing.into_iter().map(|(body, index)| {
         let bodies = bodies.clone();
@@ -164,7 +174,7 @@ async fn fetch_in_bulk(
     deadline: impl Fn() -> Instant,
 ) {
     let is_due = |body: &&BodyRef| {
-        body.len <= PIECE_BYTES as u64 && !bodies.0.arrivals.lock().contains_key(&body.id)
+        body.len <= PIECE_BYTES as u64 && !bodies.0.arrivals.is_under_way(body.id)
     };
     for part in missing.chunks(BULK_BODIES) {
         let due = part.iter().map(|(body, _)| body).filter(is_due);

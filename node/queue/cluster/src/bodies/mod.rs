@@ -5,8 +5,10 @@
 //! A body is never in the Raft log. The [gate](gate) lets an entry into a log only where the entry's bodies are
 //! durable.
 //!
-//! - A body of several pieces is durable on a quorum before its `Accept` is proposed, so that no follower delays
-//!   its log for a long transfer. No message waits for a member outside the fastest quorum, unless that is the leader.
+//! - A body of several pieces is durable on a quorum and on the leader before its `Accept` is proposed, so that no
+//!   batch waits for a long transfer. No message waits for a member outside the fastest quorum, unless that is the leader.
+//! - A node waits for a body only while the body is under way, or until the streams have shown that they do not bring
+//!   it. A timer ends such a wait only after a fault, on an overloaded link, or with a peer up to feature level 7.
 //! - A body is deleted a minute after no recipient needs it any more. Its message is then *completed*. A follower that
 //!   is further behind learns this from a peer, and does not need the body.
 //! - The body of a refused message is deleted in the same way, after a `Cancel`.
@@ -17,18 +19,21 @@
 //!
 //! | file | |
 //! |---|---|
-//! | `writer.rs`, `lane.rs`, `push.rs`, `receiver.rs` | a new body, on this disk and on its way to other members |
+//! | `writer.rs`, `lane.rs`, `push.rs` | a new body, on this disk and on its way to other members |
+//! | `inbound.rs`, `receiver.rs`, `arrivals.rs` | the streams from other members, and the bodies that they bring |
 //! | `wait.rs`, `fetch.rs` | a body that is needed here, and has not arrived |
 //! | `bulk.rs`, `serve.rs` | many bodies at once; the answers to peers that fetch |
 //! | `inventory.rs`, `scrub.rs`, `repair.rs` | which bodies this node lacks, how it finds that out, and how it gets them |
 //! | `damage.rs` | a body that no node can read |
 //! | `reader.rs`, `deletion.rs` | reading a body for a delivery, and deleting it |
 
+mod arrivals;
 mod bulk;
 mod damage;
 mod deletion;
 mod fetch;
 pub(crate) mod gate;
+mod inbound;
 mod inventory;
 mod lane;
 #[cfg(test)]
@@ -42,10 +47,9 @@ mod serve;
 mod wait;
 mod writer;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use holdfast_cluster_proto::bodies_client::BodiesClient;
@@ -53,7 +57,7 @@ use holdfast_ledger::{KvError, query};
 use holdfast_mail::{MessageId, mutant};
 use holdfast_storage::{BodyStore, Store};
 use parking_lot::Mutex;
-use tokio::sync::{oneshot, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;
 use tonic::transport::Channel;
@@ -61,18 +65,18 @@ use tonic::transport::Channel;
 use crate::raft::types::VoterSets;
 use crate::rpc::peers::{Peers, Purpose};
 use crate::upkeep::disk_space::DiskSpace;
+use arrivals::Arrivals;
 pub(crate) use bulk::BULK_BODIES;
 use fetch::Fetches;
+use inbound::Inbound;
 pub use inventory::BodyReport;
 use inventory::Inventory;
 use push::Outbound;
 pub use reader::{BodyError, BodyReader};
 pub use scrub::BodyCheck;
 pub(crate) use serve::LogState;
+use writer::Acks;
 pub use writer::{BodyWriter, Copies};
-
-/// An arriving body that has not grown for this long is fetched instead.
-const ARRIVAL_STALL: Duration = Duration::from_secs(2);
 
 /// The bodies on this node, and those on their way to other nodes. Clones share the data.
 #[derive(Clone)]
@@ -86,24 +90,21 @@ struct Inner {
     voters: watch::Receiver<VoterSets>,
     /// The send queues to the other members.
     outbound: Mutex<BTreeMap<u64, Outbound>>,
-    /// The members that reported a body as durable. The map is sorted by id, so the oldest one is dropped first.
-    acks: Mutex<BTreeMap<MessageId, BTreeSet<u64>>>,
-    acked: tokio::sync::Notify,
+    inbound: Inbound,
+    leader: Mutex<Option<u64>>,
+    /// The members' answers to this node's new bodies. The map is sorted by id, so the oldest one is dropped first.
+    acks: Mutex<BTreeMap<MessageId, Acks>>,
     fetches: Fetches,
-    /// The bodies that are arriving, and the stream that writes each.
-    arrivals: Arc<Mutex<HashMap<MessageId, Arrival>>>,
-    waiting: Arc<Mutex<Waiters>>,
+    arrivals: Arc<Arrivals>,
     disk_space: Arc<DiskSpace>,
-    /// The start time of the newest body that was streamed to this node, in milliseconds since the epoch.
-    newest: AtomicU64,
+    /// What this node has waited for until a timer ended the wait.
+    #[cfg(test)]
+    timeouts: Mutex<Vec<&'static str>>,
     released: Mutex<VecDeque<(Instant, MessageId)>>,
     inventory: Arc<Inventory>,
     /// The messages that this leader has marked as damaged in entries that are not applied yet.
     decided: Mutex<BTreeSet<MessageId>>,
 }
-
-/// The callers that wait for each body.
-type Waiters = HashMap<MessageId, Vec<oneshot::Sender<()>>>;
 
 /// Whether an entry needs a body.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,11 +114,6 @@ enum Need {
     Over,
     /// Its message is marked as damaged. The entry can pass the gate without the body, which is then missing.
     Damaged,
-}
-
-struct Arrival {
-    writer: u64,
-    touched: Instant,
 }
 
 impl Bodies {
@@ -141,16 +137,36 @@ impl Bodies {
             voters,
             outbound: Mutex::default(),
             acks: Mutex::default(),
-            acked: tokio::sync::Notify::new(),
+            inbound: Inbound::default(),
+            leader: Mutex::default(),
             fetches: Fetches::default(),
             arrivals: Arc::default(),
-            waiting: Arc::default(),
             disk_space,
-            newest: AtomicU64::new(0),
+            #[cfg(test)]
+            timeouts: Mutex::default(),
             released: Mutex::default(),
             inventory: Arc::default(),
             decided: Mutex::default(),
         }))
+    }
+
+    pub(crate) fn set_leader(&self, leader: Option<u64>) {
+        let former = std::mem::replace(&mut *self.0.leader.lock(), leader);
+        if let Some(former) = former.filter(|former| Some(*former) != leader) {
+            self.0.inbound.suspect(former);
+            self.wake_writers();
+        }
+    }
+
+    fn timed_out(&self, awaited: &'static str) {
+        tracing::debug!(awaited, "a wait for a body has timed out");
+        #[cfg(test)]
+        self.0.timeouts.lock().push(awaited);
+    }
+
+    #[cfg(test)]
+    pub(crate) fn take_timeouts(&self) -> Vec<&'static str> {
+        std::mem::take(&mut *self.0.timeouts.lock())
     }
 
     /// Runs `work` on a thread that may wait for the disk.

@@ -59,7 +59,8 @@ fn pieces(data: &[u8]) {
                 continue;
             }
             1 => {
-                piece.abandoned = true;
+                piece.abandoned = number < BODIES / 2;
+                piece.withdrawn = !piece.abandoned;
                 assert!(matches!(streams[stream].take(piece), Ok(None)));
                 body.comes.take_if(|(by, _)| *by == stream);
                 continue;
@@ -126,10 +127,7 @@ fn pieces(data: &[u8]) {
     }
     drop(streams);
     for (id, body) in ids.iter().zip(&expected) {
-        assert!(
-            !bodies.0.arrivals.lock().contains_key(id),
-            "no stream sends it"
-        );
+        assert!(!bodies.0.arrivals.ids().contains(id), "no stream sends it");
         assert_eq!(bodies.present(*id).expect("a disk"), body.whole.is_some());
         if let Some(whole) = &body.whole {
             let mut reader = bodies.store().reader(*id).expect("a body");

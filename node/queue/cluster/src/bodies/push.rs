@@ -11,10 +11,11 @@ use holdfast_mail::{MessageId, mutant};
 use holdfast_system::blocking;
 use tokio::sync::watch;
 use tonic::Status;
+use wire::BodyLane;
 
 use super::Bodies;
 use super::deletion::abandoned;
-use super::lane::{Lane, Next, StreamId};
+use super::lane::{Lane, Next, StreamId, withdrawn};
 use crate::raft::types::RaftNode;
 use crate::rpc::peers::Purpose;
 
@@ -29,12 +30,9 @@ impl Outbound {
     /// Tells the peer that a body is not needed. If the piece cannot be queued, the peer's search for abandoned bodies
     /// finds the body later.
     pub(super) fn abandon(&self, id: MessageId) {
-        let lane = if self.large.cancel(id) {
-            &self.large
-        } else {
-            &self.small
-        };
-        lane.push(abandoned(id));
+        if !self.large.cancel(id, abandoned(id)) {
+            self.small.push(abandoned(id));
+        }
     }
 }
 
@@ -72,51 +70,50 @@ impl Bodies {
     }
 
     async fn push_to(self, node: u64, outbound: Outbound) {
-        let small = if mutant("small-bodies-wait-behind-large-ones") {
-            Purpose::Bulk
-        } else {
-            Purpose::Mail
-        };
         futures::join!(
-            self.keep_pushing(node, small, &outbound.small),
-            self.keep_pushing(node, Purpose::Bulk, &outbound.large),
+            self.keep_pushing(node, BodyLane::Small, &outbound.small),
+            self.keep_pushing(node, BodyLane::Large, &outbound.large),
         );
     }
 
-    async fn keep_pushing(&self, node: u64, purpose: Purpose, lane: &Arc<Lane>) {
+    async fn keep_pushing(&self, node: u64, kind: BodyLane, lane: &Arc<Lane>) {
         let mut delay = Duration::from_millis(100);
         loop {
-            match self.push_stream(node, purpose, lane).await {
+            match self.push_stream(node, kind, lane).await {
                 Ok(()) => delay = Duration::from_millis(100),
                 Err(status) => {
-                    tracing::debug!(node, ?purpose, "no stream for bodies: {}", status.message());
+                    tracing::debug!(node, ?kind, "no stream for bodies: {}", status.message());
                 }
             }
             lane.close();
+            self.wake_writers();
             tokio::time::sleep(delay).await;
             delay = (delay * 2).min(Duration::from_secs(3));
         }
     }
 
-    async fn push_stream(
-        &self,
-        node: u64,
-        purpose: Purpose,
-        lane: &Arc<Lane>,
-    ) -> Result<(), Status> {
+    async fn push_stream(&self, node: u64, kind: BodyLane, lane: &Arc<Lane>) -> Result<(), Status> {
+        let purpose = if kind == BodyLane::Large || mutant("small-bodies-wait-behind-large-ones") {
+            Purpose::Bulk
+        } else {
+            Purpose::Mail
+        };
         let Some(mut client) = self.0.peers.bodies(node, purpose) else {
             return Err(Status::unavailable("its address is not known"));
         };
         let hello = wire::BodyPiece {
             envelope: self.0.peers.envelope(node),
+            lane: kind.into(),
             ..wire::BodyPiece::default()
         };
         let pieces = stream::iter([hello]).chain(self.pieces_of(lane.clone(), lane.open()));
         let mut replies = client.push(pieces).await?.into_inner();
         while let Some(stored) = replies.next().await {
             let stored = stored?;
-            if let (true, Some(id)) = (stored.durable, MessageId::from_bytes(&stored.body)) {
-                self.acknowledged(id, node);
+            if let Some(id) = MessageId::from_bytes(&stored.body) {
+                self.answered(id, node, stored.durable);
+            } else if stored.marker > 0 {
+                lane.mark(stored.marker);
             }
         }
         Ok(())
@@ -129,21 +126,21 @@ impl Bodies {
         id: StreamId,
     ) -> impl Stream<Item = wire::BodyPiece> + use<> {
         stream::unfold((self.clone(), lane), move |(bodies, lane)| async move {
-            loop {
-                let Next { mut piece, chunk } = lane.next(id).await?;
-                if let Some((body, offset)) = chunk {
-                    let store = bodies.0.store.clone();
-                    match blocking(move || store.chunk(body, offset)).await.flatten() {
-                        Ok(data) => piece.data = data,
-                        Err(error) => {
-                            tracing::warn!(%body, "a new body is not sent to a peer: {error}");
-                            lane.cancel(body);
-                            continue;
-                        }
+            let Next { mut piece, chunk } = lane.next(id).await?;
+            if let Some((body, offset)) = chunk {
+                let store = bodies.0.store.clone();
+                match blocking(move || store.chunk(body, offset)).await.flatten() {
+                    Ok(data) => piece.data = data,
+                    Err(error) => {
+                        tracing::warn!(%body, "a new body is not sent to a peer: {error}");
+                        // After the last piece, the lane may no longer know the body.
+                        piece = withdrawn(body);
+                        lane.cancel(body, piece.clone());
+                        bodies.wake_writers();
                     }
                 }
-                return Some((piece, (bodies, lane)));
             }
+            Some((piece, (bodies, lane)))
         })
     }
 }

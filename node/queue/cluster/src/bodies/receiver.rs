@@ -1,13 +1,10 @@
 //! Receives bodies from a peer, as a stream or as a fetch.
 
-use std::collections::HashMap;
-use std::future::ready;
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures::{Stream, StreamExt};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
 use holdfast_system::failpoint;
@@ -15,24 +12,26 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::arrivals::Progress;
 use super::writer::PIECE_BYTES;
-use super::{ARRIVAL_STALL, Arrival, Bodies, storage};
+use super::{Bodies, storage};
 
 /// Unfinished bodies from one peer. Each has 256 KiB in memory, 64 MiB together. If there are more, the one that
 /// has not grown for the longest time is dropped. It is fetched if its entry arrives.
 const OPEN_MAX: usize = 256;
 
-/// An unfinished body without new data for this long is dropped. A peer that stops sending a body because this node is
-/// too slow does not say so. This is longer than a sender of mail may be silent.
+/// An unfinished body without new data for this long is dropped. A peer up to feature level 7 withdraws a body
+/// without saying so. This is longer than a sender of mail may be silent.
 const OPEN_SILENCE_MAX: Duration = Duration::from_secs(15 * 60);
-
-/// Complete bodies of one stream that may wait for their flush. Then the stream waits.
-const UNFLUSHED_MAX: usize = 1024;
 
 pub(super) struct Receiver {
     bodies: Bodies,
     token: u64,
-    open: HashMap<MessageId, Open>,
+    lane: wire::BodyLane,
+    open: BTreeMap<MessageId, Open>,
+    /// The progress of a stream that says when it withdraws a body. Such a stream brings all its open bodies in turn, so
+    /// each piece counts for all of them.
+    shared_progress: Option<Progress>,
 }
 
 /// A body that is not complete yet.
@@ -44,36 +43,10 @@ struct Open {
 
 pub(super) type Stored = oneshot::Receiver<io::Result<()>>;
 
-fn already_stored() -> Stored {
+fn at_once(result: io::Result<()>) -> Stored {
     let (done, stored) = oneshot::channel();
-    let _open = done.send(Ok(()));
+    let _open = done.send(result);
     stored
-}
-
-impl Bodies {
-    /// Stores the pieces of a peer's stream, and yields one answer for each complete body.
-    pub(crate) fn receive<S: Stream<Item = wire::BodyPiece>>(
-        &self,
-        pieces: S,
-    ) -> impl Stream<Item = wire::BodyStored> + use<S> {
-        let mut receiver = Receiver::new(self.clone());
-        // The first piece of a stream has no body: it only identifies the peer.
-        let pieces = pieces.filter(|piece| ready(!piece.body.is_empty()));
-        let answers = pieces.filter_map(move |piece| {
-            let body = Bytes::copy_from_slice(&piece.body);
-            let taken = receiver.take_streamed(piece).inspect_err(|status| {
-                tracing::warn!("a body from a peer was refused: {}", status.message());
-            });
-            ready(taken.transpose().map(|taken| async move {
-                let durable = match taken {
-                    Ok(stored) => matches!(stored.await, Ok(Ok(()))),
-                    Err(_) => false,
-                };
-                wire::BodyStored { body, durable }
-            }))
-        });
-        answers.buffer_unordered(UNFLUSHED_MAX)
-    }
 }
 
 impl Receiver {
@@ -83,21 +56,42 @@ impl Receiver {
         Self {
             bodies,
             token,
-            open: HashMap::new(),
+            open: BTreeMap::new(),
+            shared_progress: None,
+            lane: wire::BodyLane::Unspecified,
         }
+    }
+
+    pub(super) fn of_lane(bodies: Bodies, lane: wire::BodyLane) -> Self {
+        let mut receiver = Self::new(bodies);
+        receiver.lane = lane;
+        receiver.shared_progress = (lane != wire::BodyLane::Unspecified
+            && !holdfast_mail::mutant("as-released"))
+        .then(Progress::now);
+        receiver
     }
 
     /// Does what [`Self::take`] does, for a body whose message may never be accepted, which is true of most messages in
     /// a flood. While the disk is nearly full, the body is skipped. If the message is accepted, the body is fetched
-    /// with its entry.
-    fn take_streamed(&mut self, piece: wire::BodyPiece) -> Result<Option<Stored>, Status> {
-        if let (true, Some(id)) = (piece.first, MessageId::from_bytes(&piece.body)) {
-            let newest = &self.bodies.0.newest;
-            newest.fetch_max(id.at().0, Ordering::Relaxed);
+    /// with its entry. A skipped body gets an answer too, because its writer may wait for this node.
+    pub(super) fn take_streamed(
+        &mut self,
+        piece: wire::BodyPiece,
+    ) -> Result<Option<Stored>, Status> {
+        if let Some(progress) = &self.shared_progress {
+            progress.touch();
         }
-        // The following pieces belong to no open body, so they are skipped too.
-        if piece.first && self.bodies.0.disk_space.is_low() {
+        // The first piece of a stream has no body, and neither has a marker.
+        if piece.body.is_empty() {
             return Ok(None);
+        }
+        let skipped = || at_once(Err(io::Error::other("the body was skipped")));
+        if piece.first && self.bodies.0.disk_space.is_low() {
+            // The following pieces belong to no open body, so they are skipped too.
+            if let Some(id) = MessageId::from_bytes(&piece.body) {
+                self.drop_body(id);
+            }
+            return Ok(Some(skipped()));
         }
         // A large body comes again if its acknowledgement was lost with the last stream.
         if let Some(id) = MessageId::from_bytes(&piece.body)
@@ -106,9 +100,10 @@ impl Receiver {
             && !self.open.contains_key(&id)
             && self.bodies.present(id).map_err(storage)?
         {
-            return Ok(Some(already_stored()));
+            return Ok(Some(at_once(Ok(()))));
         }
-        self.take(piece)
+        let is_last = piece.end.is_some();
+        Ok(self.take(piece)?.or_else(|| is_last.then(skipped)))
     }
 
     /// Takes one piece. After the last piece of a body it returns `Some`, which resolves when the body is durable.
@@ -121,84 +116,85 @@ impl Receiver {
             if self.open.get(&id).is_none_or(has_pieces) {
                 self.bodies.release(id);
             }
+        }
+        if piece.abandoned || piece.withdrawn {
             self.drop_body(id);
             return Ok(None);
         }
-        let inner = self.bodies.0.clone();
+        self.write(id, piece).inspect_err(|_| self.drop_body(id))
+    }
+
+    fn write(&mut self, id: MessageId, piece: wire::BodyPiece) -> Result<Option<Stored>, Status> {
         if piece.first {
-            if self.bodies.present(id).map_err(storage)? {
+            if self.may_be_here(id) && self.bodies.present(id).map_err(storage)? {
                 // The body was sent again. The copy on this disk is complete, so it stays.
                 self.drop_body(id);
-                return Ok(piece.end.map(|_| already_stored()));
+                return Ok(piece.end.map(|_| at_once(Ok(()))));
             }
-            let mut arrivals = inner.arrivals.lock();
-            let busy = arrivals.get(&id).is_some_and(|other| {
-                other.writer != self.token && other.touched.elapsed() < ARRIVAL_STALL
-            });
-            if busy {
-                return Ok(None);
-            }
-            arrivals.insert(
-                id,
-                Arrival {
-                    writer: self.token,
-                    touched: Instant::now(),
-                },
-            );
-            drop(arrivals);
-            self.make_room(Instant::now());
-            let open = Open {
-                writer: inner.store.begin(id),
-                len: 0,
-                touched: Instant::now(),
-            };
-            self.open.insert(id, open);
-        } else {
-            let mut arrivals = inner.arrivals.lock();
-            match arrivals.get_mut(&id) {
-                Some(arrival) if arrival.writer == self.token => arrival.touched = Instant::now(),
-                // Another stream writes this body now, or it began before a restart.
-                _ => {
-                    drop(arrivals);
-                    self.open.remove(&id);
-                    return Ok(None);
-                }
-            }
+            self.begin(id);
         }
-        let Some(open) = self.open.get_mut(&id) else {
+        // Another stream may write this body now, or it began before a restart.
+        let open = self.open.remove(&id);
+        let Some(mut open) = open.filter(|_| self.bodies.0.arrivals.touch(id, self.token)) else {
             return Ok(None);
         };
         open.touched = Instant::now();
-        if !piece.data.is_empty() {
-            open.writer.write(&piece.data).map_err(storage)?;
-            open.len += piece.data.len() as u64;
+        open.len += piece.data.len() as u64;
+        open.writer.write(piece.data).map_err(storage)?;
+        if let Some(end) = piece.end {
+            return self.finish(id, open, &end).map(Some);
         }
-        let Some(end) = piece.end else {
-            return Ok(None);
-        };
-        let Some(Open {
-            mut writer, len, ..
-        }) = self.open.remove(&id)
-        else {
-            return Ok(None);
-        };
-        let digest = writer.digest();
-        if len != end.len || digest[..] != end.digest[..] {
-            inner.arrivals.lock().remove(&id);
+        self.open.insert(id, open);
+        Ok(None)
+    }
+
+    /// A small body is pushed only once, when it is new. So it is here only if a fetch has just brought it, and the store
+    /// knows that without reading the disk.
+    fn may_be_here(&self, id: MessageId) -> bool {
+        self.lane != wire::BodyLane::Small
+            || self.bodies.0.store.has_arrived_within(id, Duration::MAX)
+    }
+
+    /// Opens the body, unless another stream is bringing it.
+    fn begin(&mut self, id: MessageId) {
+        self.open.remove(&id);
+        let progress = self.shared_progress.clone().unwrap_or_else(Progress::now);
+        if self.bodies.0.arrivals.begin(id, self.token, progress) {
+            let touched = Instant::now();
+            self.make_room(touched);
+            let writer = self.bodies.0.store.begin(id);
+            self.open.insert(
+                id,
+                Open {
+                    writer,
+                    len: 0,
+                    touched,
+                },
+            );
+        }
+    }
+
+    fn finish(&self, id: MessageId, mut open: Open, end: &wire::BodyEnd) -> Result<Stored, Status> {
+        let digest = open.writer.digest();
+        if open.len != end.len || digest[..] != end.digest[..] {
             return Err(Status::data_loss(format!(
                 "the body of {id} was damaged in transit"
             )));
         }
         let (done, stored) = oneshot::channel();
         let arrived = self.bodies.on_arrival(id);
-        writer.finish(len, digest, move |result| {
+        let arrivals = self.bodies.0.arrivals.clone();
+        let token = self.token;
+        open.writer.finish(open.len, digest, move |result| {
             if result.is_ok() {
                 failpoint::reach("peer-body-stored");
                 arrived();
+            } else {
+                arrivals.abort(id, token);
             }
             let _gone = done.send(result);
         });
-        Ok(Some(stored))
+        Ok(stored)
     }
 
     /// Drops unfinished bodies that no longer grow, to make room for a new one.
@@ -221,21 +217,15 @@ impl Receiver {
 
     pub(super) fn drop_body(&mut self, id: MessageId) {
         self.open.remove(&id);
-        self.end_arrival(id);
-    }
-
-    /// Another stream may write the body by now, because it had stopped growing. That stream's arrival stays.
-    fn end_arrival(&self, id: MessageId) {
-        let mut arrivals = self.bodies.0.arrivals.lock();
-        if arrivals.get(&id).is_some_and(|it| it.writer == self.token) {
-            arrivals.remove(&id);
-        }
+        self.bodies.0.arrivals.abort(id, self.token);
     }
 }
 
 impl Drop for Receiver {
     fn drop(&mut self) {
-        self.open.keys().for_each(|id| self.end_arrival(*id));
+        for id in self.open.keys() {
+            self.bodies.0.arrivals.abort(*id, self.token);
+        }
     }
 }
 
@@ -333,7 +323,7 @@ mod tests {
                     ..wire::BodyPiece::default()
                 };
                 assert!(matches!(receiver.take(piece), Ok(None)));
-                (receiver.open.len(), self.0.arrivals.lock().len())
+                (receiver.open.len(), self.0.arrivals.ids().len())
             };
             let mut at_once = (0, 0);
             for number in 0..count {

@@ -276,7 +276,7 @@ mod tests {
         let [bad, good] = [1, 2].map(|n| MessageId::new(crate::now(), n));
         for id in [bad, good] {
             let mut writer = store.begin(id);
-            writer.write(&[b'x'; 3_000]).unwrap();
+            writer.write(vec![b'x'; 3_000].into()).unwrap();
             let digest = writer.digest();
             writer.finish(3_000, digest, drop);
         }

@@ -1,44 +1,61 @@
 //! Waits until a body is durable on this node. Usually it arrives without a request, because the node that receives
 //! the message streams it to all members. Otherwise it is fetched.
 
-use std::collections::hash_map::Entry;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use holdfast_mail::{BodyRef, MessageId, Timestamp};
+use holdfast_cluster_proto::BodyLane;
+use holdfast_mail::{BodyRef, MessageId};
 use holdfast_system::select;
-use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use super::fetch::Fetched;
 use super::gate::Closed;
-use super::{ARRIVAL_STALL, Arrival, Bodies, Need};
+use super::writer::lane_of;
+use super::{Bodies, Need};
 
-/// How long to wait for the start of a body while no other body is arriving.
-const ARRIVAL_START: Duration = Duration::from_millis(50);
+/// The delay after a fetch that has not brought the body.
+const FETCH_DELAY: Duration = Duration::from_millis(200);
 
 /// How often a node without space for a body asks whether the body is still needed.
 const FULL_DELAY: Duration = Duration::from_secs(2);
 
-struct WaiterGuard<'a>(&'a Bodies, MessageId);
+impl Bodies {
+    /// Waits until each of the bodies is here or under way, or is known to come with no stream.
+    pub(super) async fn wait_for_streams(&self, missing: &[(BodyRef, u64)]) {
+        futures::join!(
+            self.wait_for_lane(BodyLane::Small, missing),
+            self.wait_for_lane(BodyLane::Large, missing)
+        );
+    }
 
-impl Drop for WaiterGuard<'_> {
-    /// Removes closed waiters, or the map grows for ever: most ids are waited for only once.
-    fn drop(&mut self) {
-        let Self(bodies, id) = self;
-        if let Entry::Occupied(mut list) = bodies.0.waiting.lock().entry(*id) {
-            list.get_mut().retain(|waiter| !waiter.is_closed());
-            if list.get().is_empty() {
-                list.remove();
+    async fn wait_for_lane(&self, lane: BodyLane, missing: &[(BodyRef, u64)]) {
+        let arrivals = &self.0.arrivals;
+        let all_known = async {
+            for (body, _) in missing {
+                if lane_of(body.len) == lane {
+                    let arrival = arrivals.watch(body.id);
+                    if self.is_absent(body.id) {
+                        arrival.ended().await;
+                    }
+                }
             }
+        };
+        // Usually the bodies only wait for their flush, and no peer is asked.
+        tokio::select! {
+            biased;
+            () = all_known => {}
+            () = self.drain(lane) => {}
         }
     }
-}
 
-impl Bodies {
-    /// Waits until `body` is durable on this node, or the entry at `index` may pass without it. A body that does not
-    /// arrive by itself is fetched from `sources`, and then from any voter.
+    /// Whether the body is neither under way nor here. A body is here before its arrival ends, so the order matters.
+    pub(super) fn is_absent(&self, id: MessageId) -> bool {
+        !self.0.arrivals.is_under_way(id) && !self.present(id).unwrap_or(false)
+    }
+
+    /// Waits until `body` is durable on this node, or the entry at `index` may pass without it. A body that is not under
+    /// way is fetched at once from `sources`, and then from any voter.
     pub(crate) async fn ensure(
         &self,
         body: &BodyRef,
@@ -47,78 +64,65 @@ impl Bodies {
         deadline: Instant,
     ) -> Result<(), Closed> {
         let id = body.id;
-        let mut wait_max = Instant::now() + self.wait_max(id);
-        let _waits = WaiterGuard(self, id);
+        let arrivals = &self.0.arrivals;
         loop {
-            let arrived = self.wait_for(id);
+            let arrival = arrivals.watch(id);
+            // A small body that is under way waits only for its flush, which is not worth a look-up.
+            if let Some(stalls_at) = arrivals.stalls_at(id)
+                && Instant::now() < deadline
+                && (lane_of(body.len) == BodyLane::Small
+                    || self.need(id, index, None)? == Need::Needed)
+            {
+                let ended = timeout_at(stalls_at.min(deadline), arrival.ended()).await;
+                if ended.is_err() && !arrivals.is_under_way(id) {
+                    self.timed_out("the next piece");
+                }
+                continue;
+            }
             // This node needs to ask no other node about entries that it has applied itself.
             if self.present(id).map_err(Closed::store)?
                 || self.may_pass_gate(id, index, self.need(id, index, None)?)
             {
                 return Ok(());
             }
-            if let Some(arrival) = self.0.arrivals.lock().get(&id) {
-                wait_max = arrival.touched + ARRIVAL_STALL;
-            }
-            let now = Instant::now();
-            if now >= deadline {
+            if Instant::now() >= deadline {
                 return Err(Closed::Missing(id));
             }
-            if now < wait_max {
-                let _changed = tokio::time::timeout_at(wait_max.min(deadline), arrived).await;
-                continue;
-            }
-            if self.0.disk_space.is_full() {
-                // The last bytes of the disk are for the log, because log entries complete the messages that take
-                // the space.
-                if self.may_pass_gate(id, index, self.need_elsewhere(id, sources, index).await) {
-                    return Ok(());
-                }
-                let look_again = deadline.min(Instant::now() + FULL_DELAY);
-                let _room = tokio::time::timeout_at(look_again, arrived).await;
-                continue;
-            }
-            // The deadline ends only the waiting. The fetch continues, and the next request finds more of the body
-            // here.
-            let fetched = select! {
-                _arrived = arrived => continue,
-                fetched = self.fetched(body, sources, index) => fetched,
-                () = tokio::time::sleep_until(deadline) => continue,
+            // The deadline ends only the waiting. The fetch continues, and the next request finds more of the body here.
+            let is_needless = select! {
+                () = arrival.ended() => false,
+                is_needless = self.ask_peers(body, sources, index) => is_needless,
+                () = sleep_until(deadline) => false,
             };
-            match fetched {
-                Fetched::Here => {}
-                Fetched::Completed(up_to) if index <= up_to => return Ok(()),
-                Fetched::Damaged if self.may_pass_gate(id, index, Need::Damaged) => return Ok(()),
-                Fetched::Completed(_) | Fetched::Damaged | Fetched::Nowhere => {
-                    tokio::time::sleep(Duration::from_millis(200)).await;
-                }
+            if is_needless {
+                return Ok(());
             }
         }
     }
 
-    /// Waits for a body that a stream may bring, and fetches nothing. Returns whether it is durable now.
-    pub(super) async fn arrives(&self, id: MessageId) -> Result<bool, Closed> {
-        let _waits = WaiterGuard(self, id);
-        let arrived = self.wait_for(id);
-        let is_here = self.present(id).map_err(Closed::store)?;
-        Ok(is_here
-            || tokio::time::timeout(self.wait_max(id), arrived)
-                .await
-                .is_ok())
-    }
-
-    /// How long to wait for a pushed body before fetching it. The stream usually brings it within a round trip of its
-    /// entry. If no body is arriving, or only newer ones, the entry is old. A node that catches up must not wait for
-    /// each of those bodies.
-    fn wait_max(&self, id: MessageId) -> Duration {
-        let streamed = Timestamp(self.0.newest.load(Ordering::Relaxed));
-        let is_moving = |arrival: &Arrival| arrival.touched.elapsed() < ARRIVAL_STALL;
-        let is_any_arriving = self.0.arrivals.lock().values().any(is_moving);
-        match (is_any_arriving, streamed.since(id.at()) > ARRIVAL_STALL) {
-            (_, true) => Duration::ZERO,
-            (true, false) => ARRIVAL_STALL,
-            (false, false) => ARRIVAL_START,
+    /// Tries once to fetch the body, and pauses after a failure. Returns whether the entry may pass without the body.
+    async fn ask_peers(&self, body: &BodyRef, sources: &[u64], index: u64) -> bool {
+        // The last bytes of the disk are for the log, because log entries complete the messages that take the space.
+        let (need, delay) = if self.is_disk_full() {
+            (
+                self.need_elsewhere(body.id, sources, index).await,
+                FULL_DELAY,
+            )
+        } else {
+            let need = match self.fetched(body, sources, index).await {
+                Fetched::Here => return false,
+                Fetched::Completed(up_to) if index <= up_to => Need::Over,
+                Fetched::Damaged => Need::Damaged,
+                Fetched::Completed(_) | Fetched::Nowhere => Need::Needed,
+            };
+            (need, FETCH_DELAY)
+        };
+        if self.may_pass_gate(body.id, index, need) {
+            return true;
         }
+        sleep(delay).await;
+        self.timed_out("the next fetch");
+        false
     }
 
     /// Whether the entry at `index` may pass without the body. Notes the body of a damaged message as missing.
@@ -131,27 +135,14 @@ impl Bodies {
         need != Need::Needed
     }
 
-    fn wait_for(&self, id: MessageId) -> oneshot::Receiver<()> {
-        let (tx, rx) = oneshot::channel();
-        let mut waiting = self.0.waiting.lock();
-        let list = waiting.entry(id).or_default();
-        list.retain(|tx: &oneshot::Sender<()>| !tx.is_closed());
-        list.push(tx);
-        rx
-    }
-
     /// The callback for the moment when the body is durable on this node. It owns no handle to a store, so the flusher
     /// may keep it.
     pub(super) fn on_arrival(&self, id: MessageId) -> impl FnOnce() + Send + use<> {
         let inventory = Arc::clone(&self.0.inventory);
         let arrivals = Arc::clone(&self.0.arrivals);
-        let waiting = Arc::clone(&self.0.waiting);
         move || {
             inventory.forget(id);
-            arrivals.lock().remove(&id);
-            for waiter in waiting.lock().remove(&id).unwrap_or_default() {
-                let _gone = waiter.send(());
-            }
+            arrivals.complete(id);
         }
     }
 }

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
-use holdfast_mail::{BodyRef, MessageId};
-use tokio::sync::oneshot;
+use holdfast_mail::{BodyRef, MessageId, mutant};
+use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
 use super::Bodies;
 use super::bulk::id_to_wire;
+use super::lane::Lane;
 use super::push::Outbound;
 
 /// The data of one piece: a chunk of the store. A body of this size is *large*. It must be durable on a quorum before
@@ -23,8 +25,36 @@ pub(super) const PIECE_BYTES: usize = holdfast_storage::CHUNK_BYTES;
 const QUORUM_SILENCE_MAX: Duration = Duration::from_secs(60);
 const QUORUM_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 
+/// How long a large body that a quorum has waits for the leader without any progress. Then the leader must fetch it.
+const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
+
 /// Messages whose acknowledgements are in memory, a few dozen bytes each.
 const ACKS_MAX: usize = 20_000;
+
+pub(super) fn lane_of(len: u64) -> wire::BodyLane {
+    if len < PIECE_BYTES as u64 {
+        wire::BodyLane::Small
+    } else {
+        wire::BodyLane::Large
+    }
+}
+
+/// What the members have answered to a new body.
+#[derive(Default)]
+pub(super) struct Acks {
+    holders: BTreeSet<u64>,
+    refusers: BTreeSet<u64>,
+    /// Only the writer of a large body waits for answers.
+    writer: Option<Arc<Notify>>,
+}
+
+impl Acks {
+    fn wake_writer(&self) {
+        if let Some(writer) = &self.writer {
+            writer.notify_one();
+        }
+    }
+}
 
 /// How many members have a message, for the text of its `250`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,7 +68,7 @@ impl Bodies {
     #[must_use]
     pub fn begin(&self, id: MessageId) -> BodyWriter {
         let mut acks = self.0.acks.lock();
-        acks.insert(id, BTreeSet::new());
+        acks.insert(id, Acks::default());
         while acks.len() > ACKS_MAX {
             acks.pop_first();
         }
@@ -61,7 +91,7 @@ impl Bodies {
         let sets = self.0.voters.borrow();
         let voters: BTreeSet<u64> = sets.iter().flatten().copied().collect();
         let majority = voters.len() / 2 + 1;
-        let holders = acked.intersection(&voters).count().max(majority);
+        let holders = acked.holders.intersection(&voters).count().max(majority);
         let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
         Copies {
             holders: count(holders),
@@ -69,19 +99,39 @@ impl Bodies {
         }
     }
 
-    /// Records that a peer has the body on disk.
-    pub(super) fn acknowledged(&self, id: MessageId, by: u64) {
-        let mut acks = self.0.acks.lock();
-        if let Some(nodes) = acks.get_mut(&id) {
-            nodes.insert(by);
-            drop(acks);
-            self.0.acked.notify_waiters();
+    /// Records that a member has the body on disk, or has refused it.
+    pub(super) fn answered(&self, id: MessageId, by: u64, is_durable: bool) {
+        if let Some(acks) = self.0.acks.lock().get_mut(&id) {
+            if is_durable {
+                acks.holders.insert(by);
+            } else {
+                acks.refusers.insert(by);
+            }
+            acks.wake_writer();
         }
+    }
+
+    /// The leader has changed, or a transfer has broken off.
+    pub(super) fn wake_writers(&self) {
+        self.0.acks.lock().values().for_each(Acks::wake_writer);
     }
 
     fn is_durable_on_quorum(&self, id: MessageId) -> bool {
         let acks = self.0.acks.lock();
-        acks.get(&id).is_some_and(|nodes| self.is_quorum(nodes))
+        acks.get(&id).is_some_and(|it| self.is_quorum(&it.holders))
+    }
+
+    /// The lane that is sending a large body to the leader, unless the leader has answered.
+    fn lane_to_leader(&self, id: MessageId) -> Option<Arc<Lane>> {
+        let leader = (*self.0.leader.lock())?;
+        let lane = self.0.outbound.lock().get(&leader)?.large.clone();
+        let has_answer = |it: &Acks| it.holders.contains(&leader) || it.refusers.contains(&leader);
+        let is_answered = self.0.acks.lock().get(&id).is_none_or(has_answer);
+        (!is_answered
+            && lane.is_sending(id)
+            && !mutant("leader-gets-bodies-late")
+            && !mutant("as-released"))
+        .then_some(lane)
     }
 }
 
@@ -95,26 +145,24 @@ pub struct BodyWriter {
 }
 
 impl BodyWriter {
-    /// Adds data to the body. The writer waits for no peer: each peer gets the body from this disk at its own speed.
+    /// Adds data to the body. The writer waits for no peer: each peer gets the body at its own speed.
     pub fn write(&mut self, data: Bytes) -> io::Result<()> {
         let writer = self.writer.as_mut().ok_or_else(ended)?;
-        writer.write(&data)?;
-        let whole_chunks = |len: u64| len - len % PIECE_BYTES as u64;
-        let before = whole_chunks(self.len);
+        let offsets = (self.len - self.len % PIECE_BYTES as u64..).step_by(PIECE_BYTES);
         self.len += data.len() as u64;
-        if whole_chunks(self.len) > before {
-            self.offer(whole_chunks(self.len), None);
+        for (chunk, offset) in writer.write(data)?.iter().zip(offsets) {
+            self.offer(offset, chunk, None);
         }
         Ok(())
     }
 
     fn is_large(&self) -> bool {
-        self.len >= PIECE_BYTES as u64
+        lane_of(self.len) == wire::BodyLane::Large
     }
 
-    fn offer(&self, stored: u64, end: Option<&wire::BodyEnd>) {
+    fn offer(&self, offset: u64, chunk: &Bytes, end: Option<&wire::BodyEnd>) {
         for target in &self.targets {
-            target.large.offer(self.id, stored, end.cloned());
+            target.large.offer(self.id, offset, chunk, end.cloned());
         }
     }
 
@@ -124,13 +172,13 @@ impl BodyWriter {
         let id = self.id;
         let len = self.len;
         let digest = writer.digest();
-        let small = (!self.is_large()).then(|| Bytes::copy_from_slice(writer.tail()));
+        let tail = writer.tail();
         let (done, durable) = oneshot::channel();
         writer.finish(len, digest, move |result| {
             let _gone = done.send(result);
         });
         self.send_end(
-            small,
+            tail,
             wire::BodyEnd {
                 len,
                 digest: Bytes::copy_from_slice(&digest),
@@ -139,9 +187,9 @@ impl BodyWriter {
         durable
             .await
             .map_err(|_| io::Error::other("the body store stopped"))??;
-        self.bodies.acknowledged(id, self.bodies.0.me);
+        self.bodies.answered(id, self.bodies.0.me, true);
         if self.is_large()
-            && let Err(error) = self.wait_for_quorum().await
+            && let Err(error) = self.wait_for_peers().await
         {
             self.bodies.abandon(id);
             return Err(error);
@@ -149,11 +197,11 @@ impl BodyWriter {
         Ok(BodyRef { id, len, digest })
     }
 
-    /// `small`: all the content, unless the body is large.
-    fn send_end(&self, small: Option<Bytes>, end: wire::BodyEnd) {
-        let Some(data) = small else {
-            return self.offer(self.len, Some(&end));
-        };
+    /// `data`: the bytes after the last whole chunk.
+    fn send_end(&self, data: Bytes, end: wire::BodyEnd) {
+        if self.is_large() {
+            return self.offer(self.len - data.len() as u64, &data, Some(&end));
+        }
         let piece = wire::BodyPiece {
             body: id_to_wire(&self.id),
             data,
@@ -166,10 +214,31 @@ impl BodyWriter {
         }
     }
 
-    async fn wait_for_quorum(&self) -> io::Result<()> {
+    async fn wait_for_peers(&self) -> io::Result<()> {
         let began = Instant::now();
+        let changed = Arc::new(Notify::new());
+        if let Some(acks) = self.bodies.0.acks.lock().get_mut(&self.id) {
+            acks.writer = Some(changed.clone());
+        }
+        self.wait_for_quorum(began, &changed).await?;
+        self.wait_for_leader(began, &changed).await;
+        Ok(())
+    }
+
+    /// Otherwise the message would wait at the leader's gate, and the other messages of its batch with it.
+    async fn wait_for_leader(&self, began: Instant, changed: &Notify) {
+        while let Some(lane) = self.bodies.lane_to_leader(self.id) {
+            let last_progress = lane.progress(self.id).map_or(began, |at| at.max(began));
+            let deadline = (last_progress + LEADER_SILENCE_MAX).min(began + QUORUM_TIME_MAX);
+            if deadline <= Instant::now() {
+                return self.bodies.timed_out("the leader's answer");
+            }
+            let _in_time = tokio::time::timeout_at(deadline, changed.notified()).await;
+        }
+    }
+
+    async fn wait_for_quorum(&self, began: Instant, changed: &Notify) -> io::Result<()> {
         loop {
-            let acked = self.bodies.0.acked.notified();
             if self.bodies.is_durable_on_quorum(self.id) {
                 return Ok(());
             }
@@ -182,7 +251,7 @@ impl BodyWriter {
                     "no quorum of nodes has the body on disk; nothing was proposed",
                 ));
             }
-            let _in_time = tokio::time::timeout_at(deadline, acked).await;
+            let _in_time = tokio::time::timeout_at(deadline, changed.notified()).await;
         }
     }
 }
@@ -202,7 +271,7 @@ impl Drop for BodyWriter {
             self.bodies.abandon(self.id);
         } else {
             for target in &self.targets {
-                target.large.withdraw(self.id);
+                target.large.release(self.id);
             }
         }
     }

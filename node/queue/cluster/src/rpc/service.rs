@@ -373,10 +373,11 @@ impl wire::bodies_server::Bodies for Service {
         let mut pieces = request.into_inner();
         let early = || Status::invalid_argument("the stream ended before it began");
         let first = pieces.message().await?.ok_or_else(early)?;
-        self.check(peer, first.envelope.as_ref())?;
+        let from = self.check(peer, first.envelope.as_ref())?;
         let rest = pieces.scan((), |(), piece| std::future::ready(piece.ok()));
+        let lane = first.lane();
         let pieces = futures::stream::iter([first]).chain(rest);
-        let answers = self.replica.bodies.receive(pieces);
+        let answers = self.replica.bodies.receive(from, lane, pieces);
         Ok(Response::new(Box::pin(answers.map(Ok))))
     }
 

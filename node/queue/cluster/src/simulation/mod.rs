@@ -20,7 +20,7 @@
 //! is delivered again once its delivery is in the log; only one node has the lease at an epoch; no entry is in a log
 //! without its body, unless its message is completed; equal entries lead to equal state; mail moves again after all
 //! faults. With the real delivery, a [`Story`] adds a second customer and its rules: the books balance, and mail
-//! arrives in order (`node/src/tests/books/`).
+//! arrives in order (`node/src/tests/books/`). Without a fault, no message waits for a timer (`tests/timers.rs`).
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/queue/system` (wall
 //! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the flusher

@@ -67,6 +67,11 @@ fn seeds(text: &str) -> std::ops::Range<u64> {
     }
 }
 
+/// The seeds that `ops/dev/simulate` asks for.
+pub(super) fn requested() -> Option<std::ops::Range<u64>> {
+    Some(seeds(&std::env::var("HOLDFAST_SEEDS").ok()?))
+}
+
 /// Seeds that once failed.
 fn old_seeds() -> impl Iterator<Item = u64> {
     include_str!("seeds.txt")
@@ -77,9 +82,9 @@ fn old_seeds() -> impl Iterator<Item = u64> {
 /// Plays the requested seeds.
 pub fn play(deliverer: Deliverer) {
     let begun = std::time::Instant::now();
-    let seeds: Vec<u64> = match std::env::var("HOLDFAST_SEEDS") {
-        Ok(asked) => seeds(&asked).collect(),
-        Err(_) => old_seeds().chain(0..USUAL).collect(),
+    let seeds: Vec<u64> = match requested() {
+        Some(seeds) => seeds.collect(),
+        None => old_seeds().chain(0..USUAL).collect(),
     };
     let only: Option<Vec<usize>> = std::env::var("HOLDFAST_FAULTS").ok().map(|numbers| {
         let numbers = numbers.split(',').filter(|number| !number.is_empty());

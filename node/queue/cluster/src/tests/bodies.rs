@@ -154,8 +154,7 @@ async fn the_search_deletes_a_body_whose_release_was_missed_and_leaves_the_other
     ];
     // No effect of this machine reaches the bodies.
     let store = alone.replica.0.store.clone();
-    let (effects, _) = broadcast::channel(16);
-    let mut machine = StateMachine::open(store, effects, Arc::default()).unwrap();
+    let mut machine = StateMachine::open(store, Arc::default(), Arc::default()).unwrap();
     let now = crate::raft::clock::now();
     let cancels = [(1_000, missed.id), (1_001, released.id)]
         .map(|(index, message)| Ok((entry(index, now.0, Command::Cancel { message }), None)));
@@ -193,7 +192,7 @@ async fn wipe_after(damage: fn(&Path)) {
     let store = alone.replica.bodies().store();
     let complete = alone.body(&[b'x'; 5_000]).await.id;
     let mut broken_off = store.begin(MessageId(complete.0 + 1));
-    broken_off.write(&vec![b'x'; 600_000]).unwrap();
+    broken_off.write(vec![b'x'; 600_000].into()).unwrap();
     store.settle();
     let [damaged] = &blob_files(alone.dir.path())[..] else {
         panic!("a flush writes one blob file");

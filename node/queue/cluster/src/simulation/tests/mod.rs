@@ -10,3 +10,4 @@ mod regions;
 mod repeats;
 mod restored;
 mod slow;
+mod timers;
