@@ -90,14 +90,6 @@ impl Arrivals {
         self.0.lock().arrivals.get(&id)?.progress.stalls_at()
     }
 
-    pub(super) fn is_any(&self) -> bool {
-        self.0
-            .lock()
-            .arrivals
-            .values()
-            .any(|it| it.progress.stalls_at().is_some())
-    }
-
     pub(super) fn is_under_way(&self, id: MessageId) -> bool {
         self.stalls_at(id).is_some()
     }

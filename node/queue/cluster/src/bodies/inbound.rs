@@ -156,11 +156,6 @@ impl Bodies {
 
     /// Returns when each complete body that the peers have in these lanes now is under way here, or has arrived.
     pub(super) async fn drain(&self, lane: BodyLane) {
-        if mutant("as-released") {
-            let any = self.0.arrivals.is_any();
-            sleep(if any { ARRIVAL_STALL } else { UNMARKED_TIME }).await;
-            return self.timed_out("blind");
-        }
         let streams = self.0.inbound.0.lock().clone();
         let drained = streams.into_iter().map(|((_, kind), markers)| async move {
             if kind == BodyLane::Unspecified || mutant("bodies-are-awaited-by-time") {

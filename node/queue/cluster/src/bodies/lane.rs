@@ -179,14 +179,6 @@ impl Lane {
     pub(super) fn release(&self, id: MessageId) {
         self.change(|state| {
             let late = state.transfers.values().filter(|it| it.is_late);
-            if mutant("as-released") {
-                let has_room = late.count() < 4;
-                match state.transfers.get_mut(&id) {
-                    Some(it) if has_room && it.sent > 0 && it.ended.is_none() => it.is_late = true,
-                    _ => drop(state.transfers.remove(&id)),
-                }
-                return;
-            }
             let late_bytes: u64 = late.map(|it| it.left().max(PIECE_BYTES as u64)).sum();
             let has_room = state.stream.is_some() && late_bytes < LATE_BYTES_MAX;
             match state.transfers.get_mut(&id) {
@@ -253,7 +245,7 @@ impl State {
     fn choose(&self) -> Option<MessageId> {
         let mut ready = self.transfers.iter().filter(|(_, it)| it.has_more());
         let complete = ready.clone().filter(|(_, it)| it.end.is_some());
-        let chosen = if mutant("growing-bodies-go-first") || mutant("as-released") {
+        let chosen = if mutant("growing-bodies-go-first") {
             ready.clone().min_by_key(|(_, it)| it.stored)
         } else if self.is_turn_of_shortest {
             // Counted in pieces, so that a few bytes less do not change the order.

@@ -65,9 +65,7 @@ impl Receiver {
     pub(super) fn of_lane(bodies: Bodies, lane: wire::BodyLane) -> Self {
         let mut receiver = Self::new(bodies);
         receiver.lane = lane;
-        receiver.shared_progress = (lane != wire::BodyLane::Unspecified
-            && !holdfast_mail::mutant("as-released"))
-        .then(Progress::now);
+        receiver.shared_progress = (lane != wire::BodyLane::Unspecified).then(Progress::now);
         receiver
     }
 

@@ -127,11 +127,7 @@ impl Bodies {
         let lane = self.0.outbound.lock().get(&leader)?.large.clone();
         let has_answer = |it: &Acks| it.holders.contains(&leader) || it.refusers.contains(&leader);
         let is_answered = self.0.acks.lock().get(&id).is_none_or(has_answer);
-        (!is_answered
-            && lane.is_sending(id)
-            && !mutant("leader-gets-bodies-late")
-            && !mutant("as-released"))
-        .then_some(lane)
+        (!is_answered && lane.is_sending(id) && !mutant("leader-gets-bodies-late")).then_some(lane)
     }
 }
 

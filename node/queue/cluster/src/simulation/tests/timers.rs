@@ -171,6 +171,7 @@ fn no_seed_waits_for_a_timer() {
     const ALL: &[usize] = &[0, 1, 2];
     let template = template();
     for seed in seeds::requested().unwrap_or(0..1) {
+        flood_one_follower(&template, seed);
         play(
             &template,
             seed,
@@ -194,9 +195,8 @@ fn five_nodes_wait_for_no_timer() {
 }
 
 /// The links are the bottleneck, and that to the leader is a little slower.
-#[test]
-fn large_messages_at_one_follower_wait_at_most_twice_the_median() {
-    let mut regions = Regions::new(&template(), 0);
+fn flood_one_follower(template: &Template, seed: u64) {
+    let mut regions = Regions::new(template, seed);
     regions.set_neighbours(&[0, 1, 2]);
     let switch = &regions.simulation.switch;
     switch.set_distance_between(regions.hosts[0], regions.hosts[1], 2 * NEAR_MS);
@@ -211,7 +211,7 @@ fn large_messages_at_one_follower_wait_at_most_twice_the_median() {
     let timeouts = regions.timeouts();
     regions.simulation.ends_well();
     let (median, longest) = (waits[waits.len() / 2].1, waits[waits.len() - 1].1);
-    println!("median {median:?}, longest {longest:?}");
+    println!("seed {seed}, large messages at one follower: median {median:?}, longest {longest:?}");
     assert_eq!(timeouts, []);
     assert!(longest <= 2 * median);
 }
