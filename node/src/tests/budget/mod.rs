@@ -5,7 +5,8 @@
 //! come one at a time, so none shares an entry or a flush. Two rules keep background work out of the counts:
 //!
 //! - A read counts only if its task handles mail: the task writes to a store, or reads a key with a message's id.
-//! - Timers and lost races only add work. So each node's count is its lowest among many equal messages.
+//! - Timers and lost races only add work. So each node's count is its second lowest among many equal messages. The
+//!   lowest may be of a message whose fingerprint shares a cached row.
 //!
 //! Work that is done once for many messages is not counted, such as reading a page of the queue or deleting bodies.
 //! `ops/bench/run counts` includes batches, and what is not exact. `HOLDFAST_SEEDS=7` gives this test other delays.
@@ -23,7 +24,11 @@ use outage::Outage;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tests/budget/budget.txt");
 
-const MESSAGES: usize = 40;
+/// At the node that delivers, only about one turn in ten has no timer and no lost race.
+const MESSAGES: usize = 108;
+
+/// The table of removed nodes. Each request between nodes reads it, heartbeats too, so these reads are not counted.
+const REMOVED: u8 = 0x11;
 
 /// So many messages at each end of the queue are left out, because they create or remove the domain's rows.
 const ENDS: usize = 4;
@@ -55,9 +60,10 @@ impl Costs {
         let handles_mail = |access: &&Access| !is_read(access.cost) || named(access).is_some();
         let of_mail = turns.iter().flatten().filter(handles_mail);
         let tasks: HashSet<_> = of_mail.map(|access| access.task).collect();
+        let counts = |it: &Access| tasks.contains(&it.task) && !it.key.starts_with(&[REMOVED]);
         let mut messages: Vec<_> = ids.iter().map(|_| Vec::new()).collect();
         for (turn, accesses) in turns.into_iter().enumerate() {
-            for access in accesses.into_iter().filter(|it| tasks.contains(&it.task)) {
+            for access in accesses.into_iter().filter(counts) {
                 messages[named(&access).unwrap_or(turn)].push(access);
             }
         }
@@ -70,14 +76,16 @@ impl Costs {
             let counts = |access: &&Access| access.host == host && access.cost == cost;
             let sum = |all: &Vec<Access>| all.iter().filter(counts).map(|it| it.amount).sum();
             let sums: Vec<usize> = self.0.iter().map(sum).collect();
-            let cheapest = self.0.iter().min_by_key(|all| sum(all)).unwrap();
+            let mut ranks: Vec<usize> = (0..sums.len()).collect();
+            ranks.sort_by_key(|at| sums[*at]);
+            let chosen = ranks[1];
             println!("{cost:?} at host {host}: {sums:?}");
             if is_read(cost) && cost != Cost::BodyReads {
-                let reads = cheapest.iter().filter(counts);
+                let reads = self.0[chosen].iter().filter(counts);
                 let tables: Vec<_> = reads.filter_map(|it| it.key.first()).collect();
                 println!("  tables: {tables:02x?}");
             }
-            sum(cheapest)
+            sums[chosen]
         };
         (0..Stage::HOSTS).map(of_host).sum()
     }
