@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,7 +15,7 @@ use futures::{Stream, StreamExt, stream};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::mutant;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::BodyLane;
 
@@ -36,9 +37,9 @@ type Source = (u64, BodyLane);
 
 /// The newest stream from each source.
 #[derive(Default)]
-pub(super) struct Inbound(Mutex<BTreeMap<Source, watch::Sender<Markers>>>);
+pub(super) struct Inbound(Mutex<BTreeMap<Source, Arc<Shared>>>);
 
-#[derive(Default)]
+#[derive(Clone, Copy, Default)]
 struct Markers {
     asked: u64,
     arrived: u64,
@@ -46,12 +47,41 @@ struct Markers {
     is_suspect: bool,
 }
 
+/// The markers of one stream. A `watch` would wake its waiters in random order, so no simulation could be repeated.
+#[derive(Default)]
+struct Shared {
+    markers: Mutex<Markers>,
+    changed: Notify,
+}
+
+impl Shared {
+    fn get(&self) -> Markers {
+        *self.markers.lock()
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Markers)) {
+        change(&mut self.markers.lock());
+        self.changed.notify_waiters();
+    }
+
+    async fn wait_for(&self, is_so: impl Fn(Markers) -> bool) -> Markers {
+        loop {
+            let changed = self.changed.notified();
+            let markers = self.get();
+            if is_so(markers) {
+                return markers;
+            }
+            changed.await;
+        }
+    }
+}
+
 impl Inbound {
     /// The peer may be lost, although its connections are open.
     pub(super) fn suspect(&self, peer: u64) {
         let streams = self.0.lock();
         for (_, markers) in streams.iter().filter(|((from, _), _)| *from == peer) {
-            markers.send_modify(|markers| {
+            markers.change(|markers| {
                 markers.asked += 1;
                 markers.is_suspect = true;
             });
@@ -63,12 +93,12 @@ impl Inbound {
 struct Registration {
     bodies: Bodies,
     source: Source,
-    markers: watch::Sender<Markers>,
+    markers: Arc<Shared>,
 }
 
 impl Registration {
     fn new(bodies: Bodies, source: Source) -> Self {
-        let markers = watch::Sender::new(Markers::default());
+        let markers = Arc::new(Shared::default());
         bodies.0.inbound.0.lock().insert(source, markers.clone());
         Self {
             bodies,
@@ -78,7 +108,7 @@ impl Registration {
     }
 
     fn marker_arrived(&self, marker: u64) {
-        self.markers.send_modify(|markers| {
+        self.markers.change(|markers| {
             markers.arrived = marker;
             markers.is_suspect &= marker < markers.asked;
         });
@@ -86,17 +116,14 @@ impl Registration {
 
     /// The requests for markers. A later marker stands for the earlier ones too.
     fn requests(&self) -> impl Stream<Item = wire::BodyStored> + use<> {
-        stream::unfold(
-            (self.markers.subscribe(), 0),
-            |(mut markers, sent)| async move {
-                let marker = markers.wait_for(|it| it.asked > sent).await.ok()?.asked;
-                let request = wire::BodyStored {
-                    marker,
-                    ..wire::BodyStored::default()
-                };
-                Some((request, (markers, marker)))
-            },
-        )
+        stream::unfold((self.markers.clone(), 0), |(markers, sent)| async move {
+            let marker = markers.wait_for(|it| it.asked > sent).await.asked;
+            let request = wire::BodyStored {
+                marker,
+                ..wire::BodyStored::default()
+            };
+            Some((request, (markers, marker)))
+        })
     }
 }
 
@@ -107,7 +134,7 @@ impl Drop for Registration {
         let mut streams = self.bodies.0.inbound.0.lock();
         if streams
             .get(&self.source)
-            .is_some_and(|it| it.same_channel(&self.markers))
+            .is_some_and(|it| Arc::ptr_eq(it, &self.markers))
         {
             streams.remove(&self.source);
         }
@@ -168,21 +195,20 @@ impl Bodies {
         join_all(drained).await;
     }
 
-    async fn wait_for_marker(&self, lane: BodyLane, markers: &watch::Sender<Markers>) {
-        if markers.borrow().is_suspect {
+    async fn wait_for_marker(&self, lane: BodyLane, markers: &Shared) {
+        if markers.get().is_suspect {
             return;
         }
-        markers.send_modify(|it| it.asked += 1);
-        let asked = markers.borrow().asked;
+        markers.change(|it| it.asked += 1);
+        let asked = markers.get().asked;
         let time_max = if lane == BodyLane::Large {
             ARRIVAL_STALL
         } else {
             MARKER_TIME_MAX
         };
-        let mut changes = markers.subscribe();
-        let arrived = changes.wait_for(|it| it.arrived >= asked || it.is_suspect);
+        let arrived = markers.wait_for(|it| it.arrived >= asked || it.is_suspect);
         if timeout(time_max, arrived).await.is_err() {
-            markers.send_modify(|it| it.is_suspect = it.arrived < asked);
+            markers.change(|it| it.is_suspect = it.arrived < asked);
             self.timed_out("a marker");
         }
     }

@@ -120,7 +120,7 @@ pub(crate) async fn follow(replica: Replica) {
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut leaderless: Option<Instant> = None;
     loop {
-        tokio::select! {
+        holdfast_system::select! {
             effect = effects.recv() => match effect {
                 Ok(_) | Err(RecvError::Lagged(_)) => {}
                 Err(RecvError::Closed) => return,
