@@ -155,6 +155,28 @@ fn connections_that_end_before_the_greeting_are_tried_as_often_after_minutes() {
 
 #[test]
 fn an_election_costs_the_survivors_nothing_and_the_domains_of_the_dead_node_seconds() {
+    the_leader_dies(7_000, |scene, domain| {
+        let lease = |stage: &Stage, host| {
+            query::lease(&stage.replica(host).unwrap().view(), domain).unwrap()
+        };
+        let leader = scene.leader();
+        let first = lease(&scene.stage, leader);
+        let is_renewed = |stage: &Stage| {
+            let now = lease(stage, leader);
+            now != first && (0..HOSTS).all(|host| lease(stage, host) == now)
+        };
+        scene.until(3_000, is_renewed).expect("a renewal");
+    });
+}
+
+/// The survivors may apply the dead node's last renewal only after the election. Its six seconds count from then.
+#[test]
+fn a_renewal_that_is_under_way_delays_the_takeover_by_one_lease_at_most() {
+    the_leader_dies(8_000, |_, _| {});
+}
+
+/// `takeover_ms` counts from the election. `before_death` gets one of the leader's domains.
+fn the_leader_dies(takeover_ms: u64, before_death: impl FnOnce(&mut Scene, &Domain)) {
     let mut scene = Scene::begin(0, WanProfile::Global);
     let dead = scene.leader();
     let survivor = (scene.leader() + 1) % HOSTS;
@@ -166,15 +188,20 @@ fn an_election_costs_the_survivors_nothing_and_the_domains_of_the_dead_node_seco
     let (orphans, others): (Vec<_>, Vec<_>) = first.iter().partition(|it| it.host == dead);
     assert_eq!((orphans.len(), others.len()), (2, 4));
 
+    before_death(&mut scene, &domains[dead]);
     scene.stage.crash(dead, 3_600_000);
     let is_led = |stage: &Stage| stage.leader(survivor).is_some_and(|host| host != dead);
     scene.until(10_000, is_led).expect("an election");
-    scene.within(7_000, "the dead node's letters are sent again", |world| {
-        let again = &world.servers.arrivals[first.len()..];
-        orphans
-            .iter()
-            .all(|orphan| again.iter().any(|it| it.id == orphan.id))
-    });
+    scene.within(
+        takeover_ms,
+        "the dead node's letters are sent again",
+        |world| {
+            let again = &world.servers.arrivals[first.len()..];
+            orphans
+                .iter()
+                .all(|orphan| again.iter().any(|it| it.id == orphan.id))
+        },
+    );
     let is_empty = |stage: &Stage| {
         let view = stage.replica(survivor).unwrap().view();
         query::total(&view).unwrap().messages == 0
