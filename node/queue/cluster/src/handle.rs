@@ -20,6 +20,7 @@ use parking_lot::Mutex;
 use tokio::sync::{broadcast, mpsc, watch};
 use tokio::time::Instant;
 
+use crate::OrderedWatch;
 use crate::bodies::{Bodies, Copies};
 use crate::effects::Effects;
 use crate::faults::Faults;
@@ -80,7 +81,7 @@ pub(crate) struct Inner {
     pub(crate) raft: Raft,
     pub(crate) profile: WanProfile,
     pub(crate) proposals: mpsc::Sender<Waiting>,
-    pub(crate) applied: watch::Receiver<Option<LogId>>,
+    pub(crate) applied: OrderedWatch<Option<LogId>>,
     pub(crate) effects: Arc<Effects>,
     pub(crate) leader_contact: LeaderContact,
     pub(crate) leading: Leading,
@@ -300,9 +301,11 @@ impl Replica {
             let status = self.request_status(leader.0).await.ok()?;
             // The leader may announce the new commit index a moment after it has answered.
             let wanted = status.last_log?.index;
-            let mut applied = self.0.applied.clone();
-            let shown = applied.wait_for(|id| id.is_some_and(|id| id.index >= wanted));
-            shown.await.ok().map(drop)
+            let shown = self
+                .0
+                .applied
+                .wait_for(|id| id.is_some_and(|id| id.index >= wanted));
+            shown.await.map(drop)
         };
         let is_seen = tokio::time::timeout(APPLY_WAIT_MAX, seen).await == Ok(Some(()));
         if !is_seen {

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,13 +14,13 @@ use futures::{Stream, StreamExt, stream};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::mutant;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 use wire::BodyLane;
 
 use super::Bodies;
 use super::arrivals::ARRIVAL_STALL;
 use super::receiver::Receiver;
+use crate::OrderedWatch;
 
 /// Complete bodies of one stream that may wait for their flush. Then the stream waits.
 const UNFLUSHED_MAX: usize = 1024;
@@ -37,7 +36,7 @@ type Source = (u64, BodyLane);
 
 /// The newest stream from each source.
 #[derive(Default)]
-pub(super) struct Inbound(Mutex<BTreeMap<Source, Arc<Shared>>>);
+pub(super) struct Inbound(Mutex<BTreeMap<Source, OrderedWatch<Markers>>>);
 
 #[derive(Clone, Copy, Default)]
 struct Markers {
@@ -45,35 +44,6 @@ struct Markers {
     arrived: u64,
     /// No entry waits for this stream until all its markers have arrived. So a lost peer costs only one time-out.
     is_suspect: bool,
-}
-
-/// The markers of one stream. A `watch` would wake its waiters in random order, so no simulation could be repeated.
-#[derive(Default)]
-struct Shared {
-    markers: Mutex<Markers>,
-    changed: Notify,
-}
-
-impl Shared {
-    fn get(&self) -> Markers {
-        *self.markers.lock()
-    }
-
-    fn change(&self, change: impl FnOnce(&mut Markers)) {
-        change(&mut self.markers.lock());
-        self.changed.notify_waiters();
-    }
-
-    async fn wait_for(&self, is_so: impl Fn(Markers) -> bool) -> Markers {
-        loop {
-            let changed = self.changed.notified();
-            let markers = self.get();
-            if is_so(markers) {
-                return markers;
-            }
-            changed.await;
-        }
-    }
 }
 
 impl Inbound {
@@ -93,12 +63,12 @@ impl Inbound {
 struct Registration {
     bodies: Bodies,
     source: Source,
-    markers: Arc<Shared>,
+    markers: OrderedWatch<Markers>,
 }
 
 impl Registration {
     fn new(bodies: Bodies, source: Source) -> Self {
-        let markers = Arc::new(Shared::default());
+        let markers = OrderedWatch::new(Markers::default());
         bodies.0.inbound.0.lock().insert(source, markers.clone());
         Self {
             bodies,
@@ -134,7 +104,7 @@ impl Drop for Registration {
         let mut streams = self.bodies.0.inbound.0.lock();
         if streams
             .get(&self.source)
-            .is_some_and(|it| Arc::ptr_eq(it, &self.markers))
+            .is_some_and(|it| it.is_clone_of(&self.markers))
         {
             streams.remove(&self.source);
         }
@@ -195,12 +165,12 @@ impl Bodies {
         join_all(drained).await;
     }
 
-    async fn wait_for_marker(&self, lane: BodyLane, markers: &Shared) {
-        if markers.get().is_suspect {
+    async fn wait_for_marker(&self, lane: BodyLane, markers: &OrderedWatch<Markers>) {
+        if markers.borrow().is_suspect {
             return;
         }
         markers.change(|it| it.asked += 1);
-        let asked = markers.get().asked;
+        let asked = markers.borrow().asked;
         let time_max = if lane == BodyLane::Large {
             ARRIVAL_STALL
         } else {

@@ -287,11 +287,9 @@ fn known(replica: &Replica) -> Result<query::ClusterRecord, Status> {
 /// The cluster's state at the admission of the node or later. The node's id is the index of the entry that admitted
 /// it. From that entry on, no authority is retired before the node has a certificate of the next one.
 async fn cluster_since(replica: &Replica, node: NodeId) -> Result<query::ClusterRecord, Status> {
-    let mut applied = replica.0.applied.clone();
+    let applied = &replica.0.applied;
     let seen = applied.wait_for(|id| id.is_some_and(|id| id.index >= node.0));
-    let is_seen = timeout(APPLY_WAIT_MAX, seen)
-        .await
-        .is_ok_and(|seen| seen.is_ok());
+    let is_seen = timeout(APPLY_WAIT_MAX, seen).await.is_ok();
     if is_seen {
         return known(replica);
     }

@@ -19,10 +19,10 @@ use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use prost::Message;
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::{clock, codec, divergence, log_storage};
+use crate::OrderedWatch;
 use crate::effects::Effects;
 use crate::raft::clock::Clock;
 use crate::raft::snapshot_transfer::{Snapshot, SnapshotData};
@@ -38,7 +38,7 @@ pub(crate) struct StateMachine {
     store: Arc<Store>,
     effects: Arc<Effects>,
     clock: Arc<Clock>,
-    applied: watch::Sender<Option<LogId>>,
+    applied: OrderedWatch<Option<LogId>>,
     membership: StoredMembership,
     snapshots_installed: Arc<AtomicU64>,
     comparison: Arc<Comparison>,
@@ -66,7 +66,7 @@ impl StateMachine {
             store,
             effects,
             clock,
-            applied: watch::Sender::new(applied),
+            applied: OrderedWatch::new(applied),
             membership,
             snapshots_installed: Arc::default(),
             comparison: Arc::default(),
@@ -80,8 +80,8 @@ impl StateMachine {
     }
 
     /// The id of the last applied entry. The receiver gets every change.
-    pub(crate) fn applied(&self) -> watch::Receiver<Option<LogId>> {
-        self.applied.subscribe()
+    pub(crate) fn applied(&self) -> OrderedWatch<Option<LogId>> {
+        self.applied.clone()
     }
 
     pub(crate) fn comparison(&self) -> Arc<Comparison> {
@@ -169,7 +169,7 @@ impl RaftStateMachine<Types> for StateMachine {
                 failpoint::reach("membership-applied");
                 self.membership = changed;
             }
-            self.applied.send_replace(Some(entry.log_id));
+            self.applied.set(Some(entry.log_id));
             if let Some(responder) = responder {
                 responder.send(replies);
             }
@@ -219,7 +219,7 @@ impl RaftStateMachine<Types> for StateMachine {
             "a snapshot from another node replaced this node's rows: it was too far behind for the log"
         );
         self.membership = meta.last_membership.clone();
-        self.applied.send_replace(meta.last_log_id);
+        self.applied.set(meta.last_log_id);
         self.effects.send(&Effect::MembersChanged);
         Ok(())
     }

@@ -66,19 +66,17 @@ impl Replica {
                     None => sleep(LEADER_POLL).await,
                 }
             };
-            let mut applied = self.0.applied.clone();
-            applied.wait_for(|id| mark.is_reached_by(*id)).await.is_ok()
+            self.0.applied.wait_for(|id| mark.is_reached_by(id)).await;
         };
-        timeout(limit, caught_up).await == Ok(true)
+        timeout(limit, caught_up).await.is_ok()
     }
 
     /// Waits until a new leader has applied what was committed before its term. Returns whether it has.
     pub(crate) async fn wait_for_earlier_terms(&self, limit: Duration) -> bool {
         let term = self.0.raft.metrics().borrow_watched().current_term;
         let mark = CommitMark { index: 0, term };
-        let mut applied = self.0.applied.clone();
-        let reached = timeout(limit, applied.wait_for(|id| mark.is_reached_by(*id))).await;
-        reached.is_ok_and(|reached| reached.is_ok())
+        let reached = self.0.applied.wait_for(|id| mark.is_reached_by(id));
+        timeout(limit, reached).await.is_ok()
     }
 }
 

@@ -10,12 +10,11 @@
 pub(crate) mod policy;
 pub(crate) mod requests;
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use holdfast_cluster::OrderedWatch;
 use holdfast_mail::mutant;
 use holdfast_system::select;
-use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
 
 /// How long a lapsed lease waits for a renewal: longer than any election takes
@@ -26,14 +25,14 @@ const LAPSE_MAX: Duration = Duration::from_secs(15);
 pub(super) struct Lease {
     pub(super) epoch: u64,
     /// When the lease lapses. `None`: it is lost, and a late renewal does not restore it.
-    until: Arc<watch::Sender<Option<Instant>>>,
+    until: OrderedWatch<Option<Instant>>,
 }
 
 impl Lease {
     pub(super) fn new(epoch: u64, until: Instant) -> Self {
         Self {
             epoch,
-            until: Arc::new(watch::Sender::new(Some(until))),
+            until: OrderedWatch::new(Some(until)),
         }
     }
 
@@ -48,17 +47,15 @@ impl Lease {
     }
 
     pub(super) fn extend(&self, until: Instant) {
-        self.until.send_if_modified(|current| {
-            let longer = ends_at(*current).is_some() && *current < Some(until);
-            if longer {
+        self.until.change(|current| {
+            if ends_at(*current).is_some() && *current < Some(until) {
                 *current = Some(until);
             }
-            longer
         });
     }
 
     pub(super) fn lose(&self) {
-        self.until.send_replace(None);
+        self.until.set(None);
     }
 
     /// Waits while the lease has lapsed. Returns whether it is live.
@@ -74,15 +71,14 @@ impl Lease {
 
     /// Also returns when the lease is lost.
     async fn wait_while(&self, goes_on: impl Fn() -> bool) {
-        let mut changes = self.until.subscribe();
         loop {
-            let until = *changes.borrow_and_update();
+            let until = *self.until.borrow();
             let Some(end) = ends_at(until).filter(|_| goes_on()) else {
                 return;
             };
             select! {
                 () = sleep_until(end) => {}
-                _ = changes.changed() => {}
+                _ = self.until.wait_for(|now| now != until) => {}
             }
         }
     }

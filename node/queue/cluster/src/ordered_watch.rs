@@ -1,0 +1,54 @@
+//! A value that tasks wait for. tokio's `watch` wakes its waiters in random order, so a simulation with several of them
+//! cannot be repeated.
+
+use std::sync::Arc;
+
+use parking_lot::{RwLock, RwLockReadGuard};
+use tokio::sync::Notify;
+
+/// Wakes its waiters in the order in which they began to wait. Clones share the value.
+#[derive(Clone, Debug)]
+pub struct OrderedWatch<T>(Arc<Shared<T>>);
+
+#[derive(Debug)]
+struct Shared<T> {
+    value: RwLock<T>,
+    changed: Notify,
+}
+
+impl<T: Copy> OrderedWatch<T> {
+    pub fn new(value: T) -> Self {
+        Self(Arc::new(Shared {
+            value: RwLock::new(value),
+            changed: Notify::new(),
+        }))
+    }
+
+    pub fn borrow(&self) -> RwLockReadGuard<'_, T> {
+        self.0.value.read()
+    }
+
+    pub fn set(&self, value: T) {
+        self.change(|old| *old = value);
+    }
+
+    pub fn change(&self, change: impl FnOnce(&mut T)) {
+        change(&mut self.0.value.write());
+        self.0.changed.notify_waiters();
+    }
+
+    pub async fn wait_for(&self, is_so: impl Fn(T) -> bool) -> T {
+        loop {
+            let changed = self.0.changed.notified();
+            let value = *self.borrow();
+            if is_so(value) {
+                return value;
+            }
+            changed.await;
+        }
+    }
+
+    pub(crate) fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
