@@ -1,4 +1,5 @@
-# Alert rules for Prometheus. Name this file in `rule_files` of prometheus.yml, where the job must be called holdfast.
+# Alert rules for Prometheus. prometheus.yml, beside this file, loads them. The job must be called holdfast.
+# Each rule judges one cluster: the targets that have the same label `cluster`, or none.
 # Each alert has a runbook, which the package installs beside this file.
 #
 # The label `cause` is `cluster` or `customer`. Only the cluster's trouble is ever `critical`.
@@ -7,8 +8,23 @@
 groups:
   - name: holdfast
     rules:
+      - alert: HoldfastClusterDown
+        # Only a member reports on the quorum, so a node that has lost its data is no sign of life. Targets that vanish are
+        # missed for a week, unless they have only got their first label `cluster`. Without any target, the alert never ends.
+        expr: >-
+          group by (cluster) (last_over_time(up{job="holdfast", cluster!=""}[7d])
+          or (last_over_time(up{job="holdfast", cluster=""}[7d]) unless on(instance) up{job="holdfast", cluster!=""}))
+          unless on(cluster) holdfast_raft_has_quorum
+          or group(absent_over_time(up{job="holdfast"}[7d]))
+        for: 1m
+        labels:
+          severity: critical
+          cause: cluster
+        annotations:
+          summary: "No member of the cluster{{ with $labels.cluster }} {{ . }}{{ end }} answers Prometheus"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastClusterDown.md
       - alert: HoldfastNoQuorum
-        expr: holdfast_raft_has_quorum == 0 unless on(instance) holdfast_drill_pretends == 1
+        expr: holdfast_raft_has_quorum == 0 unless on(cluster, instance) holdfast_drill_pretends == 1
         for: 1m
         labels:
           severity: critical
@@ -17,7 +33,7 @@ groups:
           summary: "{{ $labels.instance }} has no leader with a quorum, and answers senders 451"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md
       - alert: HoldfastStalled
-        expr: max(holdfast_raft_stalled) == 1
+        expr: max by (cluster) (holdfast_raft_stalled) == 1
         for: 1m
         labels:
           severity: critical
@@ -27,7 +43,7 @@ groups:
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStalled.md
       - alert: HoldfastLinkBroken
         # A link that flaps makes one alert, and a single break of less than two minutes makes none.
-        expr: max_over_time(holdfast_link_broken[5m]) == 1 unless on() max(max_over_time(holdfast_drill_pretends[5m])) == 1
+        expr: max_over_time(holdfast_link_broken[5m]) == 1 unless on(cluster) max by (cluster) (max_over_time(holdfast_drill_pretends[5m])) == 1
         for: 7m
         labels:
           severity: warning
@@ -37,7 +53,7 @@ groups:
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLinkBroken.md
       - alert: HoldfastStatesDiffer
         # Only the leader reports this, so the alert has to outlast an election.
-        expr: max by (member) (max_over_time(holdfast_state_differs[15m])) == 1
+        expr: max by (cluster, member) (max_over_time(holdfast_state_differs[15m])) == 1
         labels:
           severity: critical
           cause: cluster
@@ -46,7 +62,7 @@ groups:
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStatesDiffer.md
       - alert: HoldfastStrayNode
         # Several nodes may report the same machine.
-        expr: max(holdfast_stray_nodes) > 0
+        expr: max by (cluster) (holdfast_stray_nodes) > 0
         for: 2m
         labels:
           severity: critical
@@ -55,7 +71,7 @@ groups:
           summary: "A clone of a node, or a node of the former cluster, is running"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastStrayNode.md
       - alert: HoldfastCopiesMissing
-        expr: min(holdfast_body_copies_min) and on() max(holdfast_bodies_missing) > 0
+        expr: min by (cluster) (holdfast_body_copies_min) and on(cluster) max by (cluster) (holdfast_bodies_missing) > 0
         for: 2m
         labels:
           severity: warning
@@ -64,7 +80,7 @@ groups:
           summary: "A node lacks bodies; the fewest good copies of a message: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastCopiesMissing.md
       - alert: HoldfastMailDamaged
-        expr: max(holdfast_damaged_messages) > 0
+        expr: max by (cluster) (holdfast_damaged_messages) > 0
         labels:
           severity: critical
           cause: cluster
@@ -72,7 +88,7 @@ groups:
           summary: "Messages of which no node that answers has a good copy: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailDamaged.md
       - alert: HoldfastNoFailureTolerance
-        expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on() max(holdfast_drill_pretends) == 1 unless on() (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)
+        expr: (holdfast_raft_voters_healthy or holdfast_raft_voters_answering) - floor(holdfast_raft_voters / 2) < 2 unless on(cluster) max by (cluster) (holdfast_drill_pretends) == 1 unless on(cluster) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)
         for: 5m
         labels:
           severity: warning
@@ -81,7 +97,7 @@ groups:
           summary: "No spare node: if one more node fails, no mail is accepted"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNoFailureTolerance.md
       - alert: HoldfastNodeDown
-        expr: 'up{job="holdfast"} == 0 unless on(instance) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)'
+        expr: 'up{job="holdfast"} == 0 unless on(cluster, instance) (changes(holdfast_drained[30m]) > 0 and last_over_time(holdfast_drained[30m]) == 1)'
         for: 2m
         labels:
           severity: warning
@@ -90,7 +106,7 @@ groups:
           summary: "{{ $labels.instance }} does not answer Prometheus"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeDown.md
       - alert: HoldfastNodeBlocked
-        expr: max by (node) (holdfast_node_blocked_servers) > 0 unless on() max(holdfast_drill_pretends) == 1
+        expr: max by (cluster, node) (holdfast_node_blocked_servers) > 0 unless on(cluster) max by (cluster) (holdfast_drill_pretends) == 1
         for: 15m
         labels:
           severity: warning
@@ -101,9 +117,11 @@ groups:
       - alert: HoldfastLeaderFlapping
         # A drain may move the leader once, and a drill twice.
         expr: >-
-          round(increase(holdfast_raft_leader_changes_total[1h])) > 3
-          + scalar(sum(changes(holdfast_drained[1h])) or vector(0))
-          + 2 * scalar(sum(max by (kind) (changes(holdfast_drill_last_timestamp_seconds[1h]))) or vector(0))
+          round(increase(holdfast_raft_leader_changes_total[1h])) > on(cluster) group_left() (3
+          + (sum by (cluster) (changes(holdfast_drained[1h]))
+          or 0 * group by (cluster) (holdfast_raft_leader_changes_total))
+          + 2 * (sum by (cluster) (max by (cluster, kind) (changes(holdfast_drill_last_timestamp_seconds[1h])))
+          or 0 * group by (cluster) (holdfast_raft_leader_changes_total)))
         labels:
           severity: warning
           cause: cluster
@@ -111,7 +129,7 @@ groups:
           summary: "The leader changed {{ $value }} times in an hour, seen by {{ $labels.instance }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLeaderFlapping.md
       - alert: HoldfastApplyLag
-        expr: (holdfast_raft_behind_seconds > 0 or holdfast_raft_apply_lag_entries > 1000) unless on(instance) holdfast_drill_pretends == 1
+        expr: (holdfast_raft_behind_seconds > 0 or holdfast_raft_apply_lag_entries > 1000) unless on(cluster, instance) holdfast_drill_pretends == 1
         for: 5m
         labels:
           severity: warning
@@ -120,7 +138,7 @@ groups:
           summary: "{{ $labels.instance }} is behind the log: it delivers nothing, and its portal and API do not answer"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastApplyLag.md
       - alert: HoldfastFlushSlow
-        expr: histogram_quantile(0.99, sum by (instance, le) (rate(holdfast_disk_flush_seconds_bucket[5m]))) > 0.25
+        expr: histogram_quantile(0.99, sum by (cluster, instance, le) (rate(holdfast_disk_flush_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels:
           severity: warning
@@ -138,7 +156,7 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its disk free"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDiskFilling.md
       - alert: HoldfastDiskFull
-        expr: holdfast_disk_low == 1 unless on(instance) holdfast_drill_pretends == 1
+        expr: holdfast_disk_low == 1 unless on(cluster, instance) holdfast_drill_pretends == 1
         for: 1m
         labels:
           severity: critical
@@ -156,7 +174,7 @@ groups:
           summary: "The oldest queued message has waited for {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailHeldLong.md
       - alert: HoldfastMailGivenBackSoon
-        expr: max by (domain) (holdfast_held_expiring_messages) > 0
+        expr: max by (cluster, domain) (holdfast_held_expiring_messages) > 0
         for: 5m
         labels:
           severity: warning
@@ -165,7 +183,7 @@ groups:
           summary: "Messages of {{ $labels.domain }} that expire within a day: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBackSoon.md
       - alert: HoldfastMailGivenBack
-        expr: 'round(sum(increase(holdfast_mail_given_back_total{why="expired"}[1h]))) > 0'
+        expr: 'round(sum by (cluster) (increase(holdfast_mail_given_back_total{why="expired"}[1h]))) > 0'
         labels:
           severity: warning
           cause: customer
@@ -173,7 +191,7 @@ groups:
           summary: "Messages that have expired in the last hour: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailGivenBack.md
       - alert: HoldfastMailMissed
-        expr: max(holdfast_missed_messages) > 0
+        expr: max by (cluster) (holdfast_missed_messages) > 0
         labels:
           severity: warning
           cause: customer
@@ -181,7 +199,7 @@ groups:
           summary: "Expired messages whose senders were not notified: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastMailMissed.md
       - alert: HoldfastLifetimeShortened
-        expr: max by (domain) (holdfast_grace_messages) > 0
+        expr: max by (cluster, domain) (holdfast_grace_messages) > 0
         labels:
           severity: warning
           cause: customer
@@ -189,7 +207,7 @@ groups:
           summary: "Messages of {{ $labels.domain }} that expire within a day, because its lifetime was shortened: {{ $value }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastLifetimeShortened.md
       - alert: HoldfastRecipientsLost
-        expr: max by (domain) (holdfast_lost_recipient_names) > 0
+        expr: max by (cluster, domain) (holdfast_lost_recipient_names) > 0
         for: 15m
         labels:
           severity: warning
@@ -198,7 +216,7 @@ groups:
           summary: "The list of recipients of {{ $labels.domain }} has lost {{ $value }} names at once"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastRecipientsLost.md
       - alert: HoldfastDeliveryStalled
-        expr: sum(increase(holdfast_courier_attempts_total[30m])) > 0 and sum(increase(holdfast_courier_delivered_total[30m])) == 0 and max(holdfast_held_messages) > 0
+        expr: sum by (cluster) (increase(holdfast_courier_attempts_total[30m])) > 0 and sum by (cluster) (increase(holdfast_courier_delivered_total[30m])) == 0 and max by (cluster) (holdfast_held_messages) > 0
         for: 30m
         labels:
           severity: warning
@@ -207,7 +225,7 @@ groups:
           summary: "Primaries accept none of the mail that is sent to them"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDeliveryStalled.md
       - alert: HoldfastPrimaryRefuses
-        expr: sum(rate(holdfast_courier_refused_total[15m])) > sum(rate(holdfast_courier_delivered_total[15m]))
+        expr: sum by (cluster) (rate(holdfast_courier_refused_total[15m])) > sum by (cluster) (rate(holdfast_courier_delivered_total[15m]))
         for: 15m
         labels:
           severity: warning
@@ -217,9 +235,9 @@ groups:
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
       - alert: HoldfastNotAccepting
         expr: >-
-          (sum by (instance, reason) (rate(holdfast_mail_refused_total{reason=~"no_quorum|no_answer|body|ledger|state"}[5m])) > 0.1
-          or label_replace(min by (instance) (holdfast_raft_commits) == 0, "reason", "commits", "", ""))
-          unless on(instance) holdfast_drill_pretends == 1
+          (sum by (cluster, instance, reason) (rate(holdfast_mail_refused_total{reason=~"no_quorum|no_answer|body|ledger|state"}[5m])) > 0.1
+          or label_replace(min by (cluster, instance) (holdfast_raft_commits) == 0, "reason", "commits", "", ""))
+          unless on(cluster, instance) holdfast_drill_pretends == 1
         for: 5m
         labels:
           severity: critical
@@ -237,7 +255,7 @@ groups:
           summary: "{{ $labels.instance }} rejects clients, because it has too many connections"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastTurnedAway.md
       - alert: HoldfastMayArriveTwice
-        expr: round(sum(increase(holdfast_courier_in_doubt_total[1h])) + sum(increase(holdfast_courier_unrecorded_total[1h]))) > 10
+        expr: round(sum by (cluster) (increase(holdfast_courier_in_doubt_total[1h])) + sum by (cluster) (increase(holdfast_courier_unrecorded_total[1h]))) > 10
         labels:
           severity: warning
           cause: cluster
@@ -280,7 +298,7 @@ groups:
           summary: "The cluster's certificate authority expires in {{ $value | humanizeDuration }}"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastAuthorityEnds.md
       - alert: HoldfastDomainsUnprotected
-        expr: min(holdfast_domains_protection_lost) > 0
+        expr: min by (cluster) (holdfast_domains_protection_lost) > 0
         for: 15m
         labels:
           severity: warning
@@ -307,7 +325,7 @@ groups:
           summary: "{{ $labels.instance }} has been drained for hours, and accepts no mail"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrained.md
       - alert: HoldfastDrillFailed
-        expr: max by (kind) (holdfast_drill_last_passed) == 0
+        expr: max by (cluster, kind) (holdfast_drill_last_passed) == 0
         for: 5m
         labels:
           severity: warning
@@ -316,7 +334,7 @@ groups:
           summary: "The last {{ $labels.kind }} drill failed"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastDrillFailed.md
       - alert: HoldfastDrillOverdue
-        expr: time() - max by (kind) (holdfast_drill_last_timestamp_seconds) > 35 * 86400
+        expr: time() - max by (cluster, kind) (holdfast_drill_last_timestamp_seconds) > 35 * 86400
         for: 1h
         labels:
           severity: warning

@@ -267,6 +267,12 @@ pub(super) fn kill_two(stage: &mut Stage) {
     kill_one(stage);
 }
 
+pub(super) fn kill_all(stage: &mut Stage) {
+    for name in stage.sandbox.alive() {
+        stage.sandbox.kill(&name);
+    }
+}
+
 /// The node came back before. Now it is lost for good.
 pub(super) fn lose_it_for_good(stage: &mut Stage) {
     wait_until_healthy(stage);

@@ -35,7 +35,7 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 35] = [
+const PAGES: [Page; 36] = [
     // The nodes of this sandbox share one network. So this page drains a node whose links work.
     Page {
         name: "HoldfastLinkBroken",
@@ -221,6 +221,12 @@ const PAGES: [Page; 35] = [
         begin: acts::forget_drills,
         before: &[],
         end: acts::drills_go_on,
+    },
+    Page {
+        name: "HoldfastClusterDown",
+        begin: acts::kill_all,
+        before: &[("holdfast cluster status", acts::all_are_back)],
+        end: acts::it_takes_mail,
     },
     Page {
         name: "HoldfastNoQuorum",
