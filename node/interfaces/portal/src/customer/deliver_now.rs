@@ -113,6 +113,7 @@ pub(crate) async fn post(
         Err(why @ NotStarted::Paused) => return Err(Problem::Wrong(why.to_string())),
         Err(why) => return Err(Problem::Unable(why.to_string())),
     };
+    let name = record.name.own_name();
     Ok(Redirect::to(&format!("/d/{name}?{done}")).into_response())
 }
 

@@ -147,23 +147,24 @@ impl Rspamd {
         message: &Message<'_>,
         content: Vec<u8>,
     ) -> Result<Request<Body>, Failed> {
+        // A value that may have UTF-8 is given as bytes, because `http` accepts only ASCII in a string.
         let mut request = Request::post("/checkv2")
             .header("Host", self.address.clone())
             .header("Queue-Id", message.id.to_string())
             .header("IP", message.client.to_string())
-            .header("Helo", message.helo.to_owned())
-            .header("From", message.reverse_path.to_string());
+            .header("Helo", message.helo.as_bytes())
+            .header("From", message.reverse_path.to_string().into_bytes());
         for to in message.recipients.iter().take(RECIPIENTS_MAX) {
-            request = request.header("Rcpt", format!("<{}>", to.address));
+            request = request.header("Rcpt", format!("<{}>", to.address).into_bytes());
         }
         if let HostName::Known(name) = name {
-            request = request.header("Hostname", name);
+            request = request.header("Hostname", name.as_bytes());
         }
         if let Some(file) = &self.password_file {
             let password = tokio::fs::read_to_string(file).await;
             let password =
                 password.map_err(|error| format!("{} cannot be read: {error}", file.display()))?;
-            request = request.header("Password", password.trim().to_owned());
+            request = request.header("Password", password.trim().as_bytes());
         }
         Ok(request.body(Body::from(content))?)
     }
@@ -242,6 +243,7 @@ fn read(answer: &[u8], name: &HostName) -> Result<Answer, Failed> {
 mod tests {
     use holdfast_fuzz::{Random, seed, times};
     use holdfast_mail::content::spam_status::SpamStatus;
+    use holdfast_mail::{Address, MessageId, Recipient, ReversePath, Timestamp};
 
     use super::*;
 
@@ -259,6 +261,24 @@ mod tests {
             "ARC_NA":{"name":"ARC_NA","score":0.0}},
         "messages":{},"message-id":"1@a.example","time_real":0.1,
         "milter":{"remove_headers":{"X-Spam":0}}}"#;
+
+    #[tokio::test]
+    async fn rspamd_is_asked_about_international_addresses_too() {
+        let address = Address::parse("jörg@example.org", true).unwrap();
+        let message = Message {
+            id: MessageId::new(Timestamp(1), 1),
+            client: [192, 0, 2, 7].into(),
+            helo: "büro.example",
+            reverse_path: &ReversePath::Mailbox(address.clone()),
+            recipients: &[Recipient::new(address)],
+            header: b"",
+        };
+        let rspamd = Rspamd::new("rspamd.test:11333", &holdfast_config::Filters::default());
+        let request = rspamd.request(&HostName::Missing, &message, Vec::new());
+        let request = request.await.unwrap();
+        assert_eq!(request.headers()["From"], "<jörg@example.org>");
+        assert_eq!(request.headers()["Rcpt"], "<jörg@example.org>");
+    }
 
     #[test]
     fn the_gravest_tests_come_first() {

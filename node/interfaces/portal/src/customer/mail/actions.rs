@@ -157,11 +157,12 @@ pub(crate) async fn post(
     let fields = &posted.fields;
     let verb = fields.get("do");
     let no_action = || Problem::Wrong("the form names no action".to_owned());
+    let domain = posted.who.domain(&portal, &name)?.name;
     let form = Form {
         portal: &portal,
         posted: &posted,
-        domain: posted.who.domain(&portal, &name)?.name,
-        base: format!("/d/{name}"),
+        base: format!("/d/{}", domain.own_name()),
+        domain,
         list: List::of(fields.get("state"), fields.get("missed"), fields.get("q"))?,
         verb,
         how: disposal(verb).ok_or_else(no_action)?,

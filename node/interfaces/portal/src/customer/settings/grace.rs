@@ -60,6 +60,7 @@ pub(crate) async fn ask(
 ) -> Result<Response, Problem> {
     let record = who.domain(&portal, &name)?;
     let Some(grace) = Grace::of(&portal, &portal.cluster.view(), &record.name)? else {
+        let name = record.name.own_name();
         return Ok(Redirect::to(&format!("/d/{name}/settings")).into_response());
     };
     let then = format!(
@@ -87,6 +88,7 @@ pub(crate) async fn confirm(
     let record = posted.who.domain(&portal, &name)?;
     let seen = Timestamp(posted.fields.number("id")?);
     end(&portal, &posted.who.person(), &record.name, seen).await?;
+    let name = record.name.own_name();
     Ok(Redirect::to(&format!("/d/{name}/settings?done=ended")).into_response())
 }
 

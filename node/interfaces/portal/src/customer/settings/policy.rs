@@ -295,6 +295,7 @@ pub(crate) async fn change(
     for command in commands {
         portal.change(&posted.who.person(), command).await?;
     }
+    let name = domain.own_name();
     Ok(Redirect::to(&format!("/d/{name}/settings?done={done}")).into_response())
 }
 

@@ -187,6 +187,7 @@ pub(crate) async fn change(
     let domain = record.name.clone();
     let person = posted.who.person();
     let fields = &posted.fields;
+    let name = domain.own_name();
     let back =
         |done| Ok(Redirect::to(&format!("/d/{name}/recipients?done={done}")).into_response());
     if fields.get("do") == "mode" {

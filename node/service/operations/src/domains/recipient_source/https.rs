@@ -135,7 +135,7 @@ async fn get(
         check_url(source, &url)?;
         let mut request = Request::get(&url);
         if let Some(login) = authorization(source).filter(|_| is_same_server(&url, &first)) {
-            request = request.header(header::AUTHORIZATION, login);
+            request = request.header(header::AUTHORIZATION, login.into_bytes());
         }
         let request = request
             .body(Body::empty())
