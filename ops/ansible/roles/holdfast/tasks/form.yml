@@ -24,16 +24,16 @@
   ansible.builtin.assert:
     quiet: true
     that:
-      - holdfast_members or holdfast_answered == holdfast_hosts
+      - holdfast_members | length > 0 or holdfast_answered == holdfast_hosts
       - holdfast_members | map('extract', hostvars, 'holdfast_cluster') | unique | length <= 1
     fail_msg: A cluster is founded only if every host answers, and the hosts must not be in two clusters.
 
 - name: Found the cluster
   ansible.builtin.command: "{{ holdfast_command }} cluster init"
-  when: not holdfast_members and inventory_hostname == holdfast_hosts[0]
+  when: holdfast_members | length == 0 and inventory_hostname == holdfast_hosts[0]
 
 - name: Join it
-  when: not holdfast_cluster and (holdfast_members or inventory_hostname != holdfast_hosts[0])
+  when: holdfast_cluster == '' and (holdfast_members | length > 0 or inventory_hostname != holdfast_hosts[0])
   throttle: 1
   block:
     - name: Get a token from a member

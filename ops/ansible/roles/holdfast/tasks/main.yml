@@ -1,3 +1,13 @@
+- name: Check the variables before anything changes
+  ansible.builtin.assert:
+    quiet: true
+    that:
+      - not holdfast_portal_url or holdfast_portal_url is match('https://[^/ ]+/?$')
+      - not holdfast_acme_directory or holdfast_acme_agree | bool
+    fail_msg: >-
+      holdfast_portal_url must be https://NAME. holdfast_acme_directory needs holdfast_acme_agree,
+      which accepts the authority's terms of service.
+
 - name: Make the folders
   ansible.builtin.file: {path: "{{ item }}", state: directory}
   loop: ["{{ holdfast_folder }}", "{{ holdfast_config | dirname }}"]
@@ -19,7 +29,7 @@
 
 - name: Note what it should run with
   ansible.builtin.set_fact:
-    holdfast_wanted: "{{ holdfast_copied.checksum }} {{ holdfast_written.checksum }}"
+    holdfast_wanted: "{{ [holdfast_copied.checksum, holdfast_written.checksum, holdfast_sockets] | join(' ') | trim }}"
 
 - name: Ask whether a node runs here that this role has not started
   ansible.builtin.command: "{{ holdfast_command }} status --json"
@@ -54,3 +64,9 @@
   register: holdfast_level
   changed_when: (holdfast_level.stdout | from_json).before != (holdfast_level.stdout | from_json).level
   when: holdfast_finalize | bool
+
+# It comes last, because the authority connects to port 80 of every node.
+- name: Order the certificate
+  ansible.builtin.import_tasks: certificate.yml
+  run_once: true
+  when: holdfast_acme_directory is truthy
