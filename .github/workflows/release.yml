@@ -16,12 +16,14 @@ jobs:
     timeout-minutes: 120
     # A program that is built on Debian 12 runs on later versions too.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4
       - run: ops/release/check-tag "$GITHUB_REF_NAME"
       - run: ops/release/gather /tmp/release
+        env:
+          DEBEMAIL: ${{ vars.DEBEMAIL }}
       - run: ops/release/try /tmp/release/*.deb bookworm
       - run: ops/release/try /tmp/release/*.deb trixie
       - uses: actions/upload-artifact@v4

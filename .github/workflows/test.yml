@@ -15,7 +15,7 @@ jobs:
     timeout-minutes: 90
     # `ops/set-up` installs Debian's packages. The tests make their own namespaces and loop disks.
     container:
-      image: rust:1-bookworm
+      image: rust:1.95-bookworm
       options: --privileged
     steps:
       - uses: actions/checkout@v4

@@ -111,3 +111,36 @@ fn a_package_gets_a_page_for_each_command_and_a_completion_for_each_shell() {
         assert!(page.contains("holdfast"), "{file}");
     }
 }
+
+#[test]
+fn the_notices_have_the_crates_and_the_libraries_inside_them() {
+    let folder = folder("notices").join("new");
+    let ran = Command::new(repository().join("ops/debian/notices"))
+        .arg(&folder)
+        .output()
+        .expect("it runs");
+    assert!(ran.status.success(), "{}", text(&ran.stderr));
+    let notices = fs::read_to_string(folder.join("libraries.txt")).expect("the notices");
+    for part in [
+        "Tokio Contributors",
+        "Mozilla Public License Version 2.0",
+        "/rocksdb/LICENSE.Apache",
+        "The LevelDB Authors",
+        "/rocksdb/util/xxhash.h",
+        "/jemalloc/COPYING",
+        "/liblz4/lib/LICENSE",
+        "/aws-lc/LICENSE",
+    ] {
+        assert!(notices.contains(part), "{part}");
+    }
+}
+
+/// A later Rust has new lints, and each of them would stop a release.
+#[test]
+fn the_workflows_name_the_rust_version_of_the_sources() {
+    let image = concat!("image: rust:", env!("CARGO_PKG_RUST_VERSION"), "-");
+    for name in ["test", "release"] {
+        let workflow = read(&format!(".github/workflows/{name}.yml"));
+        assert!(workflow.contains(image), "{name} lacks {image}");
+    }
+}
