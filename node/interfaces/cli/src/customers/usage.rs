@@ -181,6 +181,7 @@ fn header() -> Vec<String> {
                 "reference",
                 "days_in_month",
                 "days_on_plans",
+                "monthly_amounts",
             ]
             .map(str::to_owned),
         )
@@ -221,10 +222,15 @@ fn as_record(page: &UsagePage, used: &Used) -> Vec<String> {
         0 => format!("{}:{}", period.plan, period.days),
         steps => format!("{}+{steps}:{}", period.plan, period.days),
     });
+    let amounts = used.days.iter().map(|period| {
+        let amount = money::decimal(period.monthly_amount.into(), &period.currency);
+        format!("{}:{amount}", period.currency)
+    });
     let of_order = [
         used.reference.clone(),
         page.days_in_month.to_string(),
         Vec::from_iter(days).join(" "),
+        Vec::from_iter(amounts).join(" "),
     ];
     first
         .into_iter()
@@ -297,11 +303,13 @@ mod tests {
             sent_messages: 17,
             sent_bytes: 18,
             reference: "=4711".to_owned(),
-            days: Vec::from([("large", 0, 10), ("basic", 2, 20)].map(
-                |(plan, extra_steps, days)| holdfast_admin_proto::PlanDays {
+            days: Vec::from([("large", 0, 10, 5000), ("basic", 2, 20, 1250)].map(
+                |(plan, extra_steps, days, monthly_amount)| holdfast_admin_proto::PlanDays {
                     plan: plan.to_owned(),
                     extra_steps,
                     days,
+                    monthly_amount,
+                    currency: "EUR".to_owned(),
                     ..Default::default()
                 },
             )),
@@ -325,7 +333,7 @@ mod tests {
         };
         assert_eq!(
             record(&as_record(&page, &used())),
-            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,large:10 basic+2:20\r"
+            "2026-11,example.org,basic,2,EUR,12.50,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,large:10 basic+2:20,EUR:50.00 EUR:12.50\r"
         );
         let free = Used {
             plan: String::new(),
@@ -335,7 +343,7 @@ mod tests {
         };
         assert_eq!(
             record(&as_record(&page, &free)),
-            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,\r"
+            "2026-11,example.org,,,,,1,2,3,4,5,6,7,8,9,10,11,12,13,14,15,16,17,18, =4711,30,,\r"
         );
     }
 

@@ -207,14 +207,16 @@ fn days_of_bills(text: &str) -> String {
             .rsplit_once("  ")
             .filter(|_| text.contains("  DAYS"));
         let of_csv = line
-            .rsplitn(3, ',')
-            .nth(2)
+            .rsplitn(4, ',')
+            .nth(3)
             .filter(|_| text.contains(",days_on_plans"));
         match (of_table, of_csv) {
             (Some((before, days)), _) if days.parse::<u8>().is_ok() => format!("{before}  N\n"),
             (_, Some(before)) if line.starts_with("20") => {
+                let (line, amounts) = line.rsplit_once(',').unwrap_or_default();
+                let amount = amounts.rsplit(' ').next().unwrap_or_default();
                 let plan = line.rsplit([',', ':']).nth(1).unwrap_or_default();
-                format!("{before},N,{plan}:N\n")
+                format!("{before},N,{plan}:N,{amount}\n")
             }
             _ => format!("{line}\n"),
         }

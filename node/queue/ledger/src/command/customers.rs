@@ -92,7 +92,7 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     }
     body: None; repeat: Repeat::Safe;
     audit of domain: format!("reference set to {new:?}");
-    apply: |tx| order::apply::set_reference(tx.kv, domain, old, new);
+    apply: |tx| order::apply::set_reference(tx, domain, old, new);
 
     /// Suspend the domain and stop billing it. A late duplicate proposal would cancel the name's next customer.
     CancelDomain = "cancel_domain" {

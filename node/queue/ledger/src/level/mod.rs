@@ -188,6 +188,12 @@ pub(crate) const LASTING_DOUBT: u32 = 8;
 /// Each entry of the audit stores its [`Act`](crate::Act) beside its sentence.
 pub(crate) const TYPED_AUDIT: u32 = 8;
 
+/// The ordered certificate has the portal's name. An older leader would order another one without it.
+pub const PORTAL_NAMES: u32 = 8;
+
+/// A plan keeps each day's price, and a bill that has ended stays as it is (`customers/usage/bill.rs`).
+pub(crate) const FINAL_BILLS: u32 = 8;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {

@@ -161,6 +161,7 @@ impl NeedsLevel for AcmeChange {
             Self::Use(directory) => directory.needs(),
             Self::Issued(issued) => issued.needs(),
             Self::NextKey(key) => key.needs(),
+            Self::PortalNames(_) | Self::LeftOut { why: _ } => PORTAL_NAMES,
             Self::Stop
             | Self::Try { tries: _ }
             | Self::Failed { why: _ }

@@ -186,8 +186,12 @@ impl Stage {
                 let line = |usage: Usage| {
                     let days = usage.days.iter().map(|stay| {
                         format!(
-                            ", {} from {} for {}",
-                            stay.bill.plan, stay.first_day, stay.days
+                            ", {} from {} for {} at {} {}",
+                            stay.bill.plan,
+                            stay.first_day,
+                            stay.days,
+                            stay.bill.currency,
+                            stay.bill.amount
                         )
                     });
                     format!(

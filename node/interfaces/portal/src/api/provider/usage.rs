@@ -80,7 +80,8 @@ pub(super) struct DomainUsage {
     days_in_month: u32,
 }
 
-/// Days in a row on one plan. The day of a change counts for the new plan, and the day of a cancellation counts.
+/// Days in a row on one plan at one price. The day of a change counts for the new plan or price, and the day of a
+/// cancellation counts.
 #[derive(Serialize, JsonSchema)]
 struct PlanDays {
     /// Of the month, from 1.

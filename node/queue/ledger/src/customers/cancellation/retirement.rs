@@ -68,6 +68,7 @@ pub(crate) fn revive(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvError> {
     forget(tx.kv, name)?;
     tx.kv.delete(&tables::former_owner(name));
     counts::leave_parent(tx, name)?;
+    usage::apply::open(tx, name)?;
     plan::apply::join(tx.kv, &retired.plan)?;
     account::apply::restore_domain(tx.kv, &retired)?;
     health::restart(tx, name)?;

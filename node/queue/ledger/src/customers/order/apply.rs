@@ -4,7 +4,7 @@
 use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
 
-use crate::customers::{account, plan, source, suspension};
+use crate::customers::{account, plan, source, suspension, usage};
 use crate::mail::domain;
 use crate::{
     EXTRA_STEPS_MAX, Kv, KvError, KvRead, Order, REFERENCE_OCTETS_MAX, Refusal, Reply, Route,
@@ -40,25 +40,26 @@ fn has_valid_length(text: &str) -> bool {
 }
 
 pub(crate) fn set_reference(
-    kv: &mut dyn Kv,
+    tx: &mut Tx<'_>,
     name: &Domain,
     old: &str,
     new: &str,
 ) -> Result<Reply, KvError> {
     let key = tables::domain(name);
-    match row::get::<proto::DomainRow>(kv, &key)? {
+    match row::get::<proto::DomainRow>(tx.kv, &key)? {
         _ if !has_valid_length(new) => refuse(Refusal::Malformed),
-        None if query::order(kv, name)?.is_some() => refuse(Refusal::NotProven),
+        None if query::order(tx.kv, name)?.is_some() => refuse(Refusal::NotProven),
         None => refuse(Refusal::UnknownDomain),
         Some(record) if record.reference != old && record.reference != new => {
             refuse(Refusal::DomainExists)
         }
         Some(record) => {
+            usage::apply::keep_reference(tx, name, &record)?;
             let new_row = proto::DomainRow {
                 reference: new.to_owned(),
                 ..record
             };
-            row::put(kv, &key, &new_row);
+            row::put(tx.kv, &key, &new_row);
             Ok(Reply::Done)
         }
     }

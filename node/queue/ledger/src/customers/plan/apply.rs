@@ -7,7 +7,7 @@ use crate::customers::{plan, usage};
 use crate::mail::grace;
 use crate::{
     EXTRA_STEPS_MAX, Kv, KvError, Month, PLANS_MAX, Plan, PlanChange, Refusal, Reply, Tx,
-    USAGE_MONTHS, query, refuse, row, tables,
+    USAGE_MONTHS, level, query, refuse, row, tables,
 };
 
 pub(crate) struct Subscription<'a> {
@@ -55,11 +55,17 @@ pub(crate) fn set(
         grace::apply::update_plan(tx, &mut row, lifetimes)?;
     }
     let month = Month::of(tx.now);
-    // The last terms of a month decide its bill.
+    let earlier_prices = if query::level(tx.kv)? >= level::FINAL_BILLS {
+        plan::prices::before_today(&row, tx.now, &new)
+    } else {
+        Vec::new()
+    };
+    // A month keeps only its last terms.
     row.terms.retain(|terms| terms.from_month < month.0);
     row.terms.push(proto::PlanTerms {
         from_month: month.0,
         plan: Some(new),
+        earlier_prices,
     });
     // Only the months that can still be billed are needed.
     let first = month.back(USAGE_MONTHS - 1).0;

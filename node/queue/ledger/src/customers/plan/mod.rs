@@ -6,6 +6,7 @@
 //! A plan keeps its old terms, month by month. Its row stays after its removal for as long as a bill may need it.
 
 pub(crate) mod apply;
+pub(crate) mod prices;
 pub(crate) mod queries;
 
 use std::time::Duration;
@@ -16,7 +17,7 @@ use crate::customers::account::SEND_RECIPIENTS_DEFAULT;
 use crate::mail::domain::policy::{
     KEEP_FINISHED_DEFAULT, LIFETIME_DEFAULT, PROBE_DEFAULT, changed,
 };
-use crate::{Grace, KvError, KvRead, Month, row, tables};
+use crate::{Grace, KvError, KvRead, row, tables};
 
 /// The largest number of plans, including removed ones that are still on a bill. No price list is longer, and one
 /// scan can read them all.
@@ -85,20 +86,6 @@ impl Plan {
         })
     }
 
-    /// The plan in a month, with the last terms of that month. The first terms also apply to earlier months,
-    /// because the plan could not be used before.
-    pub(crate) fn in_month(name: &str, row: &proto::PlanRow, month: Month) -> Option<Self> {
-        let in_force = row
-            .terms
-            .iter()
-            .rfind(|terms| terms.from_month <= month.0)
-            .or(row.terms.first())?;
-        Some(Self::from_terms(
-            name,
-            in_force.plan.clone().unwrap_or_default(),
-        ))
-    }
-
     fn from_terms(name: &str, plan: proto::Plan) -> Self {
         let limit = |number: Option<u64>| number.filter(|number| *number > 0);
         let ms = |span: Duration| u64::try_from(span.as_millis()).unwrap_or(0);
@@ -128,13 +115,6 @@ impl Plan {
     pub fn quota_with(&self, extra_steps: u32) -> Option<u64> {
         let extra = self.step_bytes.saturating_mul(extra_steps.into());
         Some(self.quota_bytes?.saturating_add(extra))
-    }
-
-    /// The price of a month with additional steps, in minor units.
-    #[must_use]
-    pub fn amount_with(&self, extra_steps: u32) -> u64 {
-        let extra = self.step_price.saturating_mul(extra_steps.into());
-        self.price.saturating_add(extra)
     }
 
     /// The settings that the plan's domains inherit.
@@ -260,9 +240,13 @@ mod tests {
             step_price: Some(PRICE_MAX),
             ..PlanChange::default()
         });
+        let price = prices::price(dearest.as_ref().unwrap());
         let plan = Plan::from_terms("dearest", dearest.unwrap());
         let steps = u64::from(EXTRA_STEPS_MAX);
-        assert_eq!(plan.amount_with(EXTRA_STEPS_MAX), PRICE_MAX * (steps + 1));
+        assert_eq!(
+            prices::amount(&price, EXTRA_STEPS_MAX),
+            PRICE_MAX * (steps + 1)
+        );
         assert_eq!(plan.quota_with(EXTRA_STEPS_MAX), Some(u64::MAX));
     }
 

@@ -3,7 +3,8 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{UpToNow, begin_period, has_usage, since, sum, up_to_now};
+use super::{UpToNow, bill, has_usage, since, sum, up_to_now};
+use crate::customers::plan::prices::Prices;
 use crate::mail::fate;
 use crate::query::DomainRecord;
 use crate::{Fate, FateCounts, Kv, KvError, Month, Tx, USAGE_MONTHS, level, query, row, tables};
@@ -108,8 +109,15 @@ pub(crate) fn set_plan(
     let Some(mut counted) = up_to_now(tx.kv, domain, stored, tx.now)? else {
         return Ok(());
     };
-    if query::level(tx.kv)? >= level::CUSTOMER_LIFE {
-        begin_period(&mut counted.current, tx.now, plan, extra_steps);
+    let level = query::level(tx.kv)?;
+    if level >= level::CUSTOMER_LIFE {
+        let row = &mut counted.current;
+        if plan.is_empty() {
+            let price = Prices::of(tx.kv, &row.plan, counted.month)?.map(|it| it.last);
+            bill::end_period(row, tx.now, price.filter(|_| level >= level::FINAL_BILLS));
+        } else {
+            bill::begin_period(row, tx.now, plan, extra_steps);
+        }
     }
     if !plan.is_empty() {
         plan.clone_into(&mut counted.current.plan);
@@ -117,6 +125,50 @@ pub(crate) fn set_plan(
     }
     put(tx.kv, domain, &counted);
     Ok(())
+}
+
+/// The name has just got a record. Mail that already waits for it counts from now on, and not for earlier months.
+pub(crate) fn open(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    let stored = query::charged(tx.kv, domain)?.bytes;
+    if stored > 0 && query::level(tx.kv)? >= level::FINAL_BILLS {
+        count(tx, domain, (0, stored), &[])?;
+    }
+    Ok(())
+}
+
+/// Stores the usage up to now. Months without a row would otherwise be computed from later settings.
+pub(crate) fn catch_up(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    let stored = query::charged(tx.kv, domain)?.bytes;
+    count(tx, domain, (stored, stored), &[])
+}
+
+/// The domain is about to get another reference. The months that have ended keep theirs.
+pub(crate) fn keep_reference(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    record: &proto::DomainRow,
+) -> Result<(), KvError> {
+    if query::level(tx.kv)? < level::FINAL_BILLS {
+        return Ok(());
+    }
+    catch_up(tx, domain)?;
+    for month in months_since(Timestamp(record.created_at_ms), tx.now).skip(1) {
+        let key = tables::usage(month, domain);
+        let mut own: proto::UsageRow = row::get(tx.kv, &key)?.unwrap_or_default();
+        let formers = std::mem::take(&mut own.formers);
+        if has_usage(&own) && own.final_reference.is_none() {
+            own.final_reference = Some(record.reference.clone());
+            row::put(tx.kv, &key, &proto::UsageRow { formers, ..own });
+        }
+    }
+    Ok(())
+}
+
+/// The months since `first` whose usage is kept, the current one first.
+fn months_since(first: Timestamp, now: Timestamp) -> impl Iterator<Item = Month> {
+    (0..USAGE_MONTHS)
+        .map(move |back| Month::of(now).back(back))
+        .take_while(move |month| *month >= Month::of(first))
 }
 
 /// The domain is about to be removed. Its last months are billed afterwards, and the name's next owner begins at zero.
@@ -129,11 +181,7 @@ pub(crate) fn close(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErro
         };
     }
     set_plan(tx, domain, "", 0)?;
-    let this = Month::of(tx.now);
-    for month in (0..USAGE_MONTHS)
-        .map(|back| this.back(back))
-        .take_while(|it| *it >= Month::of(record.created_at))
-    {
+    for month in months_since(record.created_at, tx.now) {
         let key = tables::usage(month, domain);
         let Some(mut own) = row::get::<proto::UsageRow>(tx.kv, &key)? else {
             continue;
@@ -177,17 +225,25 @@ pub(crate) fn of_former_owner(
     Ok(own.filter(|it| level < level::CUSTOMER_LIFE || has_usage(it)))
 }
 
-/// Adds up the usage of two names, month by month.
+/// Adds up the usage of two names, month by month. In a month that has ended, two bills stay two lines.
 pub(crate) fn merge(tx: &mut Tx<'_>, from: &Domain, into: &Domain) -> Result<(), KvError> {
+    let keeps_bills = query::level(tx.kv)? >= level::FINAL_BILLS;
     for back in 0..USAGE_MONTHS {
         let month = Month::of(tx.now).back(back);
         let old = tables::usage(month, from);
-        let Some(moved) = row::get::<proto::UsageRow>(tx.kv, &old)? else {
+        let Some(mut moved) = row::get::<proto::UsageRow>(tx.kv, &old)? else {
             continue;
         };
         tx.kv.delete(&old);
         let new = tables::usage(month, into);
         let sum = match row::get::<proto::UsageRow>(tx.kv, &new)? {
+            Some(mut there)
+                if keeps_bills && back > 0 && !there.plan.is_empty() && !moved.plan.is_empty() =>
+            {
+                there.formers.append(&mut moved.formers);
+                there.formers.push(moved);
+                there
+            }
             Some(there) => sum(there, moved),
             None => moved,
         };

@@ -7,18 +7,19 @@
 //! The count begins with feature level 5, or with the first plan of a cluster below that level.
 
 pub(crate) mod apply;
+mod bill;
 pub(crate) mod queries;
 
 use std::fmt;
 use std::str::FromStr;
 
 use holdfast_mail::{Domain, Timestamp};
-use holdfast_proto::ledger::{Stay, UsageRow, UsageSinceRow};
+use holdfast_proto::ledger::{UsageRow, UsageSinceRow};
 
-use super::plan;
 use crate::customers::allowance::DAY_MS;
 use crate::mail::fate;
-use crate::{FateCounts, KvError, KvRead, Plan, query, row, tables};
+use crate::{FateCounts, KvError, KvRead, query, row, tables};
+pub use bill::{Bill, PlanDays};
 
 /// Months whose usage is kept, including the current one. So the invoices of two years can be made again.
 pub const USAGE_MONTHS: u64 = 24;
@@ -59,7 +60,7 @@ impl Month {
     }
 
     /// Days from the month's beginning.
-    fn day_of(self, at: Timestamp) -> u32 {
+    pub(crate) fn day_of(self, at: Timestamp) -> u32 {
         u32::try_from(at.0.saturating_sub(self.start().0) / DAY_MS).unwrap_or(u32::MAX)
     }
 
@@ -130,18 +131,8 @@ pub struct Usage {
     pub byte_days: u64,
     /// `None`: the domain had no plan.
     pub bill: Option<Bill>,
-    /// The periods on each plan, in order, up to today.
+    /// The periods on each plan and price, in order, up to today.
     pub days: Vec<PlanDays>,
-}
-
-/// Days in a row on one plan. A day on which the plan changes counts for the new one, and a last day counts.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PlanDays {
-    /// The month's first day is 1.
-    pub first_day: u32,
-    pub days: u32,
-    /// What the whole month would cost.
-    pub bill: Bill,
 }
 
 impl Usage {
@@ -173,17 +164,6 @@ impl Usage {
             ..self
         }
     }
-}
-
-/// The bill for a month: the domain's last plan in it, at the plan's last price in it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bill {
-    pub plan: String,
-    pub extra_steps: u32,
-    /// ISO 4217.
-    pub currency: String,
-    /// The amount, in minor units of the currency.
-    pub amount: u64,
 }
 
 /// The beginning of the count. `None`: it has not begun.
@@ -310,37 +290,9 @@ pub(crate) fn sum(a: UsageRow, b: UsageRow) -> UsageRow {
         extra_steps,
         stays: if a.stays.is_empty() { b.stays } else { a.stays },
         reference: a.reference,
+        final_reference: a.final_reference,
         formers: [a.formers, b.formers].concat(),
     }
-}
-
-/// Begins a period on a plan. Call this before `row.plan` changes. With an empty plan, billing ends after today.
-pub(crate) fn begin_period(row: &mut UsageRow, now: Timestamp, plan: &str, extra_steps: u32) {
-    let first_day = Month::of(now).day_of(now) + u32::from(plan.is_empty());
-    row.stays = stays(row);
-    row.stays.retain(|it| it.first_day < first_day);
-    let last = row
-        .stays
-        .last()
-        .map_or(("", 0), |it| (&it.plan, it.extra_steps));
-    if last != (plan, extra_steps) {
-        row.stays.push(Stay {
-            first_day,
-            plan: plan.to_owned(),
-            extra_steps,
-        });
-    }
-}
-
-fn stays(row: &UsageRow) -> Vec<Stay> {
-    if row.stays.is_empty() && !row.plan.is_empty() {
-        return vec![Stay {
-            first_day: 0,
-            plan: row.plan.clone(),
-            extra_steps: row.extra_steps,
-        }];
-    }
-    row.stays.clone()
 }
 
 /// Whether there was any mail, or there is something to pay.
@@ -359,7 +311,13 @@ pub(crate) fn usage(
     month: Month,
 ) -> Result<(Vec<Usage>, Option<Usage>), KvError> {
     let now = query::now(kv)?;
-    let stored = query::charged(kv, domain)?.bytes;
+    let record = query::domain(kv, domain)?;
+    // Mail that waits for a name without a record is another customer's.
+    let stored = if record.is_some() {
+        query::charged(kv, domain)?.bytes
+    } else {
+        0
+    };
     let Some(counted) = up_to_now(kv, domain, stored, now)? else {
         return Ok((Vec::new(), None));
     };
@@ -377,7 +335,7 @@ pub(crate) fn usage(
     if !has_usage(&row) {
         return Ok((formers, None));
     }
-    let record = query::domain(kv, domain)?.filter(|it| Month::of(it.created_at) <= month);
+    let record = record.filter(|it| Month::of(it.created_at) <= month);
     row.reference = record.map(|it| it.reference).unwrap_or_default();
     Ok((formers, Some(of(row)?)))
 }
@@ -390,21 +348,6 @@ fn usage_of(
     row: UsageRow,
 ) -> Result<Usage, KvError> {
     let amount = |messages, bytes| Amount { messages, bytes };
-    let stays = stays(&row);
-    let end = month.days().min(month.day_of(now).saturating_add(1));
-    let mut days = Vec::new();
-    for (at, stay) in stays.iter().enumerate() {
-        let until = stays
-            .get(at + 1)
-            .map_or(end, |next| next.first_day.min(end));
-        let bill =
-            bill(kv, month, &stay.plan, stay.extra_steps)?.filter(|_| stay.first_day < until);
-        days.extend(bill.map(|bill| PlanDays {
-            first_day: stay.first_day + 1,
-            days: until - stay.first_day,
-            bill,
-        }));
-    }
     Ok(Usage {
         domain: domain.clone(),
         accepted: amount(row.accepted_messages, row.accepted_bytes),
@@ -415,25 +358,10 @@ fn usage_of(
         fates: row.fates.unwrap_or_default(),
         peak_bytes: row.peak_bytes,
         byte_days: row.byte_days,
-        bill: bill(kv, month, &row.plan, row.extra_steps)?,
-        days,
-        reference: row.reference,
+        bill: bill::of_month(kv, month, &row)?,
+        days: bill::by_day(kv, month, now, &row)?,
+        reference: row.final_reference.unwrap_or(row.reference),
     })
-}
-
-fn bill(
-    kv: &dyn KvRead,
-    month: Month,
-    name: &str,
-    extra_steps: u32,
-) -> Result<Option<Bill>, KvError> {
-    let plan = plan::plan_row(kv, name)?.and_then(|of| Plan::in_month(name, &of, month));
-    Ok(plan.map(|plan| Bill {
-        amount: plan.amount_with(extra_steps),
-        extra_steps,
-        currency: plan.currency,
-        plan: plan.name,
-    }))
 }
 
 #[cfg(test)]

@@ -51,6 +51,7 @@ pub(crate) fn set(
     tx.kv.delete(&tables::former_owner(domain));
     counts::leave_parent(tx, domain)?;
     if old.is_none() {
+        usage::apply::open(tx, domain)?;
         suspension::leave_parent(tx, domain, &policy);
         retirement::forget(tx.kv, domain)?;
         // Any finished mail under this name belongs to a former owner.
