@@ -6,7 +6,8 @@
 //!
 //! The follower's first success says how far it has applied the log. All nodes have the same committed entries, so the
 //! follower has everything up to there. Therefore this node answers the next requests of the search itself. The search
-//! ends with the first entry that the follower may lack.
+//! ends with the first entry that the follower may lack. openraft wants each reply to come from the follower, so one
+//! that has given a hint gets every request.
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum LogSearch {
@@ -20,6 +21,13 @@ pub(crate) enum LogSearch {
 }
 
 impl LogSearch {
+    /// Records that the follower lacks the entry before those of a request.
+    pub(crate) fn conflicted(&mut self, has_hint: bool) {
+        if has_hint {
+            *self = Self::Over;
+        }
+    }
+
     /// Records that the follower has accepted entries, and how far it had applied the log before.
     pub(crate) fn accepted(&mut self, applied: u64) {
         if *self == Self::Begins {
@@ -71,6 +79,16 @@ mod tests {
         assert!(requests(30_000, 0) > 10, "a follower that reports nothing");
         assert_eq!(requests(30_000, 29_995), 2);
         assert!(requests(30_000, 29_980) <= 4);
+    }
+
+    #[test]
+    fn a_follower_that_gives_hints_answers_each_request_itself() {
+        for has_hint in [false, true] {
+            let mut search = LogSearch::default();
+            search.conflicted(has_hint);
+            search.accepted(9);
+            assert_eq!(search.has(5), !has_hint);
+        }
     }
 
     #[test]

@@ -208,6 +208,7 @@ impl Connection {
             }
             (Some(Outcome::Conflict(_)), Some(prev)) => {
                 self.handle_conflict(prev.index, reply.hint.as_ref());
+                self.search.conflicted(reply.hint.is_some());
                 let hint = reply.hint.as_ref().map(codec::hint);
                 return Ok(Err(AppendError::Conflict { log_id: prev, hint }));
             }
