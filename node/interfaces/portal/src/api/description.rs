@@ -71,7 +71,7 @@ fn add_metadata(document: TransformOpenApi<'_>) -> TransformOpenApi<'_> {
     document
         .title("Holdfast")
         .version("1")
-        .description("The HTTP API of a backup MX. Every node answers for the whole cluster.")
+        .description("The HTTP API of a backup MX. Every node answers for the whole cluster. Later versions add fields to answers.")
         .server(Server {
             url: "/api/v1".to_owned(),
             ..Server::default()
@@ -160,7 +160,39 @@ impl OperationOutput for Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::Value;
+
     use super::*;
+
+    /// Checks `part` and all schemas that it refers to, whose addresses are added to `seen`.
+    fn assert_open<'a>(document: &'a Value, part: &'a Value, seen: &mut BTreeSet<&'a str>) {
+        for keyword in ["additionalProperties", "unevaluatedProperties"] {
+            assert_ne!(part[keyword], Value::Bool(false), "{part}");
+        }
+        let new = part["$ref"]
+            .as_str()
+            .filter(|address| seen.insert(*address));
+        let referred = new.map(|address| document.pointer(&address[1..]).unwrap());
+        let fields = part.as_object().into_iter().flat_map(|it| it.values());
+        let items = part.as_array().into_iter().flatten();
+        for inner in fields.chain(items).chain(referred) {
+            assert_open(document, inner, seen);
+        }
+    }
+
+    #[test]
+    fn every_answer_may_have_further_fields() {
+        let document = serde_json::to_value(finish(super::super::routes()).1).unwrap();
+        let mut seen = BTreeSet::new();
+        for methods in document["paths"].as_object().unwrap().values() {
+            for operation in methods.as_object().unwrap().values() {
+                assert_open(&document, &operation["responses"], &mut seen);
+            }
+        }
+        assert!(seen.contains("#/components/schemas/Settings"), "{seen:?}");
+    }
 
     #[test]
     fn the_package_has_the_document_that_the_nodes_serve() {

@@ -25,6 +25,8 @@ use crate::api::{JsonBody, NoBody};
 /// How mail goes to the primary.
 #[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
+// This is also an answer, which may gain fields.
+#[schemars(!deny_unknown_fields)]
 pub(super) struct Encryption {
     tls: Tls,
 }

@@ -50,9 +50,33 @@ impl JsonSchema for Settings {
             .map(|it| (it.flag(), json!({"type": "string", "description": it.help})));
         json_schema!({
             "type": "object",
-            "description": "The settings of `holdfast domain set`, each as a text.",
+            "description": "The settings of `holdfast domain set`, each as a text. A later version may answer with further ones. \
+                A request with an unknown one is refused.",
             "properties": properties.collect::<BTreeMap<_, _>>(),
-            "additionalProperties": false,
+            "additionalProperties": {"type": "string"},
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The OpenAPI document of 0.3.0 allows only these keys, also in answers.
+    const OF_0_3_0: &str = "atrn connections delay-notice delimiter deliver filter first-mx keep-delivered \
+        keep-finished keep-no keep-readable keep-yes lifetime notify-after ping probation probe quota quota-messages \
+        recipients send-recipients sender-check server-change when-full while-up";
+
+    #[test]
+    fn a_setting_that_is_newer_than_0_3_0_appears_only_where_it_is_set() {
+        let of_domain = Settings::of(&holdfast_ledger::Policy::default().complete());
+        let of_plan = Settings::of(&holdfast_ledger::settings_of_every_plan());
+        for key in of_domain.0.keys().chain(of_plan.0.keys()) {
+            let is_known = OF_0_3_0.split(' ').any(|known| known == key);
+            assert!(
+                is_known,
+                "clients of 0.3.0 fail on `{key}`; leave it out unless it is set"
+            );
+        }
     }
 }
