@@ -31,8 +31,7 @@ impl Customer {
             "--password-file",
             file,
         ]);
-        let made = desk.set_up(&["account", "token", "add", NAME, "--scope", "read,mail"]);
-        let token = made["token"].as_str().expect("a token").to_owned();
+        let token = desk.token(NAME, "read,mail");
         Self { token }
     }
 

@@ -44,6 +44,16 @@ impl Desk {
         set_up(command, |command| self.attempt(command))
     }
 
+    /// Sets up a token. If the answer with its secret is lost, another label makes another token.
+    pub(super) fn token(&self, account: &str, scopes: &str) -> String {
+        let secret = (0..u8::MAX).find_map(|attempt| {
+            let add = format!("account token add {account} --scope {scopes} --label {attempt}");
+            let made = self.set_up(&Vec::from_iter(add.split(' ')));
+            made["token"].as_str().map(str::to_owned)
+        });
+        secret.expect("a token")
+    }
+
     fn attempt(&self, command: &[&str]) -> Output {
         let ran = ask(self.next_node(), command);
         if !is_done(&ran) {

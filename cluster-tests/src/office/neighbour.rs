@@ -64,11 +64,8 @@ impl Neighbour {
             "--password-file",
             file,
         ]);
-        let scopes = "read,mail,settings,fetch";
-        let made = desk.set_up(&["account", "token", "add", NAME, "--scope", scopes]);
-        Self {
-            token: made["token"].as_str().expect("a token").to_owned(),
-        }
+        let token = desk.token(NAME, "read,mail,settings,fetch");
+        Self { token }
     }
 
     /// One round of large and idle requests at the next node. It leaves no mail.

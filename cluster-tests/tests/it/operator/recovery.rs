@@ -202,7 +202,10 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
             let refused = sandbox.ask("n3", &command);
             (refused.status.code() == Some(5)).then_some(())
         });
-        assert!(!folder.join("other.part").exists());
+        for file in folder.read_dir().expect("the folder") {
+            let file = file.expect("a file").path();
+            assert!(file.extension().is_none_or(|it| it != "part"), "{file:?}");
+        }
         sandbox.kill("n3");
         let node = sandbox.node("n1").clone();
         let not_empty = offline(&node.config, &["snapshot", "restore", copy]);

@@ -82,7 +82,7 @@ pub(super) fn in_pages(call: &Call, name: &str) -> Result<ResultStream<wire::Acc
     if name.is_empty() {
         return Ok(pages::send(reader(cluster), listed));
     }
-    let found = query::account(&cluster.view(), name)?;
+    let found = query::account(&cluster.view(), &account_name(name))?;
     let found = found.into_iter().map(account_to_wire).collect();
     Ok(pages::of(found, listed))
 }

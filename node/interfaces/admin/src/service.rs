@@ -8,7 +8,8 @@ use holdfast_ledger::{Brand, Command, query};
 use holdfast_operations::Error;
 use holdfast_operations::domains::contract::{cancellation, orders, retired};
 use holdfast_operations::domains::{change, recipient_source};
-use holdfast_reports::{drill, events, hex, status, trace};
+use holdfast_operations::readiness::record_backup;
+use holdfast_reports::{drill, events, hex, readiness, status, trace};
 use tonic::{Request, Response, Status};
 
 use super::notices::Owner;
@@ -70,6 +71,9 @@ calls! {
         status(Empty) -> StatusReply = any_status(call).await?;
         state_hash(Empty) -> StateHashReply = state_hash(call).await?;
         check_bodies(Empty) -> CheckBodiesReply = check_bodies(&call.cluster()?).await?;
+        check_readiness(ReadinessRequest) -> Readiness =
+            readiness::check(&call.cluster()?, &call.admin.surveys, it.server.as_deref()).await?;
+        snapshot_saved(Empty) -> Empty = record_backup(&call.cluster()?, &call.person).await.map(empty)?;
         init(InitRequest) -> InitReply = members::init(call).await?;
         invite(InviteRequest) -> InviteReply = members::invite(call, &it).await?;
         nodes_back(Empty) -> NodesBackReply = snapshot::nodes_back(call).await?;
@@ -113,6 +117,7 @@ calls! {
         probation_restart(DomainName) -> Domain = domains::restart_probation(call, &it).await?;
         route_set(RouteSetRequest) -> Route = route::set(call, it).await?;
         askers_set(AskersSetRequest) -> Empty = domains::set_pickup_acl(call, it).await?;
+        signing_show(SigningRequest) -> SigningKeys = signing::show(call, &it.domain).await?;
         signing_check(SigningRequest) -> SigningCheckReply = signing::check(call, &it.domain).await?;
         signing_make_key(SigningRequest) -> SigningKeys = signing::make_key(call, &it.domain).await?;
         signing_stop(SigningRequest) -> SigningKeys = signing::stop(call, &it.domain).await?;

@@ -1,5 +1,6 @@
 //! Connects to a node: to its admin socket, or from another machine with an identity file.
 
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -21,7 +22,7 @@ pub(crate) type Client = AdminClient<Channel>;
 const SOCKET_DEFAULT: &str = "/run/holdfast/admin.sock";
 const SOCKET_VARIABLE: &str = "HOLDFAST_SOCKET";
 /// The file of a node that was installed from the package. It can name another socket.
-const FILE_DEFAULT: &str = "/etc/holdfast/holdfast.toml";
+pub(crate) const FILE_DEFAULT: &str = "/etc/holdfast/holdfast.toml";
 const NODE_VARIABLE: &str = "HOLDFAST_NODE";
 const IDENTITY_VARIABLE: &str = "HOLDFAST_IDENTITY";
 
@@ -107,9 +108,8 @@ async fn connect_remote(global: &Global, address: &str) -> Result<Client, Failur
         .client()
         .map_err(|error| Failure::new(&refused, error))?;
     // Connects first: a gRPC channel would hide the reason for a failure.
-    let unreachable = |why: &dyn std::fmt::Display| {
-        Failure::new(format!("no node answers at {address}"), why)
-            .exit(Exit::Unreachable)
+    let unreachable = |why: &dyn Display| {
+        not_reached(address, why)
             .fix("check that the address is a node's admin.listen, or try another node")
     };
     let connecting = grpc::reach(address, TLS_NAME, &client);
@@ -147,8 +147,7 @@ const TLS_NAME: &str = "people.holdfast.internal";
 pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
     // Connects first: a gRPC channel would hide the reason for a failure.
     if let Err(error) = tokio::net::UnixStream::connect(socket).await {
-        let failure = Failure::new(format!("no node answers at {}", socket.display()), &error)
-            .exit(Exit::Unreachable);
+        let failure = not_reached(socket.display(), &error);
         return Err(match error.kind() {
             io::ErrorKind::NotFound => failure.fix(
                 "start the node: systemctl start holdfast; or name its socket with --socket, or its file with \
@@ -168,16 +167,30 @@ pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
     Ok(client_on(grpc::unix_channel(socket)))
 }
 
+/// No request was sent. The exit code is that of a late answer, because scripts wait with it for a node that starts.
+fn not_reached(place: impl Display, why: impl Display) -> Failure {
+    let why = format!("{why}; nothing was changed");
+    Failure::new(format!("no node answers at {place}"), why).exit(Exit::Unreachable)
+}
+
 /// Waits for the answer to one request. In an error, `failed` says what was not done.
 pub(crate) async fn answer<T>(
     failed: &str,
     asked: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Failure> {
-    match tokio::time::timeout(ANSWER_TIME_MAX, asked).await {
+    answer_within(ANSWER_TIME_MAX, failed, asked).await
+}
+
+pub(crate) async fn answer_within<T>(
+    time_max: Duration,
+    failed: &str,
+    asked: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, Failure> {
+    match tokio::time::timeout(time_max, asked).await {
         Ok(Ok(response)) => Ok(response.into_inner()),
         Ok(Err(status)) => Err(Failure::from_status(failed, &status)),
         Err(_) => {
-            let why = format!("no answer within {} s", ANSWER_TIME_MAX.as_secs());
+            let why = format!("no answer within {} s", time_max.as_secs());
             Err(Failure::unanswered(failed, &why))
         }
     }
@@ -261,12 +274,17 @@ fn socket(global: &Global) -> Result<PathBuf, Failure> {
 
 pub(crate) fn read_config(file: &Path) -> Result<Config, Failure> {
     Config::read(file).map_err(|error| {
-        let unread = std::fs::File::open(file).err().map(|error| error.kind());
-        let fix = match unread {
-            Some(io::ErrorKind::NotFound) => "name the node's file with --config",
-            Some(io::ErrorKind::PermissionDenied) => "run this as root, or as the node's user",
-            _ => "correct the file, and check it: holdfast config check FILE",
-        };
+        let fix = fix_for_unreadable(file)
+            .unwrap_or("correct the file, and check it: holdfast config check FILE");
         Failure::new("the configuration file cannot be used", error).fix(fix)
     })
+}
+
+/// What to do if a configuration file cannot be opened.
+pub(crate) fn fix_for_unreadable(file: &Path) -> Option<&'static str> {
+    match std::fs::File::open(file).err()?.kind() {
+        io::ErrorKind::NotFound => Some("name the node's file with --config"),
+        io::ErrorKind::PermissionDenied => Some("run this as root, or as the node's user"),
+        _ => None,
+    }
 }

@@ -37,7 +37,7 @@ mod status;
 use std::process::ExitCode;
 
 use access::audit;
-use cli::{Cli, Command, Global, generate, help};
+use cli::{Cli, Command, Global, generate, help, if_missing};
 use cluster::snapshot;
 use customers::{account, brand, plan, usage};
 use events::notify;
@@ -88,21 +88,17 @@ fn exit_on_broken_pipe() {
 
 async fn run(cli: Cli) -> Result<Exit, Failure> {
     let output = Output::new(cli.global.format());
-    match dispatch(&cli.global, cli.command, output).await {
-        Err(failure) if failure.detail.exists && cli.global.if_missing => {
-            let value = serde_json::json!({"changed": false, "why": failure.why()});
-            let text = "It exists already. Nothing was changed.";
-            output.result("unchanged/v1", &value, text)?;
-            Ok(Exit::Done)
-        }
-        outcome => outcome,
+    if cli.global.if_missing {
+        if_missing::run(&cli.global, cli.command, output).await
+    } else {
+        dispatch(&cli.global, cli.command, output).await
     }
 }
 
 async fn dispatch(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
     match command {
         Command::Serve(args) => serve::run(global, args).await,
-        Command::Doctor => doctor::run(global, output).await,
+        Command::Doctor(asked) => doctor::run(global, asked, output).await,
         Command::Config(command) => config::run(command, output),
         Command::Status(asked) => status::run(global, asked, output).await,
         Command::Events(asked) => events::run(global, asked, output).await,

@@ -10,6 +10,12 @@ use holdfast_operations::signing::{self, ShownKey};
 use super::zone::finding_to_wire;
 use crate::Call;
 
+pub(crate) async fn show(call: &Call, name: &str) -> Result<wire::SigningKeys, Error> {
+    let cluster = call.cluster()?;
+    let domain = names::current_record(&cluster, name).await?.name;
+    keys(&cluster, &domain)
+}
+
 pub(crate) async fn check(call: &Call, name: &str) -> Result<wire::SigningCheckReply, Error> {
     let cluster = call.cluster()?;
     let domain = names::current_record(&cluster, name).await?.name;

@@ -2,6 +2,7 @@
 
 pub(crate) mod generate;
 pub(crate) mod help;
+pub(crate) mod if_missing;
 pub(crate) mod values;
 
 use std::path::{Path, PathBuf};
@@ -19,7 +20,7 @@ use crate::customers::plan::Plan;
 use crate::customers::usage::Usage;
 use crate::demo::Demo;
 use crate::dev::Dev;
-use crate::doctor;
+use crate::doctor::Doctor;
 use crate::domain::Domain;
 use crate::drill::Drill;
 use crate::events::Events;
@@ -32,15 +33,15 @@ use crate::output::Format;
 use crate::status::Status;
 
 const EXIT_CODES: &str = "\
-Exit codes: 0 success; 1 error; 2 wrong usage; 3 the answer names a problem; 4 no answer in time, so the change \
-may still be made; 5 refused by a safety check; 6 not found; 7 (only `serve`) the node was removed from its cluster; \
+Exit codes: 0 success; 1 error; 2 wrong usage; 3 the answer names a problem; 4 no node was reached, or none \
+answered in time (the error says whether a change is still possible); 5 refused by a safety check; 6 not found; 7 (only `serve`) the node was removed from its cluster; \
 70 (only `serve`) the node stopped to protect its data, and its log says why.";
 
 const FIRST_STEPS: &str = "\
 To see what Holdfast does: `holdfast dev --tour`. `holdfast COMMAND -h` has the usual options, and `--help` all.
 
 If something is wrong: `holdfast status` shows the state of the cluster, `holdfast events` lists the problems and \
-their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks one machine.";
+their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks a machine or the cluster.";
 
 /// A backup MX that loses nothing: several nodes keep the mail while a primary is down.
 #[derive(Debug, Parser)]
@@ -52,7 +53,7 @@ pub(crate) struct Cli {
     pub(crate) command: Command,
 }
 
-#[derive(Args, Debug)]
+#[derive(Args, Clone, Debug)]
 pub(crate) struct Global {
     /// Admin socket of the node to ask [default: that of --config, then $HOLDFAST_SOCKET, then
     /// /run/holdfast/admin.sock]
@@ -129,11 +130,11 @@ pub(crate) enum Command {
     /// Check configuration files
     #[command(subcommand)]
     Config(Config),
-    /// Check this machine, and print a fix for each problem
+    /// Check this machine or the whole cluster, and print a fix for each problem
     ///
-    /// It checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault).
-    #[command(after_help = doctor::EXAMPLES)]
-    Doctor,
+    /// On a machine, it checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault). Without
+    /// --config, it reads /etc/holdfast/holdfast.toml.
+    Doctor(Doctor),
     /// Show the state of the cluster and its mail
     Status(Status),
     /// Show the cluster on a screen that updates itself

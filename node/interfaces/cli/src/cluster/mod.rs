@@ -1,6 +1,7 @@
 //! `holdfast cluster …`: the cluster and its members.
 
 pub(crate) mod acme;
+mod backup_file;
 mod dns;
 pub(crate) mod recover;
 pub(crate) mod snapshot;

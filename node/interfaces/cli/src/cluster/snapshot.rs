@@ -12,13 +12,16 @@ use clap::Subcommand;
 use holdfast_admin_proto::Empty;
 use holdfast_cluster::recovery::copy::{self, Contents};
 use holdfast_cluster::recovery::offline::{self, Purpose};
+use rustix::io::Errno;
 use serde_json::{Value, json};
+use tonic::{Code, Response};
 
+use super::backup_file::BackupFile;
 use super::recover::{hex, report};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
-use crate::node::stopped::{Data, not_done, with_suffix};
+use crate::node::stopped::{Data, not_done};
 use crate::output::{self, Output};
 
 const NO_BACKUP: &str = "no backup was made";
@@ -86,7 +89,7 @@ pub(crate) async fn run(
                 let saved = stopped.write(out);
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
-            data.restore_owner(saved)?;
+            flush(data.restore_owner(saved)?)?;
         }
         Snapshot::Save {
             file,
@@ -97,12 +100,13 @@ pub(crate) async fn run(
             stopped: true,
         } => {
             let data = Data::of(global, NO_BACKUP)?;
+            let backup = BackupFile::begin(&file).map_err(|error| not_written(&file, &error))?;
             let saved = data.read(NO_BACKUP).and_then(|stopped| {
-                let saved = stopped.save(&file);
+                let saved = stopped.write(backup.part.as_file());
                 saved.map_err(|error| not_done(NO_BACKUP, &error))
             });
             data.restore_owner(saved)?;
-            show(&file, &verify(&file)?, output)?;
+            show(&file, &finish(backup, &file)?, output)?;
         }
         Snapshot::Inspect { file } => show(&file, &verify(&file)?, output)?,
         Snapshot::Restore {
@@ -133,30 +137,40 @@ pub(crate) async fn run(
 /// Saves a running node's backup to a file.
 async fn save(global: &Global, file: &Path, output: Output) -> Result<(), Failure> {
     let mut client = client::connect(global).await?;
-    let not_written = |error| {
-        Failure::new(NO_BACKUP, format!("{}: {error}", file.display()))
-            .fix("name a new file, on a disk with space for all mail")
-    };
-    if file.exists() {
-        return Err(not_written(io::Error::other("the file exists")));
-    }
-    let part = PartialFile(with_suffix(file, ".part"));
-    let mut out = File::options()
-        .write(true)
-        .create(true)
-        .truncate(true)
-        .mode(0o600)
-        .open(&part.0)
-        .map_err(not_written)?;
-    receive(&mut client, |bytes| {
-        out.write_all(bytes).map_err(not_written)
-    })
-    .await?;
-    out.sync_all().map_err(not_written)?;
-    // Check the file before it gets its final name: a truncated backup has no end mark.
-    let contents = verify(&part.0)?;
-    fs::rename(&part.0, file).map_err(not_written)?;
+    let failed = |error: io::Error| not_written(file, &error);
+    let mut backup = BackupFile::begin(file).map_err(failed)?;
+    let out = backup.part.as_file_mut();
+    receive(&mut client, |bytes| out.write_all(bytes).map_err(failed)).await?;
+    let contents = finish(backup, file)?;
+    confirm(&mut client).await;
     show(file, &contents, output)
+}
+
+/// Checks the file before it gets its final name: a truncated backup has no end mark.
+fn finish(backup: BackupFile, file: &Path) -> Result<Contents, Failure> {
+    let contents = verify(backup.part.path())?;
+    backup.finish().map_err(|error| not_written(file, &error))?;
+    Ok(contents)
+}
+
+fn not_written(file: &Path, error: &io::Error) -> Failure {
+    Failure::new(NO_BACKUP, format!("{}: {error}", file.display()))
+        .fix("name a file that does not exist yet, on a disk with space for all mail")
+}
+
+/// Tells the cluster that it has a backup. The backup is good even if that fails.
+async fn confirm(client: &mut Client) {
+    let asked = async {
+        match client.snapshot_saved(Empty {}).await {
+            // An older node keeps no record of backups.
+            Err(status) if status.code() == Code::Unimplemented => Ok(Response::new(Empty {})),
+            answer => answer,
+        }
+    };
+    let failed = "the backup is complete, but `holdfast doctor --cluster` may not know of it";
+    if let Err(failure) = client::answer(failed, asked).await {
+        eprintln!("warning: {failed}: {}", failure.why());
+    }
 }
 
 /// Streams a running node's backup to standard output, and checks it on the way.
@@ -171,11 +185,21 @@ async fn save_to_pipe(global: &Global) -> Result<(), Failure> {
         Ok(out.write_all(bytes)?)
     });
     received.await?;
-    out.flush()?;
+    flush(out)?;
     drop(to_check);
     let checked = check.join().unwrap_or_else(|panic| resume_unwind(panic));
     checked.map_err(|error| Failure::new("the output cannot be used", error))?;
+    confirm(&mut client).await;
     Ok(())
+}
+
+/// Makes the output durable, if it is a file. A pipe or a socket answers EINVAL or EROFS.
+fn flush(mut out: io::Stdout) -> io::Result<()> {
+    out.flush()?;
+    match rustix::fs::fsync(&out) {
+        Err(Errno::INVAL | Errno::ROFS) => Ok(()),
+        synced => Ok(synced?),
+    }
 }
 
 fn pipe_out() -> Result<io::Stdout, Failure> {
@@ -235,14 +259,8 @@ fn is_pipe(file: &Path) -> bool {
     is_stdio(file) || fs::metadata(file).is_ok_and(|it| it.file_type().is_fifo())
 }
 
-/// A partly written backup, which is deleted on drop.
-struct PartialFile(PathBuf);
-
-impl Drop for PartialFile {
-    fn drop(&mut self) {
-        // This fails for a finished backup, which was renamed.
-        let _gone = fs::remove_file(&self.0);
-    }
+pub(crate) fn is_complete(file: &Path) -> bool {
+    !is_stdio(file) && file.is_file() && verify(file).is_ok()
 }
 
 fn verify(file: &Path) -> Result<Contents, Failure> {

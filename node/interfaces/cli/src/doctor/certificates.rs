@@ -4,17 +4,25 @@ use std::io;
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_admin_proto::{AcmeReply, Empty};
 use holdfast_cluster::Identity;
 use holdfast_config::Config;
 use holdfast_net::{authority, tls};
 
-use super::Check;
+use super::{Check, Verdict};
+use crate::client::{self, Client};
 use crate::output;
 
 /// A certificate with less time left gets a warning, as from the alert HoldfastCertificateEnds.
 const EXPIRY_WARNING_TIME: Duration = Duration::from_secs(14 * 86_400);
 
-pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
+const GET_ONE: &str = "set smtp.tls_cert and smtp.tls_key, or order one for the cluster (holdfast cluster acme use). \
+                       Senders that check certificates keep their mail until then";
+
+const SEE_ORDER: &str = "see how far the next order is: holdfast cluster acme show";
+
+/// `member`: the node, if it answers and belongs to a cluster.
+pub(super) async fn all(config: &Config, member: Option<&mut Client>, now: Duration) -> Vec<Check> {
     let mut checks = Vec::new();
     match (&config.smtp.tls_cert, &config.smtp.tls_key) {
         (Some(cert), Some(key)) => {
@@ -42,12 +50,7 @@ pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
                 ),
             });
         }
-        _ => checks.push(Check::warn(
-            "certificate",
-            "smtp.tls_cert is not set: senders get a self-signed certificate, unless the cluster has ordered one",
-            "set smtp.tls_cert and smtp.tls_key, or order one for the cluster (holdfast cluster acme use). Senders that \
-             check certificates keep their mail until then",
-        )),
+        _ => checks.push(ordered(member, now).await),
     }
     match Identity::read(&config.data_dir) {
         Ok(None) if is_access_denied(&config.data_dir) => checks.push(Check::warn(
@@ -81,6 +84,37 @@ pub(super) fn all(config: &Config, now: Duration) -> Vec<Check> {
     checks
 }
 
+async fn ordered(member: Option<&mut Client>, now: Duration) -> Check {
+    let Some(node) = member else {
+        let found = "smtp.tls_cert is not set, and only a running member knows whether the cluster has ordered a certificate";
+        return Check::warn("certificate", found, GET_ONE);
+    };
+    let failed = "the ordered certificate cannot be read";
+    match client::answer(failed, node.acme_show(Empty {})).await {
+        Ok(acme) => judge_ordered(&acme, now),
+        Err(error) => Check::warn(
+            "certificate",
+            format!("{failed}: {}", error.why()),
+            SEE_ORDER,
+        ),
+    }
+}
+
+/// The ordered certificate belongs to the cluster, so it is never a fault of this machine.
+fn judge_ordered(acme: &AcmeReply, now: Duration) -> Check {
+    let Some(certificate) = &acme.certificate else {
+        let found = "smtp.tls_cert is not set, and the cluster has no certificate: senders get a self-signed one";
+        let fix = acme.directory.as_ref().map_or(GET_ONE, |_| SEE_ORDER);
+        return Check::warn("certificate", found, fix);
+    };
+    let expires = (certificate.ends_at_ms / 1000) as i64;
+    let mut check = judge_certificate("that the cluster has ordered", expires, now, SEE_ORDER);
+    if check.verdict == Verdict::Fault {
+        check.verdict = Verdict::Warn;
+    }
+    check
+}
+
 fn is_access_denied(folder: &Path) -> bool {
     let read = std::fs::read_dir(folder);
     read.is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied)
@@ -109,8 +143,22 @@ fn judge_certificate(of: &str, expires: i64, now: Duration, fix: &str) -> Check 
 
 #[cfg(test)]
 mod tests {
-    use super::super::Verdict;
+    use holdfast_admin_proto::AcmeCertificate;
+
     use super::*;
+
+    #[test]
+    fn a_node_with_an_ordered_certificate_shows_no_self_signed_one() {
+        let mut acme = AcmeReply::default();
+        let day = |days: u64| Duration::from_secs(days * 86_400);
+        assert!(judge_ordered(&acme, day(0)).found.contains("self-signed"));
+        acme.certificate = Some(AcmeCertificate {
+            ends_at_ms: 90 * 86_400_000,
+            ..AcmeCertificate::default()
+        });
+        assert_eq!(judge_ordered(&acme, day(1)).verdict, Verdict::Ok);
+        assert_eq!(judge_ordered(&acme, day(91)).verdict, Verdict::Warn);
+    }
 
     #[test]
     fn a_warning_comes_before_the_end_of_a_certificate() {

@@ -1,9 +1,10 @@
 //! `holdfast doctor`: checks this machine, and prints a fix for each problem.
 //!
 //! The doctor changes nothing. A check that needs a running node, or more rights than the user has, says so and does
-//! not count as a fault.
+//! not count as a fault. With `--cluster`, a node makes the checks instead (`cluster.rs`).
 
 mod certificates;
+mod cluster;
 mod machine;
 mod network;
 mod nodes;
@@ -13,6 +14,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, SystemTime};
 
+use clap::Args;
 use holdfast_admin_proto::StatusReply;
 use holdfast_config::Config;
 use serde_json::json;
@@ -23,8 +25,25 @@ use crate::node::config;
 use crate::output::{self, Output};
 use crate::{client, status};
 
-pub(crate) const EXAMPLES: &str = r#"Example:
-  holdfast doctor --config /etc/holdfast/holdfast.toml"#;
+const EXAMPLES: &str = r#"Examples:
+  holdfast doctor
+  holdfast doctor --cluster
+  holdfast doctor --cluster --server mail.example.net"#;
+
+const NO_FILE: &str = "doctor needs the node's configuration file: holdfast doctor --config FILE. From another \
+                       machine: holdfast doctor --cluster";
+
+#[derive(Args, Debug)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Doctor {
+    /// Try the whole cluster instead: links, outgoing port 25, DNS, certificate, postmaster, backup and drill. It
+    /// sends no mail (exit 3 on a fault, or if something could not be tried)
+    #[arg(long)]
+    cluster: bool,
+    /// The mail server at which each node tries its outgoing port 25 [default: customers' primaries]
+    #[arg(long, value_name = "HOST[:PORT]", requires = "cluster")]
+    server: Option<String>,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Verdict {
@@ -77,14 +96,28 @@ impl Check {
     }
 }
 
-pub(crate) async fn run(global: &Global, output: Output) -> Result<Exit, Failure> {
-    let file = global
-        .needed_config("doctor needs the node's configuration file: holdfast doctor --config FILE");
-    let checks = examine(global, file).await;
+pub(crate) async fn run(global: &Global, asked: Doctor, output: Output) -> Result<Exit, Failure> {
+    if asked.cluster {
+        return cluster::run(global, asked.server, output).await;
+    }
+    let global = with_usual_file(global);
+    let checks = examine(&global, global.needed_config(NO_FILE)).await;
     let faulty = checks.iter().any(|check| check.verdict == Verdict::Fault);
     let lines = Vec::from_iter(checks.iter().map(line));
     output.result("doctor/v1", &as_json(&checks), &lines.join("\n"))?;
+    output.remark("To try the outgoing port 25 and the whole cluster: holdfast doctor --cluster");
     Ok(Exit::of_check(!faulty))
+}
+
+/// Names the package's file if no option names a file or a remote node. The node to ask is then that of the file.
+fn with_usual_file(global: &Global) -> Global {
+    let mut global = global.clone();
+    let usual = Path::new(client::FILE_DEFAULT);
+    // A user who may not open the folder is told so by the first check.
+    if global.config.is_none() && global.node.is_none() && usual.try_exists().unwrap_or(true) {
+        global.config = Some(usual.to_owned());
+    }
+    global
 }
 
 fn as_json(checks: &[Check]) -> serde_json::Value {
@@ -112,15 +145,17 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     let config = match Config::read(file) {
         Ok(config) => config,
         Err(error) => {
-            let fix = "correct this line first; nothing else was checked";
+            let fix = client::fix_for_unreadable(file).unwrap_or("correct this line first");
+            let fix = format!("{fix}; nothing else was checked");
             return vec![Check::fault("file", error.to_string(), fix)];
         }
     };
     let mut checks = vec![Check::ok("file", config::summary(file, &config))];
     // The node may not have been started yet, which is no fault.
-    let (answer, forbidden) = match client::connect(global).await {
-        Ok(mut node) => (Some(status::ask(&mut node).await), None),
-        Err(_) => (None, client::forbidden(global).await),
+    let mut node = client::connect(global).await.ok();
+    let (answer, forbidden) = match &mut node {
+        Some(node) => (Some(status::ask(node).await), None),
+        None => (None, client::forbidden(global).await),
     };
     let running = match (&answer, &forbidden) {
         (Some(_), _) => Some(true),
@@ -137,7 +172,8 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     let is_cut_off = is_member
         && matches!(&answer, Some(Ok(status)) if !status.quorum && status.nodes.len() > 1);
     checks.extend(network::names(&config, is_cut_off).await);
-    checks.extend(certificates::all(&config, time(answer.as_ref())));
+    let member = node.as_mut().filter(|_| is_member);
+    checks.extend(certificates::all(&config, member, time(answer.as_ref())).await);
     match forbidden {
         Some(socket) => checks.push(nodes::unknown(&socket)),
         None => checks.extend(nodes::all(answer)),

@@ -9,6 +9,7 @@ use holdfast_reports::status::blocked;
 use super::Check;
 use crate::failure::Failure;
 use crate::output;
+use crate::status::is_healthy;
 
 /// A larger difference between two clocks is a fault. The cluster itself corrects only those above two seconds.
 const CLOCK_SKEW_MAX_MS: u64 = 1_000;
@@ -42,15 +43,7 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
              Only for the very first node of a cluster: holdfast cluster init",
         )],
         Some(Ok(status)) => {
-            let mut checks = vec![if status.quorum {
-                Check::ok("node", format!("the node runs; {}", status.health))
-            } else {
-                Check::fault(
-                    "node",
-                    format!("the node runs; {}", status.health),
-                    "see /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md",
-                )
-            }];
+            let mut checks = vec![judge_cluster(&status)];
             let others = status.nodes.iter().filter(|node| node.id != status.node_id);
             checks.extend(others.clone().map(judge_peer));
             if let Some(me) = status.nodes.iter().find(|node| node.id == status.node_id) {
@@ -62,6 +55,18 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
             checks.extend(blocked_nodes(&status.nodes));
             checks
         }
+    }
+}
+
+fn judge_cluster(status: &StatusReply) -> Check {
+    let found = format!("the node runs; {}", status.health);
+    if !status.quorum {
+        let fix = "see /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md";
+        Check::fault("node", found, fix)
+    } else if status.impaired || !is_healthy(status) {
+        Check::warn("node", found, "list the problems: holdfast events")
+    } else {
+        Check::ok("node", found)
     }
 }
 
@@ -139,6 +144,28 @@ fn judge_peer(node: &NodeStatus) -> Check {
 mod tests {
     use super::super::Verdict;
     use super::*;
+
+    #[test]
+    fn a_degraded_cluster_is_not_ok() {
+        let verdict = |quorum, impaired, current| {
+            let node = NodeStatus {
+                current,
+                ..NodeStatus::default()
+            };
+            let status = StatusReply {
+                cluster_id: "c".into(),
+                quorum,
+                impaired,
+                nodes: vec![node],
+                ..StatusReply::default()
+            };
+            judge_cluster(&status).verdict
+        };
+        assert_eq!(verdict(true, false, true), Verdict::Ok);
+        assert_eq!(verdict(true, true, true), Verdict::Warn);
+        assert_eq!(verdict(true, false, false), Verdict::Warn, "an older node");
+        assert_eq!(verdict(false, true, true), Verdict::Fault);
+    }
 
     #[test]
     fn nodes_need_names_of_their_own_and_one_wan_profile() {

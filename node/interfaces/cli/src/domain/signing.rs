@@ -20,10 +20,10 @@ const SCHEMA: &str = "domain-signing/v1";
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Signing {
     /// The domain
-    pub(super) name: String,
+    pub(crate) name: String,
     /// Make the first key, or the next one; it signs once the DNS has it, and the old key signs until then
     #[arg(long, visible_alias = "rotate")]
-    new_key: bool,
+    pub(crate) new_key: bool,
     /// Delete the private keys; the domain's mail is not signed any more
     #[arg(long, conflicts_with = "new_key")]
     stop: bool,

@@ -48,6 +48,7 @@ fn wrong_usage_exits_with_2() {
     for arguments in [
         &["serve"][..],
         &["doctor"],
+        &["doctor", "--server", "mail.example"],
         &["domain", "add", "example.org"],
         &["cluster", "invite", "--ttl", "1y"],
         &["dev", "--dir", "/tmp/x", "--nodes", "0"],
@@ -131,6 +132,7 @@ fn a_node_that_does_not_answer_exits_with_4_and_says_what_to_do() {
         &["node", "replace", "n1", "--with", "n4"],
         &["mail", "deliver", "--domain", "example.org"],
         &["plan", "list"],
+        &["doctor", "--cluster"],
         &["plan", "add", "basic", "--price", "5 EUR"],
         &["usage", "--csv", "--month", "2026-11"],
     ] {
@@ -138,7 +140,11 @@ fn a_node_that_does_not_answer_exits_with_4_and_says_what_to_do() {
         assert_eq!(ran.status.code(), Some(4), "{arguments:?}");
         assert!(ran.stdout.is_empty());
         let error = text(&ran.stderr);
-        for part in ["error: no node answers at ", "\n  why: ", "\n  fix: "] {
+        for part in [
+            "error: no node answers at ",
+            "\n  why: ",
+            "; nothing was changed\n  fix: ",
+        ] {
             assert!(error.contains(part), "{error}");
         }
     }

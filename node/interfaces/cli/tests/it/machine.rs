@@ -1,6 +1,6 @@
 //! A node on its machine: the configuration file, the sockets from systemd, and `holdfast doctor`.
 
-use std::process::Output;
+use std::process::{Command, Output};
 
 use crate::alone::{Alone, folder, free_port, holdfast, says, serve, text};
 use crate::sessions::no_names;
@@ -164,6 +164,7 @@ fn the_doctor_finds_problems_and_prints_fixes() {
     has(&ran, "dns", "fault", "localhost.example has no address");
     assert_eq!(ran.status.code(), Some(3));
     let ran = node.run(&["doctor"]);
+    says(&ran, 3, "holdfast doctor --cluster");
     assert!(
         text(&ran.stdout).contains("\n       fix: "),
         "{}",
@@ -182,4 +183,53 @@ fn the_doctor_finds_problems_and_prints_fixes() {
     let ran = holdfast(&["doctor", "--config", other]);
     assert_eq!(ran.status.code(), Some(3));
     assert!(text(&ran.stdout).starts_with("fault  file"));
+}
+
+#[test]
+fn an_operator_checks_the_cluster_from_another_machine_and_a_viewer_may_not() {
+    let dns = format!("[dns]\nservers = \"{}\"\n", no_names());
+    let node = Alone::begin("readiness", &dns);
+    says(&node.run(&["cluster", "init"]), 0, "created");
+    let path = |name: &str| node.folder().join(name).display().to_string();
+    for role in ["viewer", "operator"] {
+        let ran = node.run(&[
+            "access",
+            "grant",
+            role,
+            "--role",
+            role,
+            "--out",
+            &path(role),
+        ]);
+        says(&ran, 0, "has access");
+    }
+    let address = format!("127.0.0.1:{}", node.admin);
+    let doctor = |role: &str| {
+        let remote = ["--node", &address, "--identity", &path(role)];
+        holdfast(&[&["doctor", "--cluster", "--json"][..], &remote].concat())
+    };
+    says(&doctor("viewer"), 5, "needs the role operator");
+    let backup = || {
+        let ran = doctor("operator");
+        says(&ran, 3, "holdfast.doctor-cluster/v1");
+        let json: serde_json::Value = serde_json::from_slice(&ran.stdout).expect("JSON");
+        let findings = json["findings"].as_array().expect("a list");
+        let finding = findings.iter().find(|it| it["subject"] == "backup");
+        finding.expect("a line")["verdict"].clone()
+    };
+
+    // A backup counts only when it is stored.
+    let full = std::fs::File::options().write(true).open("/dev/full");
+    let lost = Command::new(env!("CARGO_BIN_EXE_holdfast"))
+        .args(["snapshot", "save", "-", "--config", &path("n1.toml")])
+        .stdout(full.expect("a full device"))
+        .output();
+    says(&lost.expect("it runs"), 1, "could not be written");
+    assert_eq!(backup(), "fault");
+    says(
+        &node.run(&["snapshot", "save", &path("backup")]),
+        0,
+        "complete",
+    );
+    assert_eq!(backup(), "good");
 }

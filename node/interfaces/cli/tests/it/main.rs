@@ -6,6 +6,7 @@ mod cli;
 mod documents;
 mod golden;
 mod help;
+mod if_missing;
 mod machine;
 mod many;
 mod masks;

@@ -205,7 +205,7 @@ fn split(line: &str) -> Vec<String> {
 }
 
 /// The schemas that no session shows, with the reasons.
-const NOT_SHOWN: [(&str, &str); 16] = [
+const NOT_SHOWN: [(&str, &str); 17] = [
     (
         "cluster-acme-new-key/v1",
         "needs a certificate that was ordered",
@@ -217,6 +217,7 @@ const NOT_SHOWN: [(&str, &str); 16] = [
     ("dev.clock/v1", "needs a sandbox"),
     ("dev.primary/v1", "needs a tour"),
     ("dev/v1", "goes on until it is interrupted"),
+    ("doctor-cluster/v1", "describes the test's network"),
     ("doctor/v1", "describes the test's machine"),
     ("domain-setup/v1", "needs a node whose name is in the DNS"),
     ("domain-signing/v1", "asks the DNS"),

@@ -183,6 +183,7 @@ pub async fn with_health(
         damaged: copies.damaged,
         damaged_messages: copies.damaged_count,
         health: health.to_string(),
+        impaired: matches!(health.verdict, Verdict::Impaired),
         rotation: rotation.as_ref().map(certificates::progress),
         nodes,
         held_messages: total.messages,

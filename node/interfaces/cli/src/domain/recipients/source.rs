@@ -24,7 +24,7 @@ pub(crate) struct Source {
     /// The domain
     pub(crate) name: String,
     /// https://…, ldaps://HOST/BASE, or ldap://HOST/BASE with StartTLS; it replaces the whole source, and is fetched at once
-    url: Option<String>,
+    pub(crate) url: Option<String>,
     /// A DN for LDAP, or a user for HTTP
     #[arg(long, value_name = "NAME", requires_all = ["url", "secret_file"])]
     login: Option<String>,

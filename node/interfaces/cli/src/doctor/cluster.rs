@@ -1,0 +1,116 @@
+//! `holdfast doctor --cluster`: prints what a node finds when it tries the whole cluster.
+
+use std::time::Duration;
+
+use holdfast_admin_proto::readiness_finding::Verdict;
+use holdfast_admin_proto::{ReadinessFinding, ReadinessRequest};
+use serde_json::{Value, json};
+
+use crate::cli::Global;
+use crate::client;
+use crate::failure::{Exit, Failure};
+use crate::output::{self, Output, non_empty, plain};
+
+/// The node ends its checks after a minute.
+const ANSWER_TIME_MAX: Duration = Duration::from_secs(120);
+
+pub(super) async fn run(
+    global: &Global,
+    server: Option<String>,
+    output: Output,
+) -> Result<Exit, Failure> {
+    let mut node = client::connect(global).await?;
+    output.remark("The nodes try each step. This can take a minute.");
+    let asked = node.check_readiness(ReadinessRequest { server });
+    let failed = "the cluster was not checked";
+    let report = client::answer_within(ANSWER_TIME_MAX, failed, asked).await?;
+    let findings = report.findings;
+    output.result(
+        "doctor-cluster/v1",
+        &as_json(&findings),
+        &as_text(&findings),
+    )?;
+    Ok(Exit::of_check(is_ready(&findings)))
+}
+
+/// What was not tried is not known to work.
+fn is_ready(findings: &[ReadinessFinding]) -> bool {
+    findings.iter().all(|it| it.verdict() == Verdict::Good)
+}
+
+fn word(verdict: Verdict) -> &'static str {
+    match verdict {
+        Verdict::Good => "good",
+        Verdict::Fault => "fault",
+        Verdict::NotTried => "not_tried",
+    }
+}
+
+fn as_json(findings: &[ReadinessFinding]) -> Value {
+    let each = findings.iter().map(|finding| {
+        json!({
+            "subject": finding.subject,
+            "of": non_empty(&finding.of),
+            "verdict": word(finding.verdict()),
+            "found": finding.found,
+            "fix": non_empty(&finding.fix),
+        })
+    });
+    json!({"good": is_ready(findings), "findings": Vec::from_iter(each)})
+}
+
+fn as_text(findings: &[ReadinessFinding]) -> String {
+    let mut lines = Vec::new();
+    for finding in findings {
+        let verdict = word(finding.verdict()).replace('_', " ");
+        let (subject, found) = (plain(&finding.subject), plain(&finding.found));
+        lines.push(format!("{verdict:<9}  {subject:<11}  {found}"));
+        lines.extend(non_empty(&finding.fix).map(|fix| format!("           fix: {}", plain(fix))));
+    }
+    format!("{}\n\n{}", lines.join("\n"), summary(findings))
+}
+
+fn summary(findings: &[ReadinessFinding]) -> String {
+    let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
+    match (count(Verdict::Fault), count(Verdict::NotTried)) {
+        (0, 0) => "Ready: each check was tried, and is good.".to_owned(),
+        (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
+        (faults, untried) => {
+            let faults = output::count(faults as u64, "fault");
+            format!("Not ready: {faults}, {untried} not tried.")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_is_ready_only_if_all_was_tried_and_is_good() {
+        let findings = [
+            (Verdict::Good, "links", "n1 reaches n2", ""),
+            (Verdict::NotTried, "port-25", "no server is known", ""),
+            (Verdict::Fault, "backup", "there is none", "save one"),
+        ]
+        .map(|(verdict, subject, found, fix)| ReadinessFinding {
+            verdict: verdict.into(),
+            subject: subject.into(),
+            of: String::new(),
+            found: found.into(),
+            fix: fix.into(),
+        });
+        assert!(is_ready(&findings[..1]));
+        assert!(!is_ready(&findings[..2]));
+        assert_eq!(
+            as_text(&findings),
+            "\
+good       links        n1 reaches n2
+not tried  port-25      no server is known
+fault      backup       there is none
+           fix: save one
+
+Not ready: 1 fault, 1 not tried."
+        );
+    }
+}
