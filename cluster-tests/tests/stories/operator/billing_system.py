@@ -39,7 +39,9 @@ def order(primary: str, directory: str, login: str, secret: str, pin: str):
 
 
 def first_order(primary: str):
-    twice(set_plan, "basic", body=models.PlanTerms(currency="EUR", price=500))
+    assert not twice(set_plan, "basic", body=models.PlanTerms(currency="EUR", price=500)).warnings
+    small = twice(set_plan, "small", body=models.PlanTerms(currency="EUR", settings=models.Settings(quota="10240")))
+    assert "only 10.24 kB" in small.warnings[0]
     twice(set_plan, "large", body=models.PlanTerms(currency="EUR", price=5000, settings=models.Settings(keep_delivered="2d")))
     domain = twice(order_domain, body=models.Order(name=DOMAIN, reference=4711, primary=primary, plan="large"))
     twice(add_account, body=models.NewAccount(name=ACCOUNT, domains=[DOMAIN], reference=4711))

@@ -8,6 +8,7 @@ use holdfast_admin_proto::{
     TokenAddRequest, TokenRemoveRequest,
 };
 use holdfast_operations::domains::settings::parse_size;
+use holdfast_operations::domains::state::quota::Limit;
 use serde_json::json;
 
 use crate::cli::{Global, values};
@@ -202,6 +203,7 @@ pub(crate) async fn run(
                 .map(|bytes| format!(" It can send {} an hour.", output::bytes(bytes)));
             let sentence = format!("Account {name} changed.{}", may_send.unwrap_or_default());
             set(&mut client, &name, request, "changed", &sentence, output).await?;
+            output.warn(Limit::Sending.warning(send_bytes));
         }
         Account::Password {
             name,

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use clap::{Args, Subcommand};
 use holdfast_admin_proto::{Plan as Shown, PlanName, PlanSetRequest};
 use holdfast_operations::domains::settings;
+use holdfast_operations::domains::state::quota::Limit;
 use holdfast_proto::ledger::Policy;
 use holdfast_proto::with_plan_settings;
 use serde_json::{Value, json};
@@ -33,7 +34,7 @@ pub(crate) enum Plan {
         offer: Offer,
     },
     /// Change what a plan offers, at once for all domains that are on it; what is not named stays as it
-    /// is, and the current month is billed at the new price
+    /// is, and running orders pay the new price for the current month
     Set {
         /// The plan
         name: String,
@@ -85,12 +86,20 @@ pub(crate) struct Offer {
     reading: Option<bool>,
 }
 
+impl Offer {
+    fn warn(&self, output: Output) {
+        output.warn(Limit::Quota.warning(self.settings.0.quota_bytes));
+        output.warn(Limit::Step.warning(self.step));
+    }
+}
+
 pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Result<Exit, Failure> {
     match command {
         Plan::Add { name, price, offer } => {
             let plan = plan_from_options(&name, Some(price), &offer)?;
             let mut client = client::connect(global).await?;
             add(&mut client, plan, output).await?;
+            offer.warn(output);
         }
         Plan::Set {
             name,
@@ -102,6 +111,7 @@ pub(crate) async fn run(global: &Global, command: Plan, output: Output) -> Resul
             let plan = plan_from_options(&name, price, &offer)?;
             let mut client = client::connect(global).await?;
             set(&mut client, plan, expire_now, dry_run, output).await?;
+            offer.warn(output);
         }
         Plan::List => {
             let plans = plans(&mut client::connect(global).await?, "").await?;

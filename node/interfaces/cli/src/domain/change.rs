@@ -7,6 +7,7 @@ use holdfast_admin_proto::{
     Domain as Shown, DomainAndRouteSetRequest, DomainSetRequest, RouteSetRequest, Shortened,
 };
 use holdfast_mail::address::to_unicode;
+use holdfast_operations::domains::state::quota::Limit;
 use holdfast_proto::ledger::Policy;
 use serde_json::{Value, json};
 
@@ -226,6 +227,7 @@ async fn set_and_print(
     };
     let before = before.map(tonic::Response::into_inner);
     let domain = set(client, asked, known).await?;
+    output.warn(Limit::Quota.warning(asked.settings.0.quota_bytes));
     if !domain.warning.is_empty() {
         eprintln!("warning: {}", output::plain(&domain.warning));
     }

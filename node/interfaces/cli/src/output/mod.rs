@@ -70,6 +70,13 @@ impl Output {
         }
     }
 
+    /// Prints each warning on standard error, also with JSON output.
+    pub(crate) fn warn(self, warnings: impl IntoIterator<Item = String>) {
+        for warning in warnings {
+            eprintln!("warning: {warning}");
+        }
+    }
+
     /// Prints a remark for people on standard error. JSON output has no remarks.
     pub(crate) fn remark(self, text: &str) {
         if !self.is_json() {

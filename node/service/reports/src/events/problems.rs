@@ -49,6 +49,7 @@ impl Topic {
             Kind::Paused { .. } => Self::Other("delivery_paused"),
             Kind::ServerChange { .. } => Self::Other("server_change"),
             Kind::QuotaTiny => Self::Other("quota_tiny"),
+            Kind::QuotaSmall { .. } => Self::Other("quota_small"),
             Kind::QuotaHigh { .. } => Self::Other("quota_high"),
             Kind::RecipientsUnknown => Self::Other("recipients_unknown"),
             Kind::Stalled { .. } => Self::Other("delivery_stalled"),

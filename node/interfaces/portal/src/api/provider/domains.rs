@@ -15,6 +15,7 @@ use holdfast_operations::domains::names::{
 };
 use holdfast_operations::domains::setup::node_addresses::Published;
 use holdfast_operations::domains::setup::restored;
+use holdfast_operations::domains::state::quota::Limit;
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::{Error, Fix, erasure};
 use schemars::JsonSchema;
@@ -42,6 +43,9 @@ pub(super) struct Domain {
     settings: Settings,
     /// Those that were set for the domain itself. They come before the plan's.
     own_settings: Settings,
+    /// For people: values that are valid, but probably a mistake. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     source: Option<Source>,
     /// The record that the domain's DNS must have. `null`: the domain has proven itself.
     proof: Option<Proof>,
@@ -95,6 +99,7 @@ impl From<Summary> for Domain {
             extra_steps: domain.extra_steps,
             settings: Settings::of(&domain.policy),
             own_settings: Settings::of(&domain.own),
+            warnings: Vec::from_iter(Limit::Quota.warning(domain.policy.quota_bytes)),
             source: domain.source.map(Source::from),
             proof: match domain.stage {
                 Stage::Ordered(record) => Some(record.into()),

@@ -94,7 +94,7 @@ pub(super) fn fix(problem: &state::Kind, domain: &Domain) -> String {
     match problem {
         K::Cancelled(_) | K::Suspended => format!("To end that: POST {route}/resume."),
         K::SourceFailed { .. } => format!("Try it now: POST {route}/source/fetch."),
-        K::Full { .. } | K::QuotaTiny | K::QuotaHigh { .. } => {
+        K::Full { .. } | K::QuotaTiny | K::QuotaSmall { .. } | K::QuotaHigh { .. } => {
             format!("Raise the setting `quota`: PATCH {route}.")
         }
         K::Expiring(_) => format!("Raise the setting `lifetime`: PATCH {route}."),

@@ -8,6 +8,7 @@ use holdfast_ledger::{Command, PlanChange, Refusal, query};
 use holdfast_operations::Error;
 use holdfast_operations::accounts::operator_token::{PLANS, READ};
 use holdfast_operations::domains::settings::SETTINGS;
+use holdfast_operations::domains::state::quota::Limit;
 use holdfast_operations::provider::plans::{self, Wanted};
 use holdfast_proto::with_plan_settings;
 use schemars::JsonSchema;
@@ -25,6 +26,9 @@ pub(super) struct Plan {
     name: String,
     /// Its domains and orders.
     domains: u64,
+    /// For people: values that are valid, but probably a mistake. Absent if there are none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
     #[serde(flatten)]
     terms: PlanTerms,
 }
@@ -56,7 +60,10 @@ pub(super) struct PlanList {
 
 impl From<holdfast_ledger::Plan> for Plan {
     fn from(plan: holdfast_ledger::Plan) -> Self {
+        let of_quota = Limit::Quota.warning(plan.quota_bytes);
+        let of_step = Limit::Step.warning(Some(plan.step_bytes));
         Self {
+            warnings: of_quota.into_iter().chain(of_step).collect(),
             terms: PlanTerms {
                 settings: Some(Settings::of(&plan.settings())),
                 currency: Some(plan.currency),

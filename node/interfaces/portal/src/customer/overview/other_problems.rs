@@ -88,6 +88,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         Kind::TargetGone { .. } => link("notices", "Remove or test it"),
         Kind::Unchecked { .. } => link("dns", "Check them now"),
         Kind::QuotaTiny
+        | Kind::QuotaSmall { .. }
         | Kind::BoundReached(_)
         | Kind::RecipientsUnknown
         | Kind::SourceFailed { .. }

@@ -278,6 +278,12 @@ impl<'a> States<'a> {
         } else if percent >= QUOTA_HIGH_PERCENT {
             state.add(None, Kind::QuotaHigh { percent });
         }
+        if let Some(bytes) = policy.quota_bytes
+            && quota::is_small(bytes)
+            && !quota::is_tiny(policy)
+        {
+            state.add(None, Kind::QuotaSmall { bytes });
+        }
         Ok(())
     }
 

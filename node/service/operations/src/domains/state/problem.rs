@@ -7,7 +7,7 @@ use holdfast_ledger::query::Shortened;
 use holdfast_ledger::{CANCELLATION_TIME, Grace};
 use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
-use holdfast_mail::readable::{count, span};
+use holdfast_mail::readable::{count, exact_bytes, span};
 use holdfast_mail::released::{for_customers, for_operators};
 use holdfast_mail::{Domain, Timestamp};
 
@@ -131,6 +131,10 @@ pub enum Kind {
     QuotaHigh {
         percent: u64,
     },
+    /// A short message fits into the quota, but one with a usual attachment does not.
+    QuotaSmall {
+        bytes: u64,
+    },
     BoundReached(Bound),
     /// A webhook has answered 410.
     TargetGone {
@@ -143,7 +147,7 @@ pub enum Kind {
 
 impl Kind {
     /// The words of all problems, the gravest first. Programs use them.
-    pub const WORDS: [(&'static str, Colour); 26] = [
+    pub const WORDS: [(&'static str, Colour); 27] = [
         ("not_accepting", Colour::Red),
         ("unproven", Colour::Red),
         ("cancelled", Colour::Red),
@@ -169,6 +173,7 @@ impl Kind {
         ("bound_reached", Colour::Yellow),
         ("sent_waiting", Colour::Yellow),
         ("target_gone", Colour::Yellow),
+        ("quota_small", Colour::Yellow),
         ("unchecked", Colour::Grey),
     ];
 
@@ -200,7 +205,8 @@ impl Kind {
             Self::BoundReached(_) => 22,
             Self::SentWaiting { .. } => 23,
             Self::TargetGone { .. } => 24,
-            Self::Unchecked { .. } => 25,
+            Self::QuotaSmall { .. } => 25,
+            Self::Unchecked { .. } => 26,
         }
     }
 
@@ -298,6 +304,10 @@ impl Kind {
                 span(*lifetime)
             ),
             Self::QuotaHigh { percent } => format!("The quota is {percent}% full."),
+            Self::QuotaSmall { bytes } => format!(
+                "The quota is only {}, so each larger message goes back to its sender.",
+                exact_bytes(*bytes)
+            ),
             Self::BoundReached(bound) => bound_text(*bound),
             Self::Unchecked { why } => {
                 format!("It is not known whether the MX records name a node: {why}.")
@@ -351,7 +361,11 @@ impl Kind {
                 "See `holdfast status`".to_owned(),
                 "Your operator has to fix this",
             ),
-            Self::Full { .. } | Self::QuotaTiny | Self::QuotaHigh { .. } => (
+            Self::QuotaTiny | Self::QuotaSmall { .. } => (
+                format!("Raise it, here or in its plan: `holdfast domain set {name} --quota SIZE`"),
+                "Ask your provider for a larger quota",
+            ),
+            Self::Full { .. } | Self::QuotaHigh { .. } => (
                 format!("Raise it: `holdfast domain set {name} --quota SIZE`"),
                 "Have the queued mail delivered, or ask your operator for a larger quota",
             ),

@@ -260,15 +260,25 @@ fn a_quota_is_a_problem_from_80_percent_on_and_if_no_usual_message_fits() {
         ledger.accept(NAME);
         is(&ledger, expected);
     }
+}
+
+#[test]
+fn a_domain_whose_quota_is_smaller_than_ordinary_mail_is_not_green() {
     let mut ledger = protected();
-    ledger.set(
-        NAME,
-        PolicyChange {
-            quota_bytes: Some(500),
+    for (bytes, expected) in [
+        (500, "red: full"),
+        (10_240, "yellow: quota_small"),
+        (999_999, "yellow: quota_small"),
+        (1_000_000, "green:"),
+        (0, "green:"),
+    ] {
+        let quota = PolicyChange {
+            quota_bytes: Some(bytes),
             ..PolicyChange::default()
-        },
-    );
-    is(&ledger, "red: full");
+        };
+        ledger.set(NAME, quota);
+        is(&ledger, expected);
+    }
 }
 
 #[test]
