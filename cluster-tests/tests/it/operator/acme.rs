@@ -1,13 +1,13 @@
 //! One certificate for all nodes, ordered by ACME from an authority that the test starts (Debian's `pebble`).
 
-use std::fs::{self, File};
-use std::net::{SocketAddr, TcpStream};
+use std::fs;
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use holdfast_cluster_tests::harness::{Sandbox, apart, free_port, wait_for};
-use holdfast_cluster_tests::story::{Zone, pass};
+use holdfast_cluster_tests::story::{Pebble, Zone, pass};
 use serde_json::Value;
 
 /// The validity of a certificate. It is renewed after forty minutes.
@@ -15,86 +15,9 @@ const LIFE: Duration = Duration::from_secs(3600);
 
 const NODES: [&str; 3] = ["n1", "n2", "n3"];
 
-/// The configuration for pebble's own certificate.
-const ITS_NAMES: &str = "[req]
-distinguished_name = subject
-prompt = no
-x509_extensions = server
-[subject]
-CN = localhost
-[server]
-basicConstraints = critical, CA:FALSE
-subjectAltName = DNS:localhost, IP:127.0.0.1
-";
-
-/// An ACME authority. It stops when this is dropped.
-struct Pebble {
-    running: Child,
-    port: u16,
-    /// The authority that signed pebble's own certificate.
-    authority: String,
-}
-
-impl Pebble {
-    /// Starts pebble. It looks up names in `zone`, and checks them at the port `http_port`.
-    fn start(folder: &Path, zone: &Zone, http_port: u16) -> Self {
-        let path = |name: &str| folder.join(name).to_str().expect("a path").to_owned();
-        let (cert, key) = (path("pebble.pem"), path("pebble.key"));
-        fs::write(path("pebble.cnf"), ITS_NAMES).expect("written");
-        let made = Command::new("openssl")
-            .args([
-                "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2",
-            ])
-            .args([
-                "-config",
-                &path("pebble.cnf"),
-                "-out",
-                &cert,
-                "-keyout",
-                &key,
-            ])
-            .output()
-            .expect("openssl");
-        assert!(made.status.success(), "{made:?}");
-        let port = free_port();
-        let config = serde_json::json!({"pebble": {
-            "listenAddress": format!("127.0.0.1:{port}"),
-            "certificate": cert,
-            "privateKey": key,
-            "httpPort": http_port,
-            "tlsPort": free_port(),
-            "certificateValidityPeriod": LIFE.as_secs(),
-        }});
-        fs::write(path("pebble.json"), config.to_string()).expect("written");
-        let log = File::create(path("pebble.log")).expect("a log");
-        let running = Command::new("pebble")
-            .args(["-config", &path("pebble.json")])
-            .args(["-dnsserver", &zone.address().to_string()])
-            .env("PEBBLE_VA_NOSLEEP", "1")
-            .stdin(Stdio::null())
-            .stderr(log.try_clone().expect("a log"))
-            .stdout(log)
-            .spawn()
-            .expect("pebble is installed; `ops/set-up stories` does that");
-        wait_for("pebble", || TcpStream::connect(("127.0.0.1", port)).ok());
-        Self {
-            running,
-            port,
-            authority: cert,
-        }
-    }
-
-    fn directory(&self, host: &str) -> String {
-        format!("https://{host}:{}/dir", self.port)
-    }
-}
-
-impl Drop for Pebble {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        drop(self.running.kill());
-        drop(self.running.wait());
-    }
+fn authority(zone: &Zone, http_port: u16, life: Duration) -> Pebble {
+    let address = SocketAddr::from(([127, 0, 0, 1], free_port()));
+    Pebble::start(address, zone.address(), http_port, life)
 }
 
 /// The output of an openssl command.
@@ -191,7 +114,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
             sandbox.wait_until_healthy();
         }
         let folder = sandbox.folder().expect("a folder").to_owned();
-        let pebble = Pebble::start(&folder, &zone, http_port);
+        let pebble = authority(&zone, http_port, LIFE);
 
         let before = shown(sandbox.node("n1").smtp);
         assert!(!names_in(&before).contains("Pebble"));
@@ -301,5 +224,70 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
             let none = all.iter().all(|one| !one.is_empty() && *one != second);
             none.then_some(())
         });
+    });
+}
+
+#[test]
+fn the_name_of_the_portal_is_in_the_certificate_and_never_costs_the_nodes_theirs() {
+    apart(|| {
+        const PORTAL: &str = "portal.holdfast.test";
+        const WITHOUT: &str = "n1.holdfast.test. A 127.0.1.1\n";
+        let zone = Zone::new(Duration::ZERO);
+        zone.says(WITHOUT);
+        let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
+        let mut sandbox = Sandbox::start(1, "example.test", primary);
+        let http_port = free_port();
+        let file = sandbox.node("n1").config.clone();
+        let text = fs::read_to_string(&file).expect("its file");
+        let url = text.lines().find(|it| it.starts_with("url = "));
+        let text = text.replace(
+            url.expect("portal.url"),
+            &format!("url = \"https://{PORTAL}\""),
+        );
+        let text = format!("{text}\n[acme]\nlisten = \"127.0.1.1:{http_port}\"\n");
+        fs::write(&file, text).expect("written");
+        sandbox.kill("n1");
+        sandbox.restart("n1");
+        sandbox.wait_until_healthy();
+        let pebble = authority(&zone, http_port, Duration::from_secs(8 * 86_400));
+        let order = |host: &str| {
+            let directory = pebble.directory(host);
+            let command = ["cluster", "acme", "use", "--directory", &directory];
+            let options = ["--agree", "--ca-file", &pebble.authority];
+            sandbox.must("n1", &[&command[..], &options].concat());
+        };
+        let blames_portal = |field: &str| {
+            let reported = wait_for(field, || {
+                Some(show(&sandbox, "n1")).filter(|it| it[field].is_string())
+            });
+            assert!(reported[field].to_string().contains(PORTAL), "{reported}");
+            reported["certificate"].clone()
+        };
+        let only_node = serde_json::json!(["n1.holdfast.test"]);
+
+        // The name has no address yet. A second attempt orders no duplicate.
+        order("localhost");
+        let first = blames_portal("left_out");
+        assert_eq!(first["names"], only_node);
+        order("localhost");
+        assert_eq!(blames_portal("left_out"), first);
+
+        // The cluster adds the name by itself.
+        zone.says(&format!("{WITHOUT}{PORTAL}. A 127.0.1.1\n"));
+        pass(&sandbox, "15m");
+        wait_for("the portal's name", || {
+            let names = names_in(&shown(sandbox.node("n1").smtp));
+            names.contains(PORTAL).then_some(())
+        });
+        let whole = show(&sandbox, "n1");
+        assert_eq!(whole["left_out"], Value::Null);
+
+        // Another directory checks all names again. The name is in use, so it stays until the last week.
+        zone.says(WITHOUT);
+        order("127.0.0.1");
+        assert_eq!(blames_portal("why"), whole["certificate"]);
+        pass(&sandbox, "25h");
+        assert_eq!(blames_portal("left_out")["names"], only_node);
+        assert_eq!(show(&sandbox, "n1")["tlsa"], whole["tlsa"]);
     });
 }

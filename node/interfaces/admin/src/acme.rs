@@ -113,16 +113,16 @@ pub(super) async fn new_key(
 
 pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
     let view = call.cluster()?.view();
-    let ordered = query::ordered(&view)?;
-    let certificate = ordered.map(|(issued, at)| wire::AcmeCertificate {
+    let Some(plan) = Plan::of(&view, now())? else {
+        return Ok(wire::AcmeReply::default());
+    };
+    let due_at = plan.due_at();
+    let certificate = plan.ordered.map(|(issued, at)| wire::AcmeCertificate {
         ends_at_ms: acme::ends_at(&issued).map_or(0, |ends| ends.0),
         directory: issued.directory,
         names: issued.names,
         issued_at_ms: at.0,
     });
-    let Some(plan) = Plan::of(&view)? else {
-        return Ok(wire::AcmeReply::default());
-    };
     let time = |at: Option<Timestamp>| at.map_or(0, |at| at.0);
     let tlsa = TlsaRecords::of(&view, &plan.names)?;
     let directory = plan.acme.directory;
@@ -138,7 +138,9 @@ pub(super) fn show(call: &Call) -> Result<wire::AcmeReply, Error> {
         tries: plan.acme.tries,
         tried_at_ms: time(plan.acme.tried_at),
         why: plan.acme.why,
-        due_at_ms: plan.due_at.0,
+        due_at_ms: due_at.0,
+        portal_names: plan.acme.portal_names,
+        left_out: plan.acme.left_out.map(|it| it.why).unwrap_or_default(),
         tlsa: tlsa.now,
         next_key: tlsa.next.map(|(use_at, tlsa)| wire::AcmeNextKey {
             use_at_ms: use_at.0,

@@ -15,7 +15,9 @@ use std::sync::{Arc, OnceLock};
 
 use holdfast_system::last_copy::REPLACE;
 use rustls::client::danger::ServerCertVerifier as _;
+use rustls::client::verify_server_name;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
+use rustls::server::ParsedCertificate;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use rustls_pki_types::pem::PemObject;
@@ -242,6 +244,16 @@ impl Trust {
             Self::Anyone | Self::Roots | Self::SignedBy(_) | Self::Key(_) => None,
         }
     }
+}
+
+/// Whether a certificate (DER) has the name `host`, or a wildcard for it.
+#[must_use]
+pub fn has_name(certificate: &[u8], host: &str) -> bool {
+    let der = CertificateDer::from(certificate);
+    let (Ok(parsed), Ok(name)) = (ParsedCertificate::try_from(&der), server_name(host)) else {
+        return false;
+    };
+    verify_server_name(&parsed, &name).is_ok()
 }
 
 /// Whether a handshake failed because the server does not speak TLS there.

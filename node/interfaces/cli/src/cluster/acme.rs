@@ -187,6 +187,8 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
             "own_authorities": directory.is_some_and(|it| !it.authorities.is_empty()),
             "has_account": shown.has_account,
             "names": shown.names,
+            "portal_names": shown.portal_names,
+            "left_out": output::non_empty(&shown.left_out),
             "certificate": certificate,
             "tries": shown.tries,
             "tried_at": output::time(shown.tried_at_ms),
@@ -217,6 +219,9 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
         );
     }
     row("nodes' names", shown.names.join(", "));
+    if !shown.portal_names.is_empty() {
+        row("portal's name", shown.portal_names.join(", "));
+    }
     let at = |ms| output::time(ms).unwrap_or_default();
     match &shown.certificate {
         Some(certificate) => {
@@ -236,15 +241,44 @@ async fn show(client: &mut Client, output: Output) -> Result<(), Failure> {
     for record in shown.tlsa.iter().chain(next_tlsa) {
         output.line(record)?;
     }
-    if !shown.why.is_empty() {
+    explain_failures(&shown);
+    Ok(())
+}
+
+fn explain_failures(shown: &AcmeReply) {
+    if shown.why.is_empty() && shown.left_out.is_empty() {
+        return;
+    }
+    let certified = shown.certificate.as_ref().map(|it| &it.names);
+    let (kept, missing): (Vec<String>, Vec<String>) = shown
+        .portal_names
+        .iter()
+        .cloned()
+        .partition(|name| certified.is_some_and(|it| it.contains(name)));
+    if !shown.left_out.is_empty() {
         eprintln!(
-            "The order at {} failed: {}\nThe old certificate stays in force. Fix the problem; the cluster then orders \
-             again by itself, or at once after `holdfast cluster acme use`.",
-            at(shown.tried_at_ms),
-            shown.why
+            "{} was left out of the certificate: {}",
+            missing.join(", "),
+            shown.left_out
         );
     }
-    Ok(())
+    if !shown.why.is_empty() {
+        let at = output::time(shown.tried_at_ms).unwrap_or_default();
+        eprintln!("The order at {at} failed: {}", shown.why);
+        match certified {
+            Some(_) => eprintln!("The old certificate stays in force."),
+            None => eprintln!("Nodes without smtp.tls_cert show self-signed certificates."),
+        }
+        if !kept.is_empty() {
+            eprintln!(
+                "If {} fails, it is left out only in the certificate's last week, or when no node has it in portal.url.",
+                kept.join(", ")
+            );
+        }
+    }
+    eprintln!(
+        "Fix the problem; the cluster then orders again by itself, or at once after `holdfast cluster acme use`."
+    );
 }
 
 fn next_order_text(shown: &AcmeReply) -> String {

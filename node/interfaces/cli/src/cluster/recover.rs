@@ -232,6 +232,11 @@ pub(crate) fn report(restored: &Restored, deliver: bool, output: Output) -> Resu
     output.line(
         "The new cluster knows no nodes, tokens and operators of the old one. To add nodes: holdfast cluster invite",
     )?;
+    if restored.keeps_certificate {
+        output.line(
+            "The ordered certificate stays, with its key. To compare it with the TLSA records: holdfast doctor --cluster",
+        )?;
+    }
     output.line("Keep the other nodes of the old cluster from starting: they would deliver the same mail again.")?;
     let finalize = if restored.needs_upgrade {
         "holdfast cluster finalize-upgrade, then "

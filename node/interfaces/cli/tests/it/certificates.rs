@@ -137,7 +137,8 @@ fn a_certificate_is_ordered_shown_with_its_error_and_no_longer_ordered() {
     };
     says(&ran, 0, "after 1 failed order");
     says(&ran, 0, "https://localhost:1/dir: ");
-    says(&ran, 0, "The old certificate stays in force.");
+    says(&ran, 0, "show self-signed certificates.");
+    assert!(!text(&ran.stderr).contains("old certificate"), "{ran:?}");
     let ran = acme(&["show", "--json"]);
     says(&ran, 0, "\"schema\":\"holdfast.cluster-acme/v1\"");
     says(&ran, 0, "\"certificate\":null");

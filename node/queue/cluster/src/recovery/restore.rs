@@ -36,6 +36,8 @@ pub struct Restored {
     /// The feature level is too low for the command that ends a recovery, so the operator must finalize the upgrade
     /// first.
     pub needs_upgrade: bool,
+    /// The new cluster has the certificate that the old one had ordered, with its key.
+    pub keeps_certificate: bool,
     pub merged: Merged,
 }
 
@@ -99,6 +101,7 @@ pub async fn restore(
     };
     let former_members = query::members(&merged.rows)?;
     found_again(&mut merged.rows, founding)?;
+    let keeps_certificate = query::ordered(&merged.rows)?.is_some();
 
     let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
     let mut needed = all_bodies(&merged.rows)?;
@@ -143,6 +146,7 @@ pub async fn restore(
         bodies: stored,
         purpose,
         needs_upgrade: level < level::RECOVERY_ENDS,
+        keeps_certificate,
         merged,
     })
 }

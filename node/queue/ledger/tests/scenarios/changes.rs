@@ -178,6 +178,10 @@ pub(crate) fn acme_change(verb: &str, rest: &[&str]) -> Option<AcmeChange> {
             tries: tries.parse().ok()?,
         },
         ("failed", why) => AcmeChange::Failed { why: why.join(" ") },
+        ("portal", names) => {
+            AcmeChange::PortalNames(names.iter().map(|name| (*name).to_owned()).collect())
+        }
+        ("left", ["out", why @ ..]) => AcmeChange::LeftOut { why: why.join(" ") },
         ("account", [url]) => AcmeChange::Account {
             directory: directory(url),
             credentials: vec![1],

@@ -78,6 +78,18 @@ impl Resolver {
         if !self.sources().servers.is_validator_down().await {
             return self.dane(host, address).await;
         }
+        self.unvalidated_dane(host, address).await
+    }
+
+    /// The TLSA records of `host`, whether DNSSEC validates them or not. Only for checks.
+    ///
+    /// # Errors
+    /// The DNS does not answer.
+    pub async fn unvalidated_dane(
+        &self,
+        host: &str,
+        address: SocketAddr,
+    ) -> io::Result<Option<Dane>> {
         let records = self
             .records(&tlsa_name(host, address), RecordType::TLSA)
             .await?;

@@ -42,6 +42,9 @@ const CHECK_EVERY: Duration = Duration::from_millis(100);
 
 const PATH: &str = "/.well-known/acme-challenge/";
 
+/// A challenge that a node always answers, with its SMTP name. So `doctor` can try the way that an authority takes.
+pub(crate) const PROBE_PATH: &str = "/.well-known/acme-challenge/holdfast-doctor";
+
 /// Serves `listener` until `stop` is cancelled.
 pub async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) {
     let port = Port {
@@ -129,6 +132,9 @@ fn answer(found: Result<Option<String>, KvError>) -> Response<String> {
 
 /// The key authorization for a token. While an order is running, waits briefly for it to be replicated.
 async fn look_up(cluster: Cluster, token: String) -> Result<Option<String>, KvError> {
+    if PROBE_PATH.strip_prefix(PATH) == Some(token.as_str()) {
+        return Ok(Some(cluster.me().smtp_name.clone()));
+    }
     let until = Instant::now() + LEDGER_LAG_MAX;
     loop {
         let view = cluster.view();

@@ -135,6 +135,8 @@ mod tests {
             tried_at: None,
             why: String::new(),
             next_key,
+            portal_names: Vec::new(),
+            left_out: None,
         };
         let issued = AcmeIssued {
             directory: String::new(),

@@ -374,7 +374,7 @@ fn person(choices: &mut Choices<'_>) -> String {
 fn acme(choices: &mut Choices<'_>) -> AcmeChange {
     let url = ["https://ca.example", "https://b.example", "ftp://c.example"];
     let directory = url[choices.below(3) as usize].to_owned();
-    match choices.below(9) {
+    match choices.below(11) {
         0 | 1 => AcmeChange::Use(AcmeDirectory {
             url: directory,
             contacts: (0..choices.below(2))
@@ -401,6 +401,10 @@ fn acme(choices: &mut Choices<'_>) -> AcmeChange {
             key: ["", "key", "other"][choices.below(3) as usize].to_owned(),
             use_at: Timestamp(choices.below(3)),
         }),
+        8 => AcmeChange::PortalNames(vec!["portal.example".to_owned(); choices.below(2) as usize]),
+        9 => AcmeChange::LeftOut {
+            why: "no address".to_owned(),
+        },
         _ => AcmeChange::Issued(AcmeIssued {
             directory,
             chain: "chain".to_owned(),

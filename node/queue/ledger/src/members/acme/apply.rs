@@ -14,6 +14,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
         forget_challenges(tx.kv)?;
 
         let next_key = known.as_ref().and_then(|known| known.next_key.clone());
+        let portal_names = known.as_ref().map(|known| known.portal_names.clone());
         let credentials = known
             .filter(|known| {
                 known.directory.as_ref().is_some_and(|before| {
@@ -26,6 +27,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
             credentials,
             since_ms: tx.now.0,
             next_key,
+            portal_names: portal_names.unwrap_or_default(),
             ..proto::AcmeRow::default()
         };
         row::put(tx.kv, tables::ACME, &row);
@@ -38,11 +40,7 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
     match change {
         // Handled above, because there may be no row yet.
         AcmeChange::Use(_) => {}
-        AcmeChange::Stop => {
-            forget_challenges(tx.kv)?;
-            tx.kv.delete(tables::ACME);
-            tx.kv.delete(tables::ACME_ISSUED);
-        }
+        AcmeChange::Stop => forget_all(tx.kv)?,
         AcmeChange::Try { tries } => {
             if known.tries != *tries {
                 return refuse(Refusal::TryAgain);
@@ -97,9 +95,31 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
                 issued_at_ms: tx.now.0,
             };
             row::put(tx.kv, tables::ACME_ISSUED, &row);
+            if known
+                .portal_names
+                .iter()
+                .all(|it| issued.names.contains(it))
+            {
+                known.left_out = None;
+            }
             known.tries = 0;
             known.why = String::new();
             known.next_key = known.next_key.filter(|next| next.key != issued.key);
+            row::put(tx.kv, tables::ACME, &known);
+        }
+        AcmeChange::PortalNames(names) => {
+            known.portal_names.clone_from(names);
+            known.left_out = None;
+            row::put(tx.kv, tables::ACME, &known);
+        }
+        AcmeChange::LeftOut { why } => {
+            forget_challenges(tx.kv)?;
+            known.tries = 0;
+            known.why = String::new();
+            known.left_out = Some(proto::AcmeLeftOut {
+                why: why.clone(),
+                since_ms: known.left_out.map_or(tx.now.0, |it| it.since_ms),
+            });
             row::put(tx.kv, tables::ACME, &known);
         }
         AcmeChange::NextKey(next) => {
@@ -112,6 +132,24 @@ pub(crate) fn change(tx: &mut Tx<'_>, change: &AcmeChange) -> Result<Reply, KvEr
         }
     }
     Ok(Reply::Done)
+}
+
+/// Deletes the account, and the certificate with its key.
+pub(crate) fn forget_all(kv: &mut dyn Kv) -> Result<(), KvError> {
+    forget_challenges(kv)?;
+    kv.delete(tables::ACME);
+    kv.delete(tables::ACME_ISSUED);
+    Ok(())
+}
+
+/// Forgets running and failed attempts, so that an order that is due begins at once.
+pub(crate) fn forget_attempts(kv: &mut dyn Kv) -> Result<(), KvError> {
+    if let Some(mut known) = row::get::<proto::AcmeRow>(kv, tables::ACME)? {
+        known.tries = 0;
+        known.why = String::new();
+        row::put(kv, tables::ACME, &known);
+    }
+    forget_challenges(kv)
 }
 
 fn forget_challenges(kv: &mut dyn Kv) -> Result<(), KvError> {

@@ -1,5 +1,5 @@
-//! A certificate for all SMTP names of the cluster, ordered from an authority by ACME (RFC 8555) once for all
-//! nodes.
+//! A certificate for all SMTP names of the cluster and the portal's name, ordered from an authority by ACME
+//! (RFC 8555) once for all nodes.
 //!
 //! Account, challenge responses and certificate are replicated. So any node can continue the order of another one,
 //! answer the authority, and present the certificate. The certificate's private key is a normal row. It stays the same
@@ -13,7 +13,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::Undecodable;
 
-pub use proto::AcmeDirectory;
+pub use proto::{AcmeDirectory, AcmeLeftOut};
 
 /// Octets of the directory's URL. HTTP servers accept request lines of at least 8,000 octets (RFC 9110 section
 /// 4.1), and directory URLs are short.
@@ -86,6 +86,13 @@ pub enum AcmeChange {
     /// Replace the certificate's private key at this time. A key that was announced before stays, because its TLSA
     /// records may be published already, and only the time changes.
     NextKey(AcmeNextKey),
+    /// The further names under which the nodes' files have the portal. Usually there is one.
+    PortalNames(Vec<String>),
+    /// The attempt has ended, and only a name of the portal has failed. It does not count, so that the next order for
+    /// the nodes' names does not wait.
+    LeftOut {
+        why: String,
+    },
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -113,7 +120,8 @@ impl AcmeChange {
         match self {
             Self::Use(directory) => is_sound_directory(directory),
             Self::Stop | Self::Try { .. } => true,
-            Self::Failed { why } => why.len() <= ACME_WHY_OCTETS_MAX,
+            Self::Failed { why } | Self::LeftOut { why } => why.len() <= ACME_WHY_OCTETS_MAX,
+            Self::PortalNames(names) => are_sound_names(names),
             Self::Account { credentials, .. } => {
                 (1..=ACME_ACCOUNT_OCTETS_MAX).contains(&credentials.len())
             }
@@ -147,6 +155,8 @@ impl AcmeChange {
             | Self::Failed { .. }
             | Self::Account { .. }
             | Self::Answer { .. }
+            | Self::PortalNames(_)
+            | Self::LeftOut { .. }
             | Self::Issued(_) => "a certificate for SMTP ordered".to_owned(),
         }
     }
@@ -179,6 +189,10 @@ impl AcmeChange {
                 names: issued.names.clone(),
             }),
             Self::NextKey(next) => Change::NextKey(next.to_proto()),
+            Self::PortalNames(names) => Change::PortalNames(proto::AcmePortalNames {
+                names: names.clone(),
+            }),
+            Self::LeftOut { why } => Change::LeftOut(why.clone()),
         }
     }
 
@@ -204,6 +218,8 @@ impl AcmeChange {
                 names: issued.names,
             }),
             Change::NextKey(next) => Self::NextKey(AcmeNextKey::from_proto(next)),
+            Change::PortalNames(portal) => Self::PortalNames(portal.names),
+            Change::LeftOut(why) => Self::LeftOut { why },
         })
     }
 }
@@ -220,13 +236,17 @@ fn is_sound_directory(directory: &AcmeDirectory) -> bool {
         && directory.authorities.len() <= ACME_AUTHORITIES_OCTETS_MAX
 }
 
+fn are_sound_names(names: &[String]) -> bool {
+    let is_name = |name: &String| (1..=ACME_NAME_OCTETS_MAX).contains(&name.len());
+    names.len() <= ACME_NAMES_MAX && names.iter().all(is_name)
+}
+
 impl AcmeIssued {
     fn is_sound(&self) -> bool {
-        let is_name = |name: &String| (1..=ACME_NAME_OCTETS_MAX).contains(&name.len());
         (1..=ACME_CHAIN_OCTETS_MAX).contains(&self.chain.len())
             && (1..=ACME_KEY_OCTETS_MAX).contains(&self.key.len())
-            && (1..=ACME_NAMES_MAX).contains(&self.names.len())
-            && self.names.iter().all(is_name)
+            && !self.names.is_empty()
+            && are_sound_names(&self.names)
     }
 }
 

@@ -3,7 +3,7 @@
 use holdfast_mail::Timestamp;
 use holdfast_proto::ledger as proto;
 
-use super::{AcmeDirectory, AcmeIssued, AcmeNextKey};
+use super::{AcmeDirectory, AcmeIssued, AcmeLeftOut, AcmeNextKey};
 use crate::query::time;
 use crate::row::unreadable;
 use crate::{KvError, KvRead, row, tables, wire};
@@ -21,6 +21,10 @@ pub struct Acme {
     pub why: String,
     /// The announced key of the next certificate.
     pub next_key: Option<AcmeNextKey>,
+    /// The names of the portal that are no node's SMTP name.
+    pub portal_names: Vec<String>,
+    /// Why the certificate lacks one of them.
+    pub left_out: Option<AcmeLeftOut>,
 }
 
 impl Acme {
@@ -45,6 +49,8 @@ pub fn acme(kv: &dyn KvRead) -> Result<Option<Acme>, KvError> {
         tried_at: time(row.tried_at_ms),
         why: row.why,
         next_key: row.next_key.map(AcmeNextKey::from_proto),
+        portal_names: row.portal_names,
+        left_out: row.left_out,
     }))
 }
 

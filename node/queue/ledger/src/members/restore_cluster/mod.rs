@@ -1,7 +1,7 @@
 //! Founds a new cluster from the data of an old one.
 //!
-//! Domains, accounts, mail and its results stay. Members, keys, invitations and leases of the old cluster are
-//! deleted, so that none of its nodes can take part in the new one.
+//! Domains, accounts, mail, its results and the ordered certificate stay. Members, authority, invitations and leases of
+//! the old cluster are deleted, so that none of its nodes can take part in the new one.
 
 pub(crate) mod lost;
 mod other_copy;
@@ -67,17 +67,18 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::TRUSTING,
         tables::GRANTS,
         tables::OPERATOR_TOKENS,
-        // The ACME account and key stay with the old cluster. The new cluster may also be a test copy beside the
-        // old one.
-        tables::ACME,
-        tables::ACME_ANSWERS,
-        tables::ACME_ISSUED,
         tables::DRAINED,
         tables::WIPED,
         tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,
     ] {
         row::delete_all(kv, table)?;
+    }
+    match founding.purpose {
+        // TLSA records pin the certificate's key. With another one, senders that use DANE would deliver nothing.
+        Purpose::Recovery => members::acme::apply::forget_attempts(kv)?,
+        // A spare machine must not be able to pass for a node.
+        Purpose::Rehearsal => members::acme::apply::forget_all(kv)?,
     }
     // Operators' accounts are deleted, because their access may have been revoked since the copy was made.
     for account in query::accounts(kv, None, usize::MAX)? {

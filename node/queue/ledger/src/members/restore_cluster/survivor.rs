@@ -84,6 +84,8 @@ pub(crate) fn copy_domain(
     if reply != Reply::Done {
         return Err(KvError(format!("{name} was not added: {reply:?}")));
     }
+    // The plan that is copied must not count for earlier months.
+    usage::apply::catch_up(tx, name)?;
     for prefix in [
         tables::domain(name),
         tables::policy(name),

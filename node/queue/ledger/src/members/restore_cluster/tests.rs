@@ -3,6 +3,7 @@ use holdfast_mail::{Address, BodyRef, Recipient, ReversePath, Timestamp};
 
 use super::*;
 use crate::customers::account::AccountChange;
+use crate::members::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use crate::{MemoryKv, Outcome, Primary, Verdict};
 
 fn member(id: u64, name: &str) -> Member {
@@ -454,6 +455,50 @@ fn a_domain_that_only_another_survivor_has_comes_with_its_settings() {
 }
 
 #[test]
+fn a_domain_from_another_survivor_gets_no_bill_for_earlier_months() {
+    let (mut old, mut other) = (Old::new(), Old::new());
+    let first = crate::Month::of(LATER.at);
+    let at = first.next().start();
+    for copy in [&mut old, &mut other] {
+        copy.enter(Command::SetPlan {
+            name: "basic".to_owned(),
+            change: crate::PlanChange {
+                currency: Some("EUR".to_owned()),
+                ..Default::default()
+            },
+            must_be_new: true,
+            must_exist: false,
+        });
+        copy.when.at = at;
+    }
+    let new = domain("new.example");
+    other.enter(Command::SetDomain {
+        domain: new.clone(),
+        primary: Primary {
+            host: "mx.new.example".to_owned(),
+            port: 25,
+        },
+        must_be_new: true,
+        must_exist: false,
+    });
+    other.enter(Command::Subscribe {
+        domain: new.clone(),
+        plan: Some("basic".to_owned()),
+        extra_steps: None,
+        follow: false,
+    });
+    let batch = crate::Batch {
+        at,
+        commands: Vec::new(),
+    };
+    crate::apply_batch(&mut old.kv, 50, &batch, &mut Vec::new()).unwrap();
+    take_domains(&mut old.kv, Logged { at, ..LATER }, &other.kv).unwrap();
+    let lines =
+        [first, first.next()].map(|month| query::usage(&old.kv, &new, month).unwrap().len());
+    assert_eq!(lines, [0, 1]);
+}
+
+#[test]
 fn an_older_copy_brings_back_no_customer_who_has_gone() {
     let mut old = Old::new();
     let mut other = Old::new();
@@ -524,6 +569,53 @@ fn a_recovery_ends_after_a_day_or_by_a_command_and_a_rehearsal_never() {
         apply(&mut kv, when, &Command::EndRecovery, &mut Vec::new()).unwrap();
         assert_eq!(awaits(&kv, at), after_the_command, "{purpose:?} at {level}");
     }
+}
+
+#[test]
+fn a_recovery_keeps_the_keys_that_tlsa_records_pin_and_a_rehearsal_has_none() {
+    let restored = |purpose| {
+        let url = "https://ca.example".to_owned();
+        let mut old = Old::new();
+        for change in [
+            AcmeChange::Use(AcmeDirectory {
+                url: url.clone(),
+                ..AcmeDirectory::default()
+            }),
+            AcmeChange::Issued(AcmeIssued {
+                directory: url,
+                chain: "chain".to_owned(),
+                key: "pinned".to_owned(),
+                names: vec!["mx1.example".to_owned()],
+            }),
+            AcmeChange::NextKey(AcmeNextKey {
+                key: "announced".to_owned(),
+                use_at: Timestamp(9_000),
+            }),
+            AcmeChange::Try { tries: 0 },
+        ] {
+            old.enter(Command::Acme { change });
+        }
+        let founding = Founding {
+            cluster_id: [9; 16],
+            ca_certificate: vec![9],
+            ca_key: vec![9],
+            first: member(100, "new"),
+            level: NEWEST,
+            at: Timestamp(2_000),
+            purpose,
+        };
+        found_again(&mut old.kv, founding).unwrap();
+        old.kv
+    };
+    let kv = restored(Purpose::Recovery);
+    assert_eq!(query::ordered(&kv).unwrap().unwrap().0.key, "pinned");
+    let acme = query::acme(&kv).unwrap().unwrap();
+    assert!(!acme.is_under_way());
+    assert_eq!(acme.next_key.unwrap().key, "announced");
+
+    let kv = restored(Purpose::Rehearsal);
+    assert!(query::acme(&kv).unwrap().is_none());
+    assert!(query::ordered(&kv).unwrap().is_none());
 }
 
 #[test]

@@ -91,13 +91,18 @@ async fn chain_of(cluster: &Cluster, name: &str) -> Option<Vec<Bytes>> {
         .iter()
         .filter(|it| ascii(&it.smtp_name) == name)
     {
-        if member.id == cluster.me().id {
-            return Some(own_chain(cluster));
-        }
-        let asked = cluster.ask::<ShowCertificate>(member.id, CertificateRequest::default());
-        if let Ok(reply) = asked.await {
-            return Some(reply.chain);
+        if let Ok(chain) = chain_of_node(cluster, member.id).await {
+            return Some(chain);
         }
     }
     None
+}
+
+/// The certificates that a node has in use. Empty: it has made a self-signed one.
+pub(crate) async fn chain_of_node(cluster: &Cluster, node: NodeId) -> Result<Vec<Bytes>, String> {
+    if node == cluster.me().id {
+        return Ok(own_chain(cluster));
+    }
+    let asked = cluster.ask::<ShowCertificate>(node, CertificateRequest::default());
+    Ok(asked.await?.chain)
 }

@@ -1,7 +1,7 @@
 //! Checks what the DNS says about a domain, and whether the domain's primary answers, from this node.
 
 mod all_nodes;
-mod certificates;
+pub(crate) mod certificates;
 pub mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};

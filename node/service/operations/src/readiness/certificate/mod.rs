@@ -1,0 +1,44 @@
+//! Whether senders and browsers accept the nodes' certificates, and whether the next order can succeed.
+
+mod ports;
+mod presented;
+
+use futures::future::join_all;
+use holdfast_context::Cluster;
+use holdfast_ledger::query::{self, Acme};
+
+use super::{Finding, Node, Subject};
+
+const SHOW: &str = "holdfast cluster acme show";
+
+pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
+    let read = query::acme(&cluster.view());
+    let acme = match read {
+        Ok(acme) => acme,
+        Err(error) => {
+            let subjects = [Subject::Certificate, Subject::Tlsa, Subject::Portal];
+            return subjects
+                .map(|it| it.not_tried("", error.to_string()))
+                .into();
+        }
+    };
+    let acme = acme.as_ref();
+    let presented = join_all(nodes.iter().map(|it| presented::check(cluster, it, acme)));
+    let challenged = if acme.is_some() { nodes } else { &[] };
+    let (presented, challenges, portals) = tokio::join!(
+        presented,
+        ports::challenges(cluster, challenged),
+        ports::portals(cluster, nodes, acme)
+    );
+    let mut findings: Vec<Finding> = presented.into_iter().flatten().collect();
+    findings.extend(acme.and_then(failed_order));
+    findings.extend(challenges);
+    findings.extend(portals);
+    findings
+}
+
+fn failed_order(acme: &Acme) -> Option<Finding> {
+    let failures = acme.tries - u32::from(acme.is_under_way());
+    let found = "the last order of the certificate has failed";
+    (failures > 0).then(|| Subject::Certificate.fault("order", found, SHOW))
+}
