@@ -132,6 +132,22 @@ impl Server {
         self.address
     }
 
+    /// Gives a machine of a network a public address, which it also connects from. It sees the test at `test`.
+    pub fn make_public(&mut self, address: IpAddr, test: IpAddr) {
+        self.must(&format!(
+            "ip address add {address} dev eth0 && ip route change $(ip route show default) src {address}"
+        ));
+        let route = format!("route add {address} via {} src {test}", self.address);
+        must("ip", &Vec::from_iter(route.split(' ')));
+        self.address = address;
+    }
+
+    /// The process whose namespaces are the machine's.
+    #[must_use]
+    pub fn first_process(&self) -> u32 {
+        self.first
+    }
+
     /// Copies a file to this path on the machine.
     pub fn put(&self, from: &Path, to: &str, mode: u32) {
         let to = PathBuf::from(format!("/proc/{}/root{to}", self.first));

@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 
 use crate::harness::wait_while_moving;
 
@@ -57,7 +57,8 @@ fn unpacked() -> PathBuf {
 }
 
 /// Where `ops/set-up stories` puts what it fetches.
-pub(crate) fn cache() -> PathBuf {
+#[must_use]
+pub fn cache() -> PathBuf {
     let folder = |name| std::env::var_os(name).filter(|folder| !folder.is_empty());
     let cache = match folder("XDG_CACHE_HOME") {
         Some(cache) => PathBuf::from(cache),
@@ -111,6 +112,14 @@ pub(crate) fn must<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> String {
     run(program, arguments).unwrap_or_else(|why| panic!("{why}"))
 }
 
+/// Fetches a page from a server of the test. An HTTP error, or a certificate that is not valid, is an error.
+pub fn curl(arguments: &[&str]) -> Result<String, String> {
+    let options = "--silent --show-error --fail --location --noproxy * --max-time 90";
+    let mut all = Vec::from_iter(options.split(' '));
+    all.extend(arguments);
+    run("curl", &all)
+}
+
 /// A folder for a program. The program's account can read it.
 pub(crate) fn folder(program: &str) -> TempDir {
     let folder = tempfile::Builder::new()
@@ -122,23 +131,33 @@ pub(crate) fn folder(program: &str) -> TempDir {
 }
 
 /// A program with all the processes that it starts. They are killed when this is dropped.
-pub(crate) struct Running(Child);
+pub(crate) struct Running {
+    name: String,
+    first: Child,
+    output: NamedTempFile,
+}
 
 impl Running {
     /// Starts a program, and waits until it listens at all these addresses.
     pub(crate) fn start(command: &mut Command, listens: &[SocketAddr]) -> Self {
         let name = command.get_program().to_string_lossy().into_owned();
-        let running = command
+        let output = NamedTempFile::new().expect("a temporary file");
+        let to_output = || output.as_file().try_clone().expect("a file");
+        let first = command
             .process_group(0)
             .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(Stdio::null())
+            .stdout(to_output())
+            .stderr(to_output())
             .spawn()
             .unwrap_or_else(|error| panic!("{name}: {error}"));
-        let running = Self(running);
+        let running = Self {
+            name,
+            first,
+            output,
+        };
         for address in listens {
             // rspamd computes for some seconds before it listens.
-            wait_while_moving(&format!("{name} at {address}"), || {
+            wait_while_moving(&format!("{} at {address}", running.name), || {
                 TcpStream::connect(address).map_err(|_| running.processor_time())
             });
         }
@@ -147,7 +166,7 @@ impl Running {
 
     /// How long the program's first process has computed, in whole seconds.
     fn processor_time(&self) -> Option<u64> {
-        let times = fs::read_to_string(format!("/proc/{}/schedstat", self.0.id())).ok()?;
+        let times = fs::read_to_string(format!("/proc/{}/schedstat", self.first.id())).ok()?;
         let nanoseconds = times.split(' ').next()?.parse().ok()?;
         Some(Duration::from_nanos(nanoseconds).as_secs())
     }
@@ -156,8 +175,13 @@ impl Running {
 impl Drop for Running {
     fn drop(&mut self) {
         // The processes may have ended already.
-        drop(run("sh", &["-c", &format!("kill -KILL -{}", self.0.id())]));
-        drop(self.0.wait());
+        drop(run(
+            "sh",
+            &["-c", &format!("kill -KILL -{}", self.first.id())],
+        ));
+        drop(self.first.wait());
+        let output = fs::read_to_string(self.output.path()).unwrap_or_default();
+        explain(&self.name, &output);
     }
 }
 
@@ -181,6 +205,12 @@ impl Delivered {
         let mut lines = header.lines();
         let value = lines.find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
         value.unwrap_or_default().to_owned()
+    }
+
+    /// The whole message, with the lines joined that quoted-printable has broken.
+    #[must_use]
+    pub fn text(&self) -> String {
+        self.0.replace("=\n", "").replace("=3D", "=")
     }
 
     #[must_use]

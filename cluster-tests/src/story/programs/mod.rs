@@ -4,6 +4,8 @@ pub(crate) mod debian;
 pub(crate) mod directory;
 pub(crate) mod exim;
 pub(crate) mod haproxy;
+pub(crate) mod pebble;
 pub(crate) mod postfix;
+pub(crate) mod prometheus;
 pub(crate) mod rspamd;
 pub(crate) mod signed_zone;

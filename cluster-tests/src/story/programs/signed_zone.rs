@@ -25,6 +25,13 @@ impl SignedZone {
     /// `records` are lines of a zone file. Each pair in `forged` replaces a text after the zone was signed.
     #[must_use]
     pub fn start(records: &str, forged: &[(&str, &str)]) -> Self {
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        Self::start_at(&[address], records, forged)
+    }
+
+    /// The same at these addresses.
+    #[must_use]
+    pub fn start_at(addresses: &[SocketAddr], records: &str, forged: &[(&str, &str)]) -> Self {
         let folder = folder("unbound");
         let at = folder.path().display().to_string();
         fs::write(folder.path().join("zone"), format!("{APEX}{records}")).expect("a zone");
@@ -37,31 +44,33 @@ impl SignedZone {
             .iter()
             .fold(text, |text, (old, new)| text.replace(old, new));
         fs::write(signed, text).expect("a signed zone");
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
+        let interface = |it: &SocketAddr| format!("  interface: {}@{}\n", it.ip(), it.port());
+        let interfaces = String::from_iter(addresses.iter().map(interface));
         let settings = format!(
             r#"server:
-  interface: 127.0.0.1@{}
+{interfaces}  access-control: 0.0.0.0/0 allow
   directory: "{at}"
   chroot: ""
   username: ""
   pidfile: ""
   use-syslog: no
+  cache-max-ttl: 1
   trust-anchor-file: "anchor"
   local-zone: "test." nodefault
+  local-zone: "100.51.198.in-addr.arpa." nodefault
 auth-zone:
   name: "."
   zonefile: "zone.signed"
   for-downstream: no
   fallback-enabled: no
-"#,
-            address.port()
+"#
         );
         let file = folder.path().join("unbound.conf");
         fs::write(&file, settings).expect("unbound.conf");
         let mut command = Command::new("unbound");
         Self {
-            address,
-            _running: Running::start(command.args(["-d", "-c"]).arg(file), &[address]),
+            address: addresses[0],
+            _running: Running::start(command.args(["-d", "-c"]).arg(file), addresses),
             _folder: folder,
         }
     }

@@ -6,7 +6,9 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Network, Server, have_address, in_its_own_world, wait_for};
+use holdfast_cluster_tests::harness::{
+    Network, Server, have_address, in_its_own_world, wait_without_failing,
+};
 use holdfast_cluster_tests::story::{Zone, send};
 
 use super::package;
@@ -18,11 +20,11 @@ const PLACES: [(&str, &[usize]); 4] = [
     ("On the other two machines", &[1, 2]),
     ("On any machine", &[ANY]),
 ];
-const ANY: usize = 2;
+pub(super) const ANY: usize = 2;
 
 /// What stands in the lines of the example file that say `change`: the node, its region and its name for customers. The
 /// example is the first machine's file.
-const NAMES: [[&str; 3]; 3] = [
+pub(super) const NAMES: [[&str; 3]; 3] = [
     ["fra1", "eu", "mx1"],
     ["nyc1", "us", "mx2"],
     ["sin1", "ap", "mx3"],
@@ -44,46 +46,62 @@ fn the_page_makes_a_cluster_that_queues_mail() {
         let _network = Network::new(3);
         let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
         let _zone = publish(&servers);
-        let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual/install.md");
-        let page = fs::read_to_string(page).expect("the page");
-        let lines = lines(&page);
-        let mut tokens: Vec<String> = Vec::new();
-        for (machines, line) in &lines {
-            for machine in *machines {
-                let server = &servers[*machine];
-                let typed = if line.contains("TOKEN") {
-                    line.replace("TOKEN", &tokens.remove(0))
-                } else {
-                    (*line).to_owned()
-                };
-                let said = enter(server, &typed);
-                if *line == "holdfast cluster invite" {
-                    tokens.push(said.trim().to_owned());
-                } else if line.starts_with("cp ") {
-                    change_example(server, NAMES[*machine]);
-                }
-            }
-        }
-
-        let any = &servers[ANY];
-        wait_for("a cluster that can lose a node", || {
-            let said = package::said(&any.run("holdfast cluster status"));
-            said.contains("can lose 1 node, or 1 region").then_some(())
-        });
-        // The page ends with the list of queued mail.
-        let (_, list) = lines.last().expect("lines");
-        wait_for("the message in the queue", || {
-            let said = any.must(list);
-            said.contains("postmaster@example.org").then_some(())
-        });
+        follow(&servers);
     });
 }
 
-/// The lines to type, each with the machines of its heading.
-fn lines(page: &str) -> Vec<(&'static [usize], &str)> {
+pub(super) fn follow(servers: &[Server]) {
+    let lines = lines("install.md", "Set up a cluster");
+    let mut tokens: Vec<String> = Vec::new();
+    for (machines, line) in &lines {
+        for machine in *machines {
+            let server = &servers[*machine];
+            let typed = if line.contains("TOKEN") {
+                line.replace("TOKEN", &tokens.remove(0))
+            } else {
+                line.clone()
+            };
+            let said = enter(server, &typed);
+            if line == "holdfast cluster invite" {
+                tokens.push(said.trim().to_owned());
+            } else if line.starts_with("cp ") {
+                change_example(server, NAMES[*machine]);
+            }
+        }
+    }
+
+    wait_for_a_spare(&servers[ANY]);
+    // The page ends with the list of queued mail.
+    let (_, list) = lines.last().expect("lines");
+    wait_until_it_says(&servers[ANY], list, "postmaster@example.org");
+}
+
+pub(super) fn wait_for_a_spare(server: &Server) {
+    wait_until_it_says(
+        server,
+        "holdfast cluster status",
+        "can lose 1 node, or 1 region",
+    );
+}
+
+/// Types a line until its output has these words. Returns that output.
+pub(super) fn wait_until_it_says(server: &Server, line: &str, words: &str) -> String {
+    let mut said = String::new();
+    let found = wait_without_failing(|| {
+        said = package::said(&server.run(line));
+        said.contains(words).then_some(()).ok_or(())
+    });
+    assert!(found.is_some(), "{line} does not say {words:?}:\n{said}");
+    said
+}
+
+/// The lines to type in a section of the manual, each with the machines of its heading.
+pub(super) fn lines(page: &str, section: &str) -> Vec<(&'static [usize], String)> {
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/manual");
+    let page = fs::read_to_string(manual.join(page)).expect(page);
     let (_, section) = page
-        .split_once("\n## Set up a cluster\n")
-        .expect("the section");
+        .split_once(&format!("\n## {section}\n"))
+        .expect(section);
     let section = section.split("\n## ").next().unwrap_or_default();
     let mut machines: &'static [usize] = &[];
     let mut lines = Vec::new();
@@ -93,14 +111,14 @@ fn lines(page: &str) -> Vec<(&'static [usize], &str)> {
             (_, machines) = place.unwrap_or_else(|| panic!("{heading}: which machines?"));
         } else if let Some(line) = line.strip_prefix("    ") {
             assert!(!machines.is_empty(), "{line}: on which machine?");
-            lines.push((machines, line));
+            lines.push((machines, line.to_owned()));
         }
     }
     lines
 }
 
 /// Types a line, which must succeed. Returns its output.
-fn enter(server: &Server, line: &str) -> String {
+pub(super) fn enter(server: &Server, line: &str) -> String {
     let stand_in = STAND_INS
         .into_iter()
         .find(|(command, _)| line.starts_with(command));

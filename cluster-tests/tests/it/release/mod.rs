@@ -1,6 +1,8 @@
 //! A release is installed and upgraded.
 
+mod ansible;
 mod erasure;
+mod going_live;
 mod install_page;
 pub(crate) mod package;
 mod stored_data;

@@ -1,0 +1,182 @@
+//! Ten faults of a cluster that was ready, and what `holdfast doctor --cluster` says about each.
+
+use holdfast_cluster_tests::harness::wait_without_failing;
+use serde_json::Value;
+
+use super::world::World;
+use crate::release::package;
+
+struct Fault {
+    subject: &'static str,
+    /// The node or name that the finding must mention.
+    culprit: &'static str,
+    cause: Cause,
+}
+
+enum Cause {
+    /// This record replaces those of its name and type.
+    Record(&'static str),
+    /// Lines for the second machine, which is not the one that is asked.
+    Typed {
+        plant: &'static str,
+        mend: &'static str,
+    },
+    /// A script for sed(1) changes the file of that machine.
+    Setting(&'static str),
+}
+
+const FAULTS: [Fault; 10] = [
+    Fault {
+        subject: "port-25",
+        culprit: "nyc1",
+        cause: Cause::Typed {
+            plant: "iptables -A OUTPUT -p tcp --dport 25 -j REJECT --reject-with tcp-reset",
+            mend: "iptables -F",
+        },
+    },
+    Fault {
+        subject: "address",
+        culprit: "mx1.holdfast.example",
+        cause: Cause::Record("mx1.holdfast.example. A 192.0.2.25"),
+    },
+    Fault {
+        subject: "ptr",
+        culprit: "mx2.holdfast.example",
+        cause: Cause::Record("2.100.51.198.in-addr.arpa. PTR static-2.hoster.example."),
+    },
+    Fault {
+        subject: "spf",
+        culprit: "mx3.holdfast.example",
+        cause: Cause::Record("mx3.holdfast.example. TXT \"v=spf1 ip4:198.51.100.1 -all\""),
+    },
+    Fault {
+        subject: "tlsa",
+        culprit: "mx1.holdfast.example",
+        cause: Cause::Record(
+            "_25._tcp.mx1.holdfast.example. TLSA 3 1 1 \
+             0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef",
+        ),
+    },
+    // The next renewal would fail.
+    Fault {
+        subject: "certificate",
+        culprit: "mx2.holdfast.example",
+        cause: Cause::Typed {
+            plant: "iptables -A INPUT -p tcp --dport 80 -j REJECT --reject-with tcp-reset",
+            mend: "iptables -F",
+        },
+    },
+    Fault {
+        subject: "portal",
+        culprit: "198.51.100.2",
+        cause: Cause::Typed {
+            plant: "iptables -A INPUT -p tcp --dport 443 -j REJECT --reject-with tcp-reset",
+            mend: "iptables -F",
+        },
+    },
+    Fault {
+        subject: "postmaster",
+        culprit: "nyc1",
+        cause: Cause::Setting("s/postmaster@example.org/postmaster@unprotected.example/"),
+    },
+    Fault {
+        subject: "quota",
+        culprit: "example.org",
+        cause: Cause::Typed {
+            plant: "holdfast domain set example.org --quota none",
+            mend: "holdfast domain set example.org --quota 10GB",
+        },
+    },
+    Fault {
+        subject: "links",
+        culprit: "nyc1",
+        cause: Cause::Typed {
+            plant: "iptables -A OUTPUT -d 198.51.100.1 -p tcp --dport 7400 -j REJECT --reject-with tcp-reset",
+            mend: "iptables -F",
+        },
+    },
+];
+
+pub(super) fn each_is_named_until_it_is_mended(world: &mut World) {
+    for fault in &FAULTS {
+        fault.cause.plant(world);
+        wait_until_named(world, &[fault.subject], fault.culprit);
+        fault.cause.mend(world);
+        wait_until_all_is_good(world);
+    }
+}
+
+impl Cause {
+    fn plant(&self, world: &mut World) {
+        match self {
+            Self::Record(record) => world.serve(&replaced(&world.records, record)),
+            Self::Typed { plant, .. } => drop(world.servers[1].must(plant)),
+            Self::Setting(script) => change_the_file(world, &format!("sed -i.right '{script}'")),
+        }
+    }
+
+    fn mend(&self, world: &mut World) {
+        match self {
+            Self::Record(_) => world.serve(&world.records.clone()),
+            Self::Typed { mend, .. } => drop(world.servers[1].must(mend)),
+            Self::Setting(_) => change_the_file(world, &format!("mv {}.right", package::FILE)),
+        }
+    }
+}
+
+fn change_the_file(world: &World, command: &str) {
+    let file = package::FILE;
+    world.servers[1].must(&format!("{command} {file} && systemctl reload holdfast"));
+}
+
+fn replaced(records: &str, record: &str) -> String {
+    let new = Vec::from_iter(record.split(' '));
+    let others = records.lines().filter(|line| {
+        let mut old = line.split_whitespace();
+        old.next() != Some(new[0]) || old.all(|word| word != new[1])
+    });
+    Vec::from_iter(others.chain([record, ""])).join("\n")
+}
+
+/// Waits until each subject has a fault that mentions `culprit`, and says what to do.
+pub(super) fn wait_until_named(world: &World, subjects: &[&str], culprit: &str) {
+    let is_it = |finding: &Value, subject: &str| {
+        finding["subject"] == subject
+            && finding["verdict"] == "fault"
+            && finding["found"].to_string().contains(culprit)
+            && finding["fix"].is_string()
+    };
+    ask_until(
+        world,
+        &format!("faults of {subjects:?} {culprit}"),
+        3,
+        |findings| {
+            subjects
+                .iter()
+                .all(|subject| findings.iter().any(|it| is_it(it, subject)))
+        },
+    );
+}
+
+pub(super) fn wait_until_all_is_good(world: &World) {
+    ask_until(world, "that all is good", 0, |findings| {
+        let is_checked = |fault: &Fault| findings.iter().any(|it| it["subject"] == fault.subject);
+        FAULTS.iter().all(is_checked) && findings.iter().all(|it| it["verdict"] == "good")
+    });
+}
+
+/// Asks again and again, because the nodes keep an answer of the DNS for a second, and judge a link over several.
+fn ask_until(world: &World, what: &str, exit_code: i32, is_right: impl Fn(&[Value]) -> bool) {
+    super::note(&format!("doctor should find {what}"));
+    let mut said = String::new();
+    let code = wait_without_failing(|| {
+        let ran = world.any().run("holdfast doctor --cluster --json");
+        said = package::said(&ran).replace("},{", "\n");
+        let report: Value = serde_json::from_slice(&ran.stdout).unwrap_or_default();
+        match report["findings"].as_array() {
+            Some(findings) if is_right(findings) => Ok(ran.status.code()),
+            _ => Err(()),
+        }
+    });
+    assert_eq!(code.flatten(), Some(exit_code), "{what}:\n{said}");
+}

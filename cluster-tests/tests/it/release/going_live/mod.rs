@@ -1,0 +1,179 @@
+//! From three empty machines to a cluster that is ready. The test types each line of `ops/manual/install.md` and
+//! `ops/manual/going-live.md`, and does what they say in words. It changes only the authority, and shortens two waits:
+//! the drill, and the minute before a page.
+
+mod faults;
+mod world;
+
+use std::net::Ipv4Addr;
+use std::sync::LazyLock;
+use std::time::Instant;
+
+use holdfast_cluster_tests::harness::{in_its_own_world, wait_for, wait_while_moving};
+use holdfast_cluster_tests::story::{Hook, Prometheus, curl, send};
+
+use super::install_page::{self, enter, wait_for_a_spare, wait_until_it_says};
+use super::package;
+use world::{ONCALL, RECEIVER, World};
+
+const PORTAL: &str = "https://portal.holdfast.example";
+
+#[test]
+#[ignore = "needs systemd; needs root"]
+fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone() {
+    in_its_own_world(|| {
+        note("install.md");
+        let mut world = World::new();
+        install_page::follow(&world.servers);
+        world.primary.start();
+        let undone = ["spf", "certificate", "notices", "quota", "backup", "drill"];
+        faults::wait_until_named(&world, &undone, "");
+        wait_until_it_says(world.any(), "holdfast events --json", "\"not_ready\"");
+        the_receiver_refuses_mail_without_spf();
+
+        let mut page = Page(install_page::lines("going-live.md", "The cluster"));
+        name_the_portal_and_open_the_metrics(&world);
+        page.type_through(&world, "systemctl restart");
+        wait_for_a_spare(world.any());
+        let records = page.type_through(&world, "cluster dns");
+        world.publish(&records);
+        page.type_through(&world, "acme use");
+        let ordered = "the certificate that the cluster has ordered is valid";
+        let said = wait_until_it_says(world.any(), "holdfast doctor", ordered);
+        assert!(!said.contains("self-signed"), "{said}");
+        page.type_through(&world, "notify test");
+        the_link_of_the_notice_opens_at_each_node(&world);
+        wait_for_a_spare(world.any());
+        page.type_through(&world, "drill run");
+        faults::wait_until_all_is_good(&world);
+        page.type_through(&world, "doctor --cluster");
+        a_bounce_arrives(&world);
+
+        let pager = Hook::at(Ipv4Addr::LOCALHOST.into());
+        let prometheus = monitor(&pager);
+        faults::each_is_named_until_it_is_mended(&mut world);
+
+        prometheus.wait_for_series(3, "holdfast_raft_has_quorum == 1");
+        prometheus.wait_for_series(0, "ALERTS{severity='critical'}");
+        let last_seen_well = Instant::now();
+        page.type_through(&world, "systemctl stop");
+        a_page_goes_out(&pager, last_seen_well);
+        page.type_through(&world, "systemctl start");
+        prometheus.wait_for_series(0, "ALERTS{alertname='HoldfastClusterDown'}");
+        assert!(page.0.is_empty(), "not typed: {:?}", page.0);
+    });
+}
+
+/// Says how far the story is, for the reader of a failure.
+fn note(step: &str) {
+    static BEGUN: LazyLock<Instant> = LazyLock::new(Instant::now);
+    eprintln!("{:5.1} s  {step}", BEGUN.elapsed().as_secs_f64());
+}
+
+/// The lines that are not typed yet, each with its machines.
+struct Page(Vec<(&'static [usize], String)>);
+
+impl Page {
+    /// Types all lines up to the next one with these words, and returns its output.
+    fn type_through(&mut self, world: &World, words: &str) -> String {
+        let last = self.0.iter().position(|(_, line)| line.contains(words));
+        let mut said = String::new();
+        for (machines, line) in self.0.drain(..=last.expect(words)) {
+            note(&line);
+            let typed = Vec::from_iter(line.split(' ').map(|word| filled_in(world, word)));
+            for machine in machines {
+                said = enter(&world.servers[*machine], &typed.join(" "));
+            }
+        }
+        said
+    }
+}
+
+fn filled_in(world: &World, word: &str) -> String {
+    match word {
+        "CODE" => word_after(&world.mail_with("Your code: ").text(), "Your code: "),
+        "1m" => "20s".to_owned(),
+        _ if word.starts_with("https://") => world.acme_directory(),
+        _ => word.to_owned(),
+    }
+}
+
+fn word_after(text: &str, label: &str) -> String {
+    let (_, rest) = text.split_once(label).expect(text);
+    rest.split_whitespace().next().expect(text).to_owned()
+}
+
+fn name_the_portal_and_open_the_metrics(world: &World) {
+    let file = package::FILE;
+    for server in &world.servers {
+        let address = server.address();
+        server.must(&format!(
+            "printf '[portal]\\nurl = \"{PORTAL}\"\\n' >>{file}"
+        ));
+        server.must(&format!("sed -i s/127.0.0.1:9400/{address}:9400/ {file}"));
+    }
+}
+
+fn the_receiver_refuses_mail_without_spf() {
+    let answer = send(
+        (RECEIVER, 25).into(),
+        "no-reply@mx1.holdfast.example",
+        ONCALL,
+        "early",
+    );
+    assert!(answer.text.starts_with("550 5.7.26 "), "{answer:?}");
+}
+
+fn the_link_of_the_notice_opens_at_each_node(world: &World) {
+    let notice = world.mail_with("This is a test").text();
+    let link = format!("{PORTAL}/{}", word_after(&notice, &format!("{PORTAL}/")));
+    let root = world.root.path().to_str().expect("a path");
+    for server in &world.servers {
+        let node = format!("::{}:", server.address());
+        // A node may get the certificate a moment after the others.
+        let shown = wait_while_moving(&link, || {
+            curl(&["--cacert", root, "--connect-to", &node, &link])
+        });
+        assert!(shown.contains(ONCALL), "{link}: {shown}");
+    }
+}
+
+fn a_bounce_arrives(world: &World) {
+    note("a bounce");
+    let (node, ghost) = (world.any(), "ghost@example.org");
+    let answer = send((node.address(), 25).into(), ONCALL, ghost, "misspelt");
+    assert_eq!(answer.code, 250, "{answer:?}");
+    enter(node, "holdfast mail deliver --domain example.org");
+    wait_until_it_says(node, "holdfast mail list --refused", ghost);
+    // The refusal would count by itself only after the primary's probation.
+    enter(node, "holdfast mail bounce --domain example.org --yes");
+    let bounce = world.mail_with("Action: failed");
+    assert_eq!(bounce.field("Return-Path"), "<>");
+    assert!(bounce.text().contains(ghost), "{bounce:?}");
+}
+
+/// The pager stands where the Alertmanager would.
+fn monitor(pager: &Hook) -> Prometheus {
+    Prometheus::start(|file| {
+        file.replace(
+            "localhost:9093",
+            pager.url("").trim_start_matches("http://"),
+        )
+        .replace("_interval: 15s", "_interval: 2s")
+        .replace("for: 1m", "for: 2s")
+    })
+}
+
+fn a_page_goes_out(pager: &Hook, since: Instant) {
+    const PATH: &str = "/api/v2/alerts";
+    let alert = wait_for("a page", || {
+        let requests = pager.requests(PATH).into_iter().filter(|it| it.at > since);
+        let mut alerts = requests
+            .filter_map(|it| it.json().as_array().cloned())
+            .flatten();
+        alerts.find(|it| {
+            it["labels"]["alertname"] == "HoldfastClusterDown" && it["labels"]["cluster"] == "main"
+        })
+    });
+    assert_eq!(alert["labels"]["severity"], "critical", "{alert}");
+}
