@@ -1,7 +1,7 @@
 //! Outgoing connections.
 
 use std::io;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
 use holdfast_system::open_files;
@@ -22,6 +22,23 @@ pub async fn tcp(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> 
     }
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+/// This machine's addresses on its default routes, one for each family that has a route. No packet is sent.
+#[must_use]
+pub fn source_addresses() -> Vec<IpAddr> {
+    let source = |(any, far): (&str, &str)| {
+        let socket = UdpSocket::bind(any).ok()?;
+        socket.connect(far).ok()?;
+        let source = socket.local_addr().ok()?.ip();
+        (source != socket.peer_addr().ok()?.ip()).then_some(source)
+    };
+    // No host has these addresses (RFC 5737, RFC 3849).
+    let families = [
+        ("0.0.0.0:0", "203.0.113.251:25"),
+        ("[::]:0", "[2001:db8:ffff::fb]:25"),
+    ];
+    families.into_iter().filter_map(source).collect()
 }
 
 /// Resolves `host:port` with this machine's own resolver.

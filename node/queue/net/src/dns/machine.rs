@@ -18,17 +18,20 @@ use hickory_resolver::net::runtime::TokioRuntimeProvider;
 use hickory_resolver::net::xfer::RetryDnsHandle;
 use hickory_resolver::proto::op::{DnsRequestOptions, Query};
 use hickory_resolver::proto::rr::{Name, RecordType};
-use hickory_resolver::system_conf::parse_resolv_conf;
 use hickory_resolver::{Hosts, NameServerPool, PoolContext, TlsConfig, TokioResolver};
 use parking_lot::Mutex;
 use rustls::{ClientConfig, RootCertStore};
 use tokio::time::Instant;
 
 use super::Memory;
+use super::resolv_conf::ResolvConf;
 use super::servers::Servers;
 
 /// The files are checked at most this often.
 const CHECK_EVERY: Duration = Duration::from_secs(1);
+
+/// A program that writes `resolv.conf` may leave it without name servers for a while. So long, the old ones stay.
+const REWRITE_TIME_MAX: Duration = Duration::from_secs(60);
 
 #[derive(Clone, Debug)]
 pub(crate) struct Files {
@@ -48,8 +51,8 @@ pub(crate) struct Machine {
 struct Read {
     checked_at: Instant,
     stamp: Stamp,
-    /// Why the current files could not be used, if so.
-    fault: Option<String>,
+    /// Why the current files could not be used, and since when.
+    fault: Option<(String, Instant)>,
     sources: Arc<Sources>,
 }
 
@@ -67,10 +70,10 @@ type Stamp = Vec<Option<[i64; 4]>>;
 
 impl Machine {
     /// # Errors
-    /// `resolv.conf` cannot be read, or names no server.
+    /// `resolv.conf` cannot be read.
     pub(crate) fn read(files: Files, memory: Memory) -> io::Result<Self> {
         let stamp = files.stamp();
-        let sources = Arc::new(files.read(memory)?);
+        let sources = Arc::new(files.read(memory, false)?);
         Ok(Self {
             files,
             memory,
@@ -98,7 +101,14 @@ impl Machine {
 
     fn read_again(&self, read: &mut Read, stamp: Stamp) {
         let file = self.files.resolv_conf.display();
-        match self.files.read(self.memory) {
+        let since = read
+            .fault
+            .as_ref()
+            .map_or_else(Instant::now, |(_, since)| *since);
+        match self
+            .files
+            .read(self.memory, since.elapsed() < REWRITE_TIME_MAX)
+        {
             Ok(sources) => {
                 tracing::info!("{file} or the hosts file has changed and was read again");
                 read.sources = Arc::new(sources);
@@ -107,12 +117,12 @@ impl Machine {
             }
             Err(error) => {
                 let fault = error.to_string();
-                if read.fault.as_ref() != Some(&fault) {
+                if read.fault.as_ref().is_none_or(|(known, _)| *known != fault) {
                     tracing::warn!(
                         "{file} has changed but cannot be used: {fault}. This node continues with the old name servers"
                     );
                 }
-                read.fault = Some(fault);
+                read.fault = Some((fault, since));
             }
         }
     }
@@ -135,11 +145,13 @@ impl Files {
             .collect()
     }
 
-    fn read(&self, memory: Memory) -> io::Result<Sources> {
-        let (config, options) =
-            parse_resolv_conf(std::fs::read(&self.resolv_conf)?).map_err(io::Error::other)?;
+    fn read(&self, memory: Memory, needs_a_server: bool) -> io::Result<Sources> {
+        let file = ResolvConf::read(&self.resolv_conf)?;
+        if needs_a_server && !file.names_a_server {
+            return Err(io::Error::other("it names no server yet"));
+        }
         let hosts = self.hosts.as_deref().map(hosts).unwrap_or_default();
-        Sources::new(config, options, memory, hosts)
+        Sources::new(file.config, file.options, memory, hosts)
     }
 }
 

@@ -5,6 +5,7 @@
 //! `servers.rs` decides which name server is asked.
 
 pub(crate) mod machine;
+mod resolv_conf;
 mod sender_checks;
 mod servers;
 #[cfg(test)]
@@ -256,7 +257,7 @@ impl Resolver {
         [v6, v4]
     }
 
-    /// The mail servers of `domain`.
+    /// The mail servers of `domain`, the best first.
     ///
     /// # Errors
     /// The DNS does not answer. This is temporary.
@@ -267,7 +268,7 @@ impl Resolver {
             Answer::NoRecord => return Ok(Exchangers::Implicit),
             Answer::NoName => return Ok(Exchangers::NoDomain),
         };
-        let exchangers: Vec<_> = records
+        let mut exchangers: Vec<_> = records
             .iter()
             .filter_map(|record| match &record.data {
                 RData::MX(mx) => Some(Exchanger {
@@ -276,8 +277,9 @@ impl Resolver {
                 }),
                 _ => None,
             })
-            .take(EXCHANGERS_MAX)
             .collect();
+        exchangers.sort_by_key(|mx| mx.preference);
+        exchangers.truncate(EXCHANGERS_MAX);
         if exchangers.is_empty() {
             return Ok(Exchangers::Implicit);
         }

@@ -17,6 +17,8 @@ enum Said {
     Record,
     /// A record with the flag AD.
     Validated,
+    /// More MX records than are used, the best last.
+    ManyExchangers,
     NoRecord,
     NoName,
     /// Some forwarders do this: they return only the code.
@@ -121,6 +123,12 @@ fn answer(asked: &Message, query: &Query, said: Said) -> Option<Message> {
     let soa = || here(RData::SOA(SOA::new(host(), host(), 1, 60, 60, 60, 3600)));
     let code = match said {
         Said::Nothing => return None,
+        Said::ManyExchangers => {
+            for preference in (0..40).rev() {
+                answer.add_answer(here(RData::MX(MX::new(preference, host()))));
+            }
+            ResponseCode::NoError
+        }
         Said::Record | Said::Validated => {
             answer.metadata.authentic_data = said == Said::Validated;
             answer.add_answer(here(match query.query_type {
@@ -378,4 +386,14 @@ async fn the_files_of_the_machine_are_followed_when_they_change() {
     std::fs::write(&resolv_conf, "nameserver 127.0.0.3\n").unwrap();
     tokio::time::sleep(Duration::from_millis(1100)).await;
     assert!(!Arc::ptr_eq(&second, &resolver.sources()));
+}
+
+#[tokio::test]
+async fn of_too_many_mail_servers_the_best_are_used() {
+    let server = Server::new(|_, _| Said::ManyExchangers);
+    let resolver = resolver(&[&server], Memory::None, Duration::from_secs(5));
+    let Exchangers::Mx(found) = resolver.exchangers("a.example").await.unwrap() else {
+        panic!("no MX record");
+    };
+    assert!(found.iter().map(|mx| mx.preference).eq(0..32), "{found:?}");
 }
