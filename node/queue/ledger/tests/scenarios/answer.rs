@@ -223,6 +223,11 @@ impl Stage {
                     .to_owned()
                 })
                 .collect(),
+            ["refused-bounces"] => query::refused_bounces(kv, self.clock)
+                .unwrap()
+                .into_iter()
+                .map(|it| format!("{} {}", it.domain, it.codes))
+                .collect(),
             ["reports"] => query::reports(kv, None, all)
                 .unwrap()
                 .into_iter()
