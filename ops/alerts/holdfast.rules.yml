@@ -114,6 +114,15 @@ groups:
         annotations:
           summary: "Servers that refuse {{ $labels.node }}, or that it cannot reach: {{ $value }}. The other nodes try meanwhile"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastNodeBlocked.md
+      - alert: HoldfastBouncesRefused
+        expr: max by (cluster) (holdfast_receivers_refusing_bounces) > 0
+        for: 15m
+        labels:
+          severity: warning
+          cause: cluster
+        annotations:
+          summary: "{{ $value }} receivers refuse bounces from all nodes"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastBouncesRefused.md
       - alert: HoldfastLeaderFlapping
         # A drain may move the leader once, and a drill twice.
         expr: >-

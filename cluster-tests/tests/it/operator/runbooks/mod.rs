@@ -35,7 +35,7 @@ struct Page {
     end: Act,
 }
 
-const PAGES: [Page; 36] = [
+const PAGES: [Page; 37] = [
     // The nodes of this sandbox share one network. So this page drains a node whose links work.
     Page {
         name: "HoldfastLinkBroken",
@@ -110,6 +110,13 @@ const PAGES: [Page; 36] = [
     // The nodes of this sandbox have one address, so no server can tell them apart.
     Page {
         name: "HoldfastNodeBlocked",
+        begin: acts::nothing,
+        before: &[],
+        end: acts::wait_until_healthy,
+    },
+    // `node/tests/notified_senders.rs` has receivers that refuse bounces.
+    Page {
+        name: "HoldfastBouncesRefused",
         begin: acts::nothing,
         before: &[],
         end: acts::wait_until_healthy,
