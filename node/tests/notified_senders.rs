@@ -10,7 +10,7 @@ use holdfast_context::observe::Metrics;
 use holdfast_fixtures::dns::{Zone, changing_name_server};
 use holdfast_fixtures::ledger::domain;
 use holdfast_fixtures::node::{self, TIME_MAX};
-use holdfast_fixtures::primary::FakePrimary;
+use holdfast_fixtures::primary::{FakePrimary, Session, listen};
 use holdfast_inbound::{Dependencies, ListenerKind, Options};
 use holdfast_ledger::{
     Cause, Command, Fate, PolicyChange, Reply, SenderCheck, Silence, level, query,
@@ -315,5 +315,61 @@ async fn before_the_upgrade_is_finalized_only_proven_senders_are_notified_and_en
     assert_eq!(it.notified(), ["typo@a.example+"]);
     it.until("each end is counted once", || it.counted() == (1, 2))
         .await;
+    it.close().await;
+}
+
+/// A server that refuses mail by the name of its mailbox.
+fn strict_receiver() -> u16 {
+    listen(|stream| async {
+        let mut session = Session::greet(stream).await?;
+        loop {
+            let heard = session.hear().await?;
+            let reply = if heard.is("RCPT TO:<full@") {
+                "552 5.2.2 Mailbox is full"
+            } else if heard.is("RCPT TO:<strict@") {
+                "550 5.7.26 The sender is unauthenticated"
+            } else {
+                heard.usual()
+            };
+            session.say(reply).await?;
+        }
+    })
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_bounces_are_a_problem_with_three_receivers_until_one_accepts_again() {
+    let proven = [
+        "a.example",
+        "x.a.example",
+        "b.example",
+        "c.example",
+        "d.example",
+        "e.example",
+    ];
+    let zone = proven.map(|name| (name, "v=spf1 ip4:192.0.2.0/24 -all".to_owned()));
+    let mut it = Delivering::open_at(level::NEWEST, zone.to_vec()).await;
+    it.options.relay_via = Some(Arc::new(Relay::at("127.0.0.1", strict_receiver())));
+    it.start();
+    // The client, its sender, the receivers that count as refusing then, and how many of them are a problem.
+    for (client, sender, refusing, problem) in [
+        ("192.0.2.1", "strict@unproven.example", "", 0),
+        ("192.0.2.2", "full@e.example", "", 0),
+        ("192.0.2.3", "strict@b.example", "b", 0),
+        ("192.0.2.3", "strict@c.example", "c", 0),
+        ("192.0.2.4", "strict@x.a.example", "ac", 0),
+        ("192.0.2.5", "strict@d.example", "dac", 3),
+        ("192.0.2.6", "ann@a.example", "dc", 0),
+    ] {
+        it.send(client, sender, "unknown", "hello").await;
+        let cluster = &it.cluster;
+        let is_counted = || {
+            let answers = query::bounce_answers(&cluster.view(), cluster.time()).unwrap();
+            let refusals = answers.iter().filter(|answer| answer.is_refused);
+            String::from_iter(refusals.map(|answer| &answer.domain[..1])) == refusing
+        };
+        it.until(sender, is_counted).await;
+        let refused = query::refused_bounces(&cluster.view(), cluster.time()).unwrap();
+        assert_eq!(refused.len(), problem, "{sender}");
+    }
     it.close().await;
 }

@@ -16,6 +16,7 @@ use super::{DOMAINS_PAGE, LABELLED_MAX, Page};
 pub(super) struct Fates {
     recipients: FateCounts,
     listed: FinishedCounts,
+    refusing_receivers: usize,
     /// Some domains with messages that have outlived a shortened lifetime, and are kept only for its grace period.
     in_grace: Vec<(String, f64)>,
     /// Some domains whose recipient lists have lost names.
@@ -28,6 +29,7 @@ impl Fates {
         Ok(Self {
             recipients: query::fates(view)?,
             listed: query::finished_total(view)?,
+            refusing_receivers: query::refused_bounces(view, now)?.len(),
             in_grace: in_grace(view, now)?,
             lost_names: losses
                 .map(|(domain, loss)| (domain.to_string(), loss.names as f64))
@@ -98,6 +100,11 @@ impl Page<'_, '_> {
             "missed_messages",
             "Messages that expired without a notification, until they are redelivered or dismissed",
             fates.listed.missed as f64,
+        )?;
+        self.gauge(
+            "receivers_refusing_bounces",
+            "Receivers that refuse bounces to proven senders from all nodes. 0 while they are too few for a problem",
+            fates.refusing_receivers as f64,
         )?;
         self.labelled(
             "grace_messages",

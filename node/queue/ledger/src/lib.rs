@@ -98,7 +98,7 @@ pub use mail::finished::apply::SWEEP_FINISHED_MAX;
 pub use mail::finished::{Content, Ended, Finished, FinishedCounts};
 pub use mail::grace::{GRACE_TIME, Grace};
 pub use mail::message::damage::{DAMAGED_REPLY, MARK_MAX};
-pub use mail::notification::pending_dsn::NOTIFICATIONS_PER_HOUR;
+pub use mail::notification::pending_dsn::{NOTIFICATIONS_PER_HOUR, reply_codes};
 pub use mail::notification::report::{MERGED_MAX, REPORT_KEPT};
 pub use mail::outage::observe::{Observation, SEEN_MAX};
 pub use mail::outage::{OUTAGES_KEPT, Outage, REPEAT_FACTOR};

@@ -7,10 +7,11 @@ use holdfast_operations::Error;
 use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeAddresses, Published};
 use holdfast_operations::domains::setup::{self, Product, Step};
 use holdfast_operations::domains::{names, test_message};
+use holdfast_operations::readiness::{self, Verdict, spf};
 
 use crate::Call;
 
-/// The nodes' SPF record, and the domains whose servers allow the nodes by their addresses.
+/// The records that the nodes' mail needs, and the domains whose servers allow the nodes by their addresses.
 pub(crate) async fn cluster_dns(
     call: &Call,
     request: &wire::ClusterDnsRequest,
@@ -26,13 +27,18 @@ pub(crate) async fn cluster_dns(
         let name = Published::name_in(&cluster);
         return Ok(wire::ClusterDnsReply { name, ..reply });
     }
-    let published = Published::look_up(&cluster).await;
-    let unpublished = published.unpublished(cluster.resolver()).await;
+    let nodes = readiness::nodes(&cluster).await;
+    let spf::Records {
+        published,
+        mut findings,
+    } = spf::records(cluster.resolver(), &nodes).await;
+    findings.retain(|it| it.verdict != Verdict::Good && !published.records.is_empty());
+    let unpublished = Vec::from_iter(findings.into_iter().map(|it| it.found));
     Ok(wire::ClusterDnsReply {
         records: published.records.into_iter().map(record).collect(),
         nodes: published.nodes.into_iter().map(addresses).collect(),
         name: published.name,
-        unpublished: unpublished.unwrap_or_default(),
+        unpublished: unpublished.join("; "),
         ..reply
     })
 }

@@ -10,7 +10,7 @@ use crate::output::{self, Output};
 /// The most domains that are listed by name.
 const NAMED_MAX: usize = 10;
 
-/// Prints the records that publish the nodes' addresses.
+/// Prints the records that the nodes' mail needs.
 pub(super) async fn print_records(client: &mut Client, output: Output) -> Result<(), Failure> {
     let request = ClusterDnsRequest { without_dns: false };
     let failed = "the nodes' addresses are not known";

@@ -80,13 +80,14 @@ async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure
 }
 
 /// Whether every member answers, takes mail, has all bodies and reaches its peers, entries commit, and no incident
-/// needs a person.
+/// needs a person. Refused bounces depend on other servers, and must not stop a script that waits for the nodes.
 pub(crate) fn is_healthy(status: &StatusReply) -> bool {
     !status.cluster_id.is_empty()
         && status.quorum
         && !status.no_room
         && !status.stalled
-        && status.incidents.iter().all(|it| it.alert.is_empty())
+        && (status.incidents.iter())
+            .all(|it| it.alert.is_empty() || it.kind == holdfast_reports::status::bounces::KIND)
         && status.copies_min != Some(0)
         && (status.nodes.iter()).all(|node| is_node_healthy(node) || is_joining(node))
 }

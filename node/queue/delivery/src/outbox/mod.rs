@@ -37,6 +37,7 @@ mod lanes;
 pub(crate) mod notices;
 pub(crate) mod other_nodes;
 mod pending;
+mod receivers;
 mod recheck;
 pub(crate) mod review;
 pub(crate) mod route;

@@ -204,7 +204,7 @@ async fn attempts(
             events: &events,
         };
         let here = attempt(context, lease, notice);
-        let Attempted { sent, may_end } = context.by_any_node(lease, item, here).await;
+        let Attempted { sent, may_end, .. } = context.by_any_node(lease, item, here).await;
         let old = if may_end { old } else { 0 };
         let Some(fate) = sent.fate() else { break };
         let reply = for_owner(context, target, fate, sent.reply);

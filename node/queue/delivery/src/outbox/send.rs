@@ -22,6 +22,7 @@ use holdfast_transport::smtp_io::client::{Connection, Content};
 use tokio::sync::Notify;
 
 use super::other_nodes::{Item, Sent};
+use super::receivers::Answer;
 use super::turns::Attempted;
 use super::{Context, route};
 use crate::attempt::content::LeasedContent;
@@ -180,7 +181,9 @@ pub(super) async fn send(
             is_last: reports[done..].iter().any(is_old),
         };
         let here = send_here(context, lease, domain, &report.mail, &mut connection);
-        let Attempted { sent, may_end } = context.by_any_node(lease, item, here).await;
+        let attempted = context.by_any_node(lease, item, here).await;
+        let answer = Answer::of(context, report.report.seq, domain, &attempted);
+        let Attempted { sent, may_end, .. } = attempted;
         // The next pass opens another connection for the others.
         let Some(fate) = sent.fate() else { return };
         let is_about_all = sent.outcome == Ended::Unreached;
@@ -204,6 +207,11 @@ pub(super) async fn send(
             )
         });
         record(context, lease, outcomes.collect()).await;
+        match answer {
+            Ok(Some(answer)) => answer.record(context).await,
+            Ok(None) => {}
+            Err(error) => tracing::error!(%error, "the answers to bounces cannot be read"),
+        }
         if is_about_all {
             return;
         }

@@ -66,6 +66,8 @@ pub(super) struct Attempted {
     pub(super) sent: Sent,
     /// The round is over, so an item that is too old may be dropped.
     pub(super) may_end: bool,
+    /// The server refuses, and no node that can try gets through, in this round or in the last one.
+    pub(super) refuses_all_nodes: bool,
 }
 
 impl Turns {
@@ -123,6 +125,7 @@ impl Turns {
             return Attempted {
                 sent: Sent::new(Outcome::NotTried, ""),
                 may_end: false,
+                refuses_all_nodes: false,
             };
         };
         let before = self.items.remove(&id(item)).unwrap_or_default();
@@ -136,6 +139,7 @@ impl Turns {
                 return Attempted {
                     sent: Sent::new(Outcome::Dropped, &last.reply),
                     may_end: true,
+                    refuses_all_nodes: true,
                 };
             }
             // The server may have the item. The silence may be this node's fault, so the nodes take turns from now on.
@@ -151,6 +155,7 @@ impl Turns {
                 return Attempted {
                     sent: last.clone(),
                     may_end: false,
+                    refuses_all_nodes: false,
                 };
             }
             _ => return self.all_failed(item, on_duty, tries, before, now),
@@ -158,6 +163,7 @@ impl Turns {
         Attempted {
             sent: last.clone(),
             may_end: true,
+            refuses_all_nodes: false,
         }
     }
 
@@ -180,6 +186,7 @@ impl Turns {
             .cloned()
             .unwrap_or_else(|| Sent::new(Outcome::NotTried, ""));
         let is_refused = sent.outcome == Outcome::Refused;
+        let refuses_all_nodes = is_refused || sent.outcome == Outcome::RefusedNode;
         // A node without a session has not had the server's answer. It is waited for like a node that is down.
         let failed = tries
             .iter()
@@ -216,6 +223,7 @@ impl Turns {
         Attempted {
             sent,
             may_end: next.may_end,
+            refuses_all_nodes,
         }
     }
 
@@ -317,6 +325,8 @@ mod tests {
                 _ if item.is_last && ended.may_end => "dropped",
                 _ => "kept",
             };
+            let is_refused = ended.sent.reply.starts_with('5');
+            assert_eq!(ended.refuses_all_nodes, is_refused, "{line}");
             let nodes: String = tries.iter().map(|(node, _)| node.0.to_string()).collect();
             assert_eq!(format!("{nodes} {fate}"), expected, "{line}");
         }

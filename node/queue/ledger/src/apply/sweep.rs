@@ -4,7 +4,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::customers::{plan, usage};
 use crate::mail::accept::tombstone;
-use crate::mail::notification::pending_dsn;
+use crate::mail::notification::{pending_dsn, receivers};
 use crate::mail::recipients::import;
 use crate::mail::{finished, lease, verify_cache};
 use crate::{KvError, Reply, SWEEP_TOMBSTONES_MAX, TOKENS_MAX, Tx, query, row, tables};
@@ -20,6 +20,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     let more = import::sweep(tx.kv, tx.now)? || more;
     let more = finished::apply::sweep(tx)? || more;
     let more = pending_dsn::sweep(tx.kv, tx.now)? || more;
+    receivers::sweep(tx.kv, tx.now)?;
     plan::apply::sweep(tx.kv, tx.now)?;
     if !more {
         lease::apply::sweep(tx.kv, tx.now)?;

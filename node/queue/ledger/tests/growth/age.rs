@@ -65,6 +65,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "TOTAL",
             "SWEPT",
             "BOUNCE_SENDER",
+            "BOUNCE_ANSWERS",
             "AUDIT_COUNT",
             "SIGN_IN_COUNT",
             "FATES",

@@ -21,16 +21,6 @@ pub struct TxtRecord {
     pub text: String,
 }
 
-impl TxtRecord {
-    /// The terms of this SPF record that a published one lacks.
-    #[must_use]
-    pub fn missing_in(&self, published: &str) -> Vec<&str> {
-        let has = |term: &&str| published.split_whitespace().any(|known| known == *term);
-        let terms = self.text.split_whitespace();
-        terms.filter(|term| !has(term)).collect()
-    }
-}
-
 impl fmt::Display for TxtRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}. TXT", self.name)?;
@@ -118,14 +108,5 @@ mod tests {
         assert!(records.iter().all(|it| it.text.len() <= TEXT_OCTETS_MAX));
         let named = records.iter().map(|it| it.text.matches(" ip").count());
         assert_eq!(named.sum::<usize>(), 40);
-    }
-
-    #[test]
-    fn a_published_record_may_have_more_and_another_order() {
-        let records = spf_records(NAME, &addresses(1));
-        let record = &records[0];
-        let published = "v=spf1 ip6:2001:db8:1:2:3:4:5:1 ip4:198.51.100.1 -all";
-        assert_eq!(record.missing_in(published), ["ip4:192.0.2.1"]);
-        assert!(record.missing_in(&record.text).is_empty());
     }
 }

@@ -5,6 +5,7 @@ use std::net::IpAddr;
 
 use super::{Leaves, same};
 use crate::Domain;
+use crate::auth::spf;
 use crate::routing::route::Exchanger;
 
 /// The preferences of the customer's own server and of this cluster's hosts. The gap leaves room for another server of
@@ -64,8 +65,10 @@ pub struct Zone<'a> {
     pub preferences: Preferences,
     /// The names of nodes for the MX records, the best first.
     pub ours: &'a [String],
-    /// The names of all nodes, because any of them may send mail that the customer submits.
-    pub senders: &'a [String],
+    /// The name of the SPF record that allows all nodes. Any of them may send mail that the customer submits.
+    pub nodes: &'a str,
+    /// The domain's present TXT records. `None`: the DNS does not answer.
+    pub texts: Option<&'a [String]>,
 }
 
 /// A record of a zone. It is displayed as a line of a zone file.
@@ -140,34 +143,44 @@ impl Zone<'_> {
     /// The lines to add, in the format of BIND. `names_commands`: the comments may refer to the command line.
     #[must_use]
     pub fn lines(&self, names_commands: bool) -> String {
-        let Self {
-            domain,
-            ours,
-            senders,
-            ..
-        } = self;
         let mut text = self.primary_lines();
         let mut line = |line: String| text.push_str(&(line + "\n"));
         for record in self.node_records() {
             line(record.to_string());
         }
-        let nodes: String = senders.iter().map(|name| format!(" a:{name}")).collect();
-        let hosts = self.primary_in_spf() + &nodes;
         line(
             "; SPF (RFC 7208): nodes send in its name only what you hand in to be sent; if you do:"
                 .to_owned(),
         );
-        line(format!(";   {domain}. TXT \"v=spf1 mx{hosts} ~all\""));
+        line(format!(";   {}", self.spf_advice()));
         line("; its own server must know the nodes, or it refuses their mail, slows it down or takes it for spam: the".to_owned());
         let command = names_commands.then_some("in `domain setup` and ");
         let command = command.unwrap_or_default();
         line(format!("; steps are {command}in the portal"));
         line("; MTA-STS: if you publish a policy, name them in it:".to_owned());
-        for name in *ours {
+        for name in self.ours {
             line(format!(";   mx: {name}"));
         }
         line("; TLSA: none is needed in this zone; those of these nodes are in theirs".to_owned());
         text
+    }
+
+    /// A whole record is only for a zone that certainly has none: a second one makes both invalid (RFC 7208 section 4.5).
+    fn spf_advice(&self) -> String {
+        let include = format!("include:{}", self.nodes);
+        let texts = self.texts.unwrap_or_default();
+        let records = Vec::from_iter(texts.iter().filter(|text| spf::is_record(text)));
+        let is_ours = |term: &str| term.trim_matches(['+', '.']).eq_ignore_ascii_case(&include);
+        match records[..] {
+            [] if self.texts.is_some() => {
+                let primary = self.primary_in_spf();
+                format!("{}. TXT \"v=spf1 mx{primary} {include} ~all\"", self.domain)
+            }
+            [only] if only.split(' ').any(is_ours) => format!("keep {include} in your SPF record"),
+            _ => format!(
+                "add {include} to your SPF record, after v=spf1; a domain must have only one"
+            ),
+        }
     }
 
     /// The SPF term for a primary without an MX record, which the term `mx` does not cover. Otherwise empty.
@@ -282,7 +295,8 @@ mod tests {
             leaves: Leaves::Delivered,
             preferences: Preferences::behind(&[], None, None),
             ours: &ours,
-            senders: &ours,
+            nodes: "nodes.ours.example",
+            texts: Some(&[]),
         };
         let records = |zone: Zone<'_>| -> Vec<String> {
             let text = zone.lines(true);
@@ -329,15 +343,24 @@ mod tests {
         assert!(
             first
                 .lines(true)
-                .contains("v=spf1 mx a:mail.a.example a:mx1")
+                .contains("v=spf1 mx a:mail.a.example include:nodes.ours.example ~all")
         );
-        // Any node sends submitted mail, also one that is no MX host of the domain.
-        let text = Zone {
-            ours: &ours[..1],
-            ..zone
+        for (present, advice) in [
+            (
+                Some("verification=1"),
+                "a.example. TXT \"v=spf1 mx include:nodes.",
+            ),
+            (Some("V=SPF1 mx -all"), "add include:nodes.ours.example "),
+            (
+                Some("v=spf1 include:nodes.ours.example -all"),
+                "keep include:",
+            ),
+            (None, "add include:nodes.ours.example "),
+        ] {
+            let texts = present.map(|text| vec![text.to_owned()]);
+            let texts = texts.as_deref();
+            let found = Zone { texts, ..zone }.spf_advice();
+            assert!(found.starts_with(advice), "{found}");
         }
-        .lines(true);
-        let spf = ";   a.example. TXT \"v=spf1 mx a:mx1.ours.example a:mx2.ours.example ~all\"\n";
-        assert!(text.contains(spf), "{text}");
     }
 }

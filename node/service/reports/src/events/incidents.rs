@@ -3,11 +3,13 @@
 use holdfast_report_proto::Incident;
 
 use super::Events;
+use crate::status::bounces;
 
-/// Incidents about a member are compared by node and kind, because their text may change while they last.
+/// Incidents about a member or about bounces are compared by node and kind, because their text may change while they last.
 fn has(incidents: &[Incident], one: &Incident) -> bool {
+    let may_change = !one.node.is_empty() || one.kind == bounces::KIND;
     let is_same = |other: &Incident| {
-        other == one || !one.node.is_empty() && other.node == one.node && other.kind == one.kind
+        other == one || may_change && other.node == one.node && other.kind == one.kind
     };
     incidents.iter().any(is_same)
 }

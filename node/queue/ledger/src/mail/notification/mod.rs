@@ -2,5 +2,6 @@
 
 pub(crate) mod pending_dsn;
 pub(crate) mod queries;
+pub(crate) mod receivers;
 pub(crate) mod recheck;
 pub(crate) mod report;

@@ -89,7 +89,7 @@ pub(crate) fn add(
     }
     if !pending.beyond_bound_of.is_empty() {
         for to in &mut pending.recipients {
-            to.reply = codes(&to.reply);
+            to.reply = reply_codes(&to.reply);
         }
     }
     row::put(tx.kv, &key, &pending);
@@ -98,14 +98,15 @@ pub(crate) fn add(
 }
 
 /// If the domain has sender checks turned off, unauthenticated senders from the internet count as unproven.
-fn is_unproven(envelope: &Envelope) -> bool {
+pub(super) fn is_unproven(envelope: &Envelope) -> bool {
     let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
     let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
     envelope.proof() != Proof::Proven || is_stranger && !is_checked
 }
 
 /// Returns `550 5.1.1` for `550 5.1.1 No such user`.
-fn codes(reply: &str) -> String {
+#[must_use]
+pub fn reply_codes(reply: &str) -> String {
     let is_code =
         |word: &&str| word.len() <= 9 && word.bytes().all(|it| it.is_ascii_digit() || it == b'.');
     Vec::from_iter(reply.split([' ', '-']).take(2).take_while(is_code)).join(" ")

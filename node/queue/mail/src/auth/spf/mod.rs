@@ -59,6 +59,31 @@ pub struct Sender<'a> {
     pub helo: &'a str,
 }
 
+/// Whether the text of a TXT record is an SPF record, valid or not.
+#[must_use]
+pub fn is_record(text: &str) -> bool {
+    record::terms(text).is_some()
+}
+
+/// The SPF record among a name's TXT records, with `terms` at its beginning. `None`: the name has none, several, or an
+/// invalid one.
+#[must_use]
+pub fn amended(texts: &[String], terms: &str) -> Option<String> {
+    let mut records = texts.iter().filter_map(|text| record::terms(text));
+    let present = records.next().filter(|it| Record::parse(it).is_some())?;
+    let first = terms.split_whitespace();
+    let is_other = |term: &&str| !first.clone().any(|it| it.eq_ignore_ascii_case(term));
+    let all = Vec::from_iter(
+        first
+            .clone()
+            .chain(present.split_whitespace().filter(is_other)),
+    );
+    records
+        .next()
+        .is_none()
+        .then(|| format!("v=spf1 {}", all.join(" ")))
+}
+
 /// The function `check_host` of section 4. The caller limits its time.
 pub async fn check(dns: &impl Dns, mut sender: Sender<'_>) -> Verdict {
     sender.client = sender.client.to_canonical();

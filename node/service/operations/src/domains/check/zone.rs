@@ -14,9 +14,10 @@ use holdfast_transport::primary::health;
 use tokio::time::timeout;
 
 use crate::acme::TlsaRecords;
+use crate::domains::setup::node_addresses::Published;
 use crate::watch::zones;
 
-/// How long [`advice`] waits for the domain's present MX records.
+/// How long [`advice`] waits for the domain's present records.
 const LOOK_UP_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The findings of all nodes, the worst first, each with the names of the nodes.
@@ -48,7 +49,9 @@ pub async fn advice(
     hosts: u32,
 ) -> Result<Advice, KvError> {
     let domain = &record.name;
-    let now = present_records(cluster, domain).await;
+    let texts = timeout(LOOK_UP_TIME_MAX, cluster.resolver().texts(domain.as_str()));
+    let (now, texts) = tokio::join!(present_records(cluster, domain), texts);
+    let texts = texts.ok().and_then(Result::ok);
     let view = cluster.view();
     let count = hosts_wanted(match hosts {
         0 => query::mx_hosts(&view, domain)?,
@@ -89,7 +92,8 @@ pub async fn advice(
             Preferences::behind(&others, primary, our_best)
         },
         ours: &ours,
-        senders: &senders,
+        nodes: &Published::name_in(cluster),
+        texts: texts.as_deref(),
     };
     let Preferences { primary, ours: at } = zone.preferences;
     in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));

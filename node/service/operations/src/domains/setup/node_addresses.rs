@@ -14,6 +14,7 @@ use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{ClientInfo, KvError, KvRead};
+use holdfast_mail::auth::spf::{self, Sender, Verdict};
 use holdfast_mail::checkup::{TxtRecord, spf_records};
 use holdfast_net::dns::{Addresses, Resolver, ascii};
 use tokio::time::timeout;
@@ -23,7 +24,7 @@ use super::Product;
 /// The first label of the published name.
 const LABEL: &str = "nodes";
 
-const DNS_TIME_MAX: Duration = Duration::from_secs(5);
+pub(crate) const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The most dependent domains in a list, and in a sentence. The others are only counted.
 const LISTED_MAX: usize = 1_000;
@@ -58,18 +59,14 @@ impl Published {
 
     /// Asks the DNS for the addresses of all nodes.
     pub async fn look_up(cluster: &Cluster) -> Self {
-        let resolver = cluster.resolver();
-        let members = cluster.members().into_iter();
-        let looks = members.map(|member| async move {
-            let host = ascii(&member.smtp_name);
-            let found = timeout(DNS_TIME_MAX, resolver.look_up(&host)).await;
-            let found = found.unwrap_or_else(|_| Addresses::unknown(&"the DNS does not answer"));
-            NodeAddresses::of(host, found)
-        });
+        let members = cluster.members();
+        let looks = members
+            .iter()
+            .map(|it| NodeAddresses::look_up(cluster.resolver(), &it.smtp_name));
         Self::of(join_all(looks).await)
     }
 
-    fn of(nodes: Vec<NodeAddresses>) -> Self {
+    pub(crate) fn of(nodes: Vec<NodeAddresses>) -> Self {
         let name = published_name(nodes.iter().map(|node| node.host.as_str()));
         let addresses: BTreeSet<IpAddr> =
             nodes.iter().flat_map(|it| it.addresses.clone()).collect();
@@ -102,37 +99,71 @@ impl Published {
     /// The [`Self::gaps`], and what is wrong with the published SPF record.
     pub async fn warnings(&self, resolver: &Resolver) -> Vec<String> {
         let mut warnings = self.gaps();
-        warnings.extend(self.unpublished(resolver).await);
+        let allowed = spf_allows(resolver, &self.name, &self.addresses()).await;
+        warnings.extend(allowed.err().map(|why| why.to_string()));
         warnings
-    }
-
-    /// What the DNS lacks of the records. `None`: they are published.
-    pub async fn unpublished(&self, resolver: &Resolver) -> Option<String> {
-        for record in &self.records {
-            let found = timeout(DNS_TIME_MAX, resolver.texts(&record.name)).await;
-            let Ok(Ok(texts)) = found else {
-                return Some(format!(
-                    "the DNS did not say whether {} is published",
-                    record.name
-                ));
-            };
-            let Some(spf) = texts.iter().find(|text| text.starts_with("v=spf1")) else {
-                return Some(format!("{} has no SPF record yet", record.name));
-            };
-            let missing = record.missing_in(spf);
-            if !missing.is_empty() {
-                return Some(format!(
-                    "the SPF record of {} lacks {}",
-                    record.name,
-                    missing.join(" ")
-                ));
-            }
-        }
-        None
     }
 }
 
+/// Why SPF does not pass for a name.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoPass {
+    #[error("the DNS did not say what the SPF record of {0} allows")]
+    Unknown(String),
+    #[error("{0} has no SPF record")]
+    Missing(String),
+    #[error(
+        "the SPF record of {0} is invalid, is not the only one, or includes such a record or a missing one"
+    )]
+    Invalid(String),
+    #[error("the SPF record of {0} does not allow {1}")]
+    Lacks(String, IpAddr),
+}
+
+/// Evaluates SPF for each address, as a receiver does for a bounce from a host that greets with `name`.
+pub(crate) async fn spf_allows(
+    resolver: &Resolver,
+    name: &str,
+    addresses: &[IpAddr],
+) -> Result<(), NoPass> {
+    let mut checks = Vec::new();
+    for &client in addresses {
+        let sender = Sender {
+            client,
+            local_part: "",
+            domain: name,
+            helo: name,
+        };
+        checks.push(timeout(DNS_TIME_MAX, spf::check(resolver, sender)));
+    }
+    let verdicts = join_all(checks).await;
+    let mut result = Ok(());
+    for (verdict, address) in verdicts.into_iter().zip(addresses) {
+        let name = name.to_owned();
+        match verdict.unwrap_or(Verdict::TempError) {
+            Verdict::Pass => {}
+            Verdict::TempError => result = Err(NoPass::Unknown(name)),
+            Verdict::None => return Err(NoPass::Missing(name)),
+            Verdict::PermError => return Err(NoPass::Invalid(name)),
+            Verdict::Fail | Verdict::SoftFail | Verdict::Neutral => {
+                return Err(NoPass::Lacks(name, *address));
+            }
+        }
+    }
+    result
+}
+
+/// The addresses of `host`, within the time of a check.
+pub(crate) async fn addresses_of(resolver: &Resolver, host: &str) -> Addresses {
+    let found = timeout(DNS_TIME_MAX, resolver.look_up(host)).await;
+    found.unwrap_or_else(|_| Addresses::unknown(&"the DNS does not answer"))
+}
+
 impl NodeAddresses {
+    pub(crate) async fn look_up(resolver: &Resolver, host: &str) -> Self {
+        Self::of(ascii(host), addresses_of(resolver, host).await)
+    }
+
     fn of(host: String, found: Addresses) -> Self {
         let missing = match found.missing {
             Some(why) => Some(format!("the DNS did not tell all addresses: {why}")),
