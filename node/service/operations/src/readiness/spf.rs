@@ -61,6 +61,17 @@ pub async fn records(dns: &Resolver, nodes: &[Node]) -> Records {
     };
     let fix = "publish the lines of: holdfast cluster dns".to_owned();
     let mut findings = vec![evaluate(dns, &common, fix).await];
+    for node in nodes {
+        if let Err(why) = &node.setup {
+            let name = &node.member.name;
+            let why =
+                format!("the relay and the outgoing addresses of {name} are not known: {why}");
+            findings.push(
+                Spf.not_tried("", why)
+                    .to_try(format!("start or upgrade {name}")),
+            );
+        }
+    }
     for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {
         // Nodes can share a name.
         if !findings.contains(&finding) {
