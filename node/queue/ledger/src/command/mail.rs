@@ -173,6 +173,28 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| report::withhold(tx, messages);
 
+    /// Record that a receiver has accepted a bounce to a proven sender, or has refused it from all nodes. `domain` is the
+    /// sender's registered domain. `client` is a hash of where the bounced mail came from, or 0 if that does not matter.
+    NoteBounceAnswer = "note_bounce_answer" {
+        bounce: Seq,
+        domain: String,
+        client: u32,
+        is_refused: bool,
+        codes: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| {
+        let answer = proto::BounceAnswer {
+            bounce: bounce.0,
+            domain: domain.clone(),
+            client: *client,
+            is_refused: *is_refused,
+            codes: codes.clone(),
+            at_ms: tx.now.0,
+        };
+        receivers::note(tx.kv, answer)
+    };
+
     /// The results of attempts to deliver notifications, only from the node with the lease.
     SettleReports = "settle_reports" {
         node: NodeId,

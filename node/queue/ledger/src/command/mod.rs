@@ -31,7 +31,7 @@ use crate::mail::domain::merge;
 use crate::mail::finished::Rank;
 use crate::mail::lease::bounce_sender;
 use crate::mail::message::damage;
-use crate::mail::notification::{recheck, report};
+use crate::mail::notification::{receivers, recheck, report};
 use crate::mail::outage::observe;
 use crate::mail::pickup::{flush, receive_session};
 use crate::mail::probation::health;

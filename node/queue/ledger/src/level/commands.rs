@@ -132,6 +132,7 @@ fields! {
         Self::ReviveDomain: RETIREMENT(domain);
         Self::WithholdReports: WITHHELD_REPORTS(messages);
         Self::EvictCopies: EVICTED_COPIES(content_bytes);
+        Self::NoteBounceAnswer: BOUNCE_ANSWERS(bounce, domain, client, is_refused, codes);
         Self::NotePassed: ROUNDS(domain, node);
     }
 }

@@ -174,6 +174,9 @@ pub const RETIREMENT: u32 = 8;
 /// A name's new owner gets no notification about the mail of the former one.
 pub(crate) const WITHHELD_REPORTS: u32 = 8;
 
+/// The cluster knows which receivers refuse its bounces (`mail/notification/receivers.rs`).
+pub const BOUNCE_ANSWERS: u32 = 8;
+
 /// A sender counts as notified only when the bounce has arrived, also if the sender is a customer or the mail was
 /// redelivered meanwhile.
 pub(crate) const ARRIVED_BOUNCES: u32 = 8;

@@ -48,6 +48,7 @@
 //! | 33   | tombstones       | message id           | `TombstoneRow`      | Sweep, once an Accept would be stale |
 //! | 34   | pending DSNs     | message id, kind     | `PendingDsnRow`     | Report: its notification is written |
 //! | 35   | queued DSNs      | seq                  | `ReportRow`         | the notification is delivered or dropped |
+//! | 6b   | bounce answers   |                      | `BounceAnswersRow`  | Sweep, five days after the last one |
 //! | 36   | audit            | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 38   | audited sign-ins | seq                  | `AuditRow`          | enough newer ones exist |
 //! | 39   | audit of         | table account 00 seq | `AuditOfRow`        | its row in that table goes |
@@ -194,6 +195,7 @@ pub(crate) const SUBDOMAIN_COUNTS: &[u8] = &[0x5d];
 pub(crate) const OPERATOR_TOKENS: &[u8] = &[0x5e];
 pub(crate) const DRILLS: &[u8] = &[0x60];
 pub(crate) const SCHEDULES: &[u8] = &[0x61];
+pub(crate) const BOUNCE_ANSWERS: &[u8] = &[0x6b];
 pub(crate) const ERASING: &[u8] = &[0x70];
 pub(crate) const ERASED: &[u8] = &[0x71];
 pub(crate) const WIPED: &[u8] = &[0x72];

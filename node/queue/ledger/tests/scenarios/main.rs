@@ -60,7 +60,7 @@
 //! ? finished|missed|expiry|grace|lost|used DOMAIN   ? fates
 //! ? retired   ? delayed cancellations   ? for-former-owner MESSAGE
 //! ? plans   ? quota|bounds DOMAIN   ? usage MONTH
-//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? bounce-sender   ? audit
+//! ? policy|health|reach|route DOMAIN   ? pending-dsns   ? reports   ? refused-bounces   ? bounce-sender   ? audit
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? progress MESSAGE
