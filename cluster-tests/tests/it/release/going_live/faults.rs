@@ -138,24 +138,18 @@ fn replaced(records: &str, record: &str) -> String {
     Vec::from_iter(others.chain([record, ""])).join("\n")
 }
 
-/// Waits until each subject has a fault that mentions `culprit`, and says what to do.
+/// Waits until each subject has a fault. All its faults must mention `culprit`, and say what to do.
 pub(super) fn wait_until_named(world: &World, subjects: &[&str], culprit: &str) {
-    let is_it = |finding: &Value, subject: &str| {
-        finding["subject"] == subject
-            && finding["verdict"] == "fault"
-            && finding["found"].to_string().contains(culprit)
-            && finding["fix"].is_string()
-    };
-    ask_until(
-        world,
-        &format!("faults of {subjects:?} {culprit}"),
-        3,
-        |findings| {
-            subjects
-                .iter()
-                .all(|subject| findings.iter().any(|it| is_it(it, subject)))
-        },
-    );
+    let what = format!("faults of {subjects:?} {culprit}");
+    ask_until(world, &what, 3, |findings| {
+        subjects.iter().all(|subject| {
+            let lines = findings.iter().filter(|it| it["subject"] == *subject);
+            let mut faults = lines.filter(|it| it["verdict"] == "fault").peekable();
+            faults.peek().is_some()
+                && faults
+                    .all(|it| it["found"].to_string().contains(culprit) && it["fix"].is_string())
+        })
+    });
 }
 
 pub(super) fn wait_until_all_is_good(world: &World) {

@@ -28,7 +28,7 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         world.primary.start();
         let undone = ["spf", "certificate", "notices", "quota", "backup", "drill"];
         faults::wait_until_named(&world, &undone, "");
-        wait_until_it_says(world.any(), "holdfast events --json", "\"not_ready\"");
+        wait_for("remarks", || has_remarks(&world).then_some(()));
         the_receiver_refuses_mail_without_spf();
 
         let mut page = Page(install_page::lines("going-live.md", "The cluster"));
@@ -47,7 +47,9 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         page.type_through(&world, "drill run");
         faults::wait_until_all_is_good(&world);
         page.type_through(&world, "doctor --cluster");
+        wait_for("no remarks", || (!has_remarks(&world)).then_some(()));
         a_bounce_arrives(&world);
+        assert_eq!(world.primary.wait_for(1)[0].subject(), "test");
 
         let pager = Hook::at(Ipv4Addr::LOCALHOST.into());
         let prometheus = monitor(&pager);
@@ -112,6 +114,13 @@ fn name_the_portal_and_open_the_metrics(world: &World) {
         ));
         server.must(&format!("sed -i s/127.0.0.1:9400/{address}:9400/ {file}"));
     }
+}
+
+/// Asks another node than the doctor does.
+fn has_remarks(world: &World) -> bool {
+    let ran = world.servers[0].run("holdfast events --json");
+    assert!(matches!(ran.status.code(), Some(0 | 3)), "{ran:?}");
+    package::said(&ran).contains("\"not_ready\"")
 }
 
 fn the_receiver_refuses_mail_without_spf() {
