@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use holdfast_ledger::customers::allowance::{self, Allowance};
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::members::drill;
+use holdfast_ledger::members::{drill, readiness};
 use holdfast_ledger::query::QueueEntry;
 use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, query};
 use holdfast_mail::{Address, Domain};
@@ -285,6 +285,18 @@ impl Stage {
                 })
                 .into_iter()
                 .collect(),
+            ["readiness"] => {
+                let stored = readiness::stored(kv).unwrap();
+                let checked = stored
+                    .checked_at
+                    .map(|at| format!("checked at {}", since(at)));
+                let backup = stored
+                    .backup_at
+                    .map(|at| format!("backup at {}", since(at)));
+                let remarks = stored.remarks.into_iter();
+                let remarks = remarks.map(|it| format!("{} of {}", it.subject, it.of));
+                checked.into_iter().chain(backup).chain(remarks).collect()
+            }
             ["drills"] => drill::drills(kv)
                 .unwrap()
                 .into_iter()

@@ -68,6 +68,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::GRANTS,
         tables::OPERATOR_TOKENS,
         tables::DRAINED,
+        tables::READINESS,
         tables::WIPED,
         tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,
