@@ -8,7 +8,7 @@ use crate::release::package;
 
 struct Fault {
     subject: &'static str,
-    /// The node or name that the finding must mention.
+    /// What the finding must mention.
     culprit: &'static str,
     cause: Cause,
 }
@@ -81,7 +81,7 @@ const FAULTS: [Fault; 10] = [
     },
     Fault {
         subject: "quota",
-        culprit: "example.org",
+        culprit: "1 domain",
         cause: Cause::Typed {
             plant: "holdfast domain set example.org --quota none",
             mend: "holdfast domain set example.org --quota 10GB",
