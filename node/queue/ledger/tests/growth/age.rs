@@ -85,6 +85,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "RECEIVE_SESSIONS",
             "SENT",
             "ROTATION",
+            "READINESS",
             "ACME",
             "ACME_ISSUED",
         ],

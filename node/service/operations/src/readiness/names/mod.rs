@@ -29,9 +29,10 @@ pub(super) struct Host {
 pub(super) fn hosts(nodes: &[Node]) -> Vec<Host> {
     let host = |node: &Node| {
         let sources = node.setup.iter().flat_map(|it| &it.source_addresses);
+        let sources = sources.filter_map(|it| it.parse().ok());
         Host {
             name: plain(&node.member.smtp_name),
-            sources: sources.copied().filter(|it| is_public(*it)).collect(),
+            sources: sources.filter(|it| is_public(*it)).collect(),
         }
     };
     nodes.iter().map(host).collect()

@@ -1,7 +1,5 @@
 //! Plays `zones.txt` with a name server, for the names and for their SPF records.
 
-use std::net::IpAddr;
-
 use holdfast_fixtures::dns::{Zone, name_server};
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
@@ -42,9 +40,7 @@ async fn each_mistake_in_a_zone_is_named() {
                 }
                 ("relay", relay) => setup.relay = Some(relay.to_owned()),
                 ("portal", url) => setup.portal_url = Some(url.to_owned()),
-                ("source", address) => setup
-                    .source_addresses
-                    .push(address.parse::<IpAddr>().unwrap()),
+                ("source", address) => setup.source_addresses.push(address.to_owned()),
                 (name, data) => zone.push((name, data.to_owned())),
             }
         }
