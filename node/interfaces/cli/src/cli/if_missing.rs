@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 
 use holdfast_admin_proto::{AccountName, Empty, SigningRequest, Token};
-use holdfast_cluster::Identity;
 use serde_json::json;
 
 use super::{Command, Global};
@@ -33,7 +32,7 @@ pub(crate) async fn run(
     if is_new_each_time(&command) {
         eprintln!("warning: --if-missing has no effect, because each run makes something new");
     }
-    // After any error, the rest of the file is not applied.
+    // `domain apply` is repeatable by itself, and an error means that a part of its file is not applied.
     let is_file = matches!(command, Command::Domain(Domain::Apply(_)));
     let why = match existing(global, &command).await? {
         Some(why) => why,
@@ -42,17 +41,14 @@ pub(crate) async fn run(
             outcome => return outcome,
         },
     };
-    print_unchanged(&why, output)?;
+    let text = format!("It exists already. Nothing was changed.\n  why: {why}");
+    let value = json!({"changed": false, "why": why});
+    output.result("unchanged/v1", &value, &text)?;
     Ok(Exit::Done)
 }
 
-pub(crate) fn print_unchanged(why: &str, output: Output) -> Result<(), Failure> {
-    let value = json!({"changed": false, "why": why});
-    let text = "It exists already. Nothing was changed.";
-    output.result("unchanged/v1", &value, text)
-}
-
-/// What these commands make has no name by which a second run could find it.
+/// What these commands make has no name by which a second run could find it. The data that a restore finds may
+/// be that of a rehearsal, or of the cluster that was lost.
 fn is_new_each_time(command: &Command) -> bool {
     matches!(
         command,
@@ -62,6 +58,7 @@ fn is_new_each_time(command: &Command) -> bool {
                 | Cluster::Recover(Recover::Start { .. })
         ) | Command::Account(Account::Password { .. })
             | Command::Drill(Drill::Run(_))
+            | Command::Snapshot(Snapshot::Restore { .. })
     )
 }
 
@@ -76,10 +73,10 @@ async fn existing(global: &Global, command: &Command) -> Result<Option<String>, 
             scopes,
             ..
         })) => node().await?.token(account, label, scopes).await,
-        Command::Cluster(Cluster::Acme(Acme::Use { .. })) => {
+        Command::Cluster(Cluster::Acme(Acme::Use { directory, .. })) => {
             let acme = answer(FAILED, node().await?.client.acme_show(Empty {})).await?;
-            let url = acme.directory.map(|directory| directory.url);
-            Ok(url.map(|url| format!("the cluster orders its certificate at {url}")))
+            let exists = acme.directory.is_some_and(|it| it.url == *directory);
+            Ok(exists.then(|| format!("the cluster orders its certificate at {directory}")))
         }
         Command::Cluster(Cluster::Acme(Acme::NewKey { .. })) => {
             let acme = answer(FAILED, node().await?.client.acme_show(Empty {})).await?;
@@ -102,19 +99,8 @@ async fn existing(global: &Global, command: &Command) -> Result<Option<String>, 
             let exists = snapshot::is_complete(file);
             Ok(exists.then(|| format!("{} is a complete backup", file.display())))
         }
-        Command::Snapshot(Snapshot::Restore { .. }) => restored_cluster(global),
         _ => Ok(None),
     }
-}
-
-/// A restore writes the identity last. The command itself reports any other content of the directory.
-fn restored_cluster(global: &Global) -> Result<Option<String>, Failure> {
-    let Some(file) = &global.config else {
-        return Ok(None);
-    };
-    let dir = client::read_config(file)?.data_dir;
-    let exists = matches!(Identity::read(&dir), Ok(Some(_)));
-    Ok(exists.then(|| format!("{} has the data of a cluster", dir.display())))
 }
 
 struct Node {

@@ -63,9 +63,9 @@ pub(crate) enum Cluster {
     Leave(Leave),
     /// Show the nodes, and how many of them can fail
     Status,
-    /// Print an SPF record with the addresses of all nodes, for your own zone
+    /// Print and check the records that bounces and notices need, for your own zone
     ///
-    /// Customers include its name in theirs.
+    /// Customers include the first name in their SPF records.
     Dns,
     /// Replace the cluster's certificate authority while the cluster runs
     ///

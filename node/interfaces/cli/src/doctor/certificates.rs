@@ -8,13 +8,11 @@ use holdfast_admin_proto::{AcmeReply, Empty};
 use holdfast_cluster::Identity;
 use holdfast_config::Config;
 use holdfast_net::{authority, tls};
+use holdfast_operations::acme::EXPIRY_WARNING_TIME;
 
 use super::{Check, Verdict};
 use crate::client::{self, Client};
 use crate::output;
-
-/// A certificate with less time left gets a warning, as from the alert HoldfastCertificateEnds.
-const EXPIRY_WARNING_TIME: Duration = Duration::from_secs(14 * 86_400);
 
 const GET_ONE: &str = "set smtp.tls_cert and smtp.tls_key, or order one for the cluster (holdfast cluster acme use). \
                        Senders that check certificates keep their mail until then";

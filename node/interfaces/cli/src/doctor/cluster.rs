@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_admin_proto::readiness_finding::Verdict;
 use holdfast_admin_proto::{ReadinessFinding, ReadinessRequest};
+use holdfast_operations::readiness::Subject;
 use serde_json::{Value, json};
 
 use crate::cli::Global;
@@ -33,9 +34,14 @@ pub(super) async fn run(
     Ok(Exit::of_check(is_ready(&findings)))
 }
 
-/// What was not tried is not known to work.
+/// What was not tried is not known to work. The one exception has no fix: only a relay's owner can check its SPF.
 fn is_ready(findings: &[ReadinessFinding]) -> bool {
-    findings.iter().all(|it| it.verdict() == Verdict::Good)
+    let is_settled = |finding: &ReadinessFinding| match finding.verdict() {
+        Verdict::Good => true,
+        Verdict::Fault => false,
+        Verdict::NotTried => finding.subject == Subject::Spf.word() && finding.fix.is_empty(),
+    };
+    !findings.is_empty() && findings.iter().all(is_settled)
 }
 
 fn word(verdict: Verdict) -> &'static str {
@@ -73,7 +79,7 @@ fn as_text(findings: &[ReadinessFinding]) -> String {
 fn summary(findings: &[ReadinessFinding]) -> String {
     let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
     match (count(Verdict::Fault), count(Verdict::NotTried)) {
-        (0, 0) => "Ready: each check was tried, and is good.".to_owned(),
+        _ if is_ready(findings) => "Ready: all that the nodes can try is good.".to_owned(),
         (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
         (faults, untried) => {
             let faults = output::count(faults as u64, "fault");
@@ -102,6 +108,14 @@ mod tests {
         });
         assert!(is_ready(&findings[..1]));
         assert!(!is_ready(&findings[..2]));
+        assert!(!is_ready(&[]));
+        let untried_spf = |fix: &str| ReadinessFinding {
+            subject: "spf".into(),
+            fix: fix.into(),
+            ..ReadinessFinding::default()
+        };
+        assert!(is_ready(&[untried_spf("")]));
+        assert!(!is_ready(&[untried_spf("try again")]));
         assert_eq!(
             as_text(&findings),
             "\

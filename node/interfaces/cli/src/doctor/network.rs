@@ -1,21 +1,19 @@
 //! Checks that the node's listen addresses can be bound, and that its names resolve.
 
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use holdfast_config::Config;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::listen::lacks_ipv6;
 use holdfast_net::node_finder::NodeFinder;
+use holdfast_operations::readiness::{self, Finding, Subject};
 
 use super::{Check, output_of};
 
 /// A name server that is silent for this long counts as down.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(3);
-
-/// The time limit for the lookups of the node's name, with their retries.
-const DNS_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// All listen addresses with their names. A listener's socket unit, if it has one, is `holdfast-NAME.socket`.
 fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
@@ -142,18 +140,8 @@ pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
         };
         return vec![Check::fault("dns", who, fix)];
     }
-    let look = async {
-        let name = &config.smtp.name;
-        let mut found = Vec::new();
-        for address in resolver.addresses(name).await.map_err(|e| e.to_string())? {
-            let back = resolver.pointers(address).await;
-            found.push((address, back.map_err(|error| error.to_string())));
-        }
-        Ok(found)
-    };
-    let late = |_| Err("the name server did not answer in time".to_owned());
-    let looked = tokio::time::timeout(DNS_TIME_MAX, look).await;
-    let mut checks = judge_name(&config.smtp.name, looked.unwrap_or_else(late));
+    let findings = readiness::names::of_node(&resolver, &config.smtp.name).await;
+    let mut checks = Vec::from_iter(findings.into_iter().map(name_check));
 
     let finder = NodeFinder::new(&config.dns.servers);
     let found = finder.find(&config.cluster.address).await;
@@ -229,51 +217,17 @@ fn judge_address(
     }
 }
 
-/// The result of a PTR lookup.
-type PtrNames = Result<Vec<String>, String>;
-
-fn judge_name(name: &str, found: Result<Vec<(IpAddr, PtrNames)>, String>) -> Vec<Check> {
-    let found = match found {
-        Ok(found) => found,
-        Err(error) => {
-            return vec![Check::fault(
-                "dns",
-                format!("{name} has no address: {error}"),
-                format!(
-                    "add this machine's address for {name} to the DNS: customers' MX records have this name"
-                ),
-            )];
-        }
+/// A node cannot take mail without an address, but it can without a PTR record.
+fn name_check(finding: Finding) -> Check {
+    let fix = match finding.verdict {
+        readiness::Verdict::Good => return Check::ok("dns", finding.found),
+        readiness::Verdict::Fault { fix } => fix,
+        readiness::Verdict::NotTried { fix } => fix.unwrap_or_else(|| "try again".to_owned()),
     };
-    let judge = |(address, back): (IpAddr, PtrNames)| {
-        let back = match back {
-            Ok(back) => back,
-            Err(error) => {
-                return Check::warn(
-                    "dns",
-                    format!(
-                        "{name} has the address {address}, but its PTR record cannot be read: {error}"
-                    ),
-                    "try again; if the error stays, check this machine's name servers",
-                );
-            }
-        };
-        if back.iter().any(|back| back.eq_ignore_ascii_case(name)) {
-            return Check::ok("dns", format!("{name} and {address} lead to each other"));
-        }
-        let back = match back.first() {
-            Some(back) => format!("its PTR record says {back}"),
-            None => "it has no PTR record".to_owned(),
-        };
-        Check::warn(
-            "dns",
-            format!("{name} has the address {address}, but {back}"),
-            format!(
-                "ask the provider to set the PTR record to {name}: many servers refuse mail without it"
-            ),
-        )
-    };
-    found.into_iter().map(judge).collect()
+    match finding.subject {
+        Subject::Ptr => Check::warn("dns", finding.found, fix),
+        _ => Check::fault("dns", finding.found, fix),
+    }
 }
 
 #[cfg(test)]
@@ -358,16 +312,15 @@ mod tests {
 
     #[test]
     fn a_name_needs_an_address_and_should_have_a_ptr_record() {
-        let verdict = |back: &[&str]| {
-            let back = back.iter().map(|name| (*name).to_owned()).collect();
-            let found = vec![("192.0.2.1".parse().unwrap(), Ok(back))];
-            judge_name("mx1.holdfast.example", Ok(found))[0].verdict
-        };
-        assert_eq!(verdict(&["MX1.holdfast.example"]), Verdict::Ok);
-        assert_eq!(verdict(&["dynamic.isp.example"]), Verdict::Warn);
-        assert_eq!(verdict(&[]), Verdict::Warn);
-        let nowhere = judge_name("mx1.holdfast.example", Err("no such name".into()));
-        assert_eq!(nowhere[0].verdict, Verdict::Fault);
+        for (finding, verdict) in [
+            (Subject::Ptr.good("", ""), Verdict::Ok),
+            (Subject::Ptr.fault("", "", ""), Verdict::Warn),
+            (Subject::Ptr.not_tried("", ""), Verdict::Warn),
+            (Subject::Address.fault("", "", ""), Verdict::Fault),
+            (Subject::Address.not_tried("", ""), Verdict::Fault),
+        ] {
+            assert_eq!(name_check(finding).verdict, verdict);
+        }
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
-use holdfast_reports::status::blocked;
+use holdfast_reports::status::{blocked, bounces};
 
 use super::Check;
 use crate::failure::Failure;
@@ -70,8 +70,12 @@ fn judge_cluster(status: &StatusReply) -> Check {
     }
 }
 
-fn incident(Incident { text, alert, .. }: &Incident) -> Option<Check> {
+fn incident(incident: &Incident) -> Option<Check> {
+    let Incident { text, alert, .. } = incident;
     let fix = format!("see /usr/share/doc/holdfast/runbooks/{alert}.md");
+    if incident.kind == bounces::KIND {
+        return Some(Check::warn("bounces", text.clone(), fix));
+    }
     (!alert.is_empty()).then(|| Check::fault("peer", text.clone(), fix))
 }
 

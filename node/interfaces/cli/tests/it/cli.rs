@@ -47,7 +47,7 @@ fn a_node_that_dies_before_its_answer_may_have_made_the_change() {
 fn wrong_usage_exits_with_2() {
     for arguments in [
         &["serve"][..],
-        &["doctor"],
+        &["doctor", "--node", "a:1"],
         &["doctor", "--server", "mail.example"],
         &["domain", "add", "example.org"],
         &["cluster", "invite", "--ttl", "1y"],

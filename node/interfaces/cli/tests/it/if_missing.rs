@@ -28,11 +28,10 @@ const CREATE: &[(&str, &str)] = &[
 ];
 
 /// These create something too, and have their own steps in the test.
-const CREATE_TOO: &str = "cluster join, domain apply, snapshot restore";
+const CREATE_TOO: &str = "cluster join, domain apply";
 
 /// These warn that the option has no effect.
-const NEW_EACH_TIME: &str =
-    "cluster invite, cluster rotate-ca, cluster recover start, account password, drill run";
+const NEW_EACH_TIME: &str = "cluster invite, cluster rotate-ca, cluster recover start, account password, drill run, snapshot restore";
 
 /// These show, change or remove what exists, or run nodes.
 const CREATE_NOTHING: &str = "status, events, top, doctor, audit, usage, brand, serve, config check, demo,
@@ -94,12 +93,12 @@ fn a_second_run_succeeds_and_changes_nothing() {
     assert_eq!(text(&run(&node, "audit").stdout), audit);
     says(&run(&node, "cluster invite"), 0, "has no effect");
 
-    let file = "name,primary\na.example,new.example:25\nb.example,new.example:25\n";
+    let file = "name,primary\nb.example,mail.b.example:25\n";
     std::fs::write(node.folder().join("domains.csv"), file).expect("written");
     says(&run(&node, "domain apply DIR/domains.csv"), 0, "b.example");
-    says(&run(&node, "domain apply DIR/domains.csv"), 0, UNCHANGED);
-    says(&run(&node, "domain show a.example"), 0, &address);
-    says(&run(&node, "domain show b.example"), 0, "new.example");
+    let audit = run(&node, "audit").stdout;
+    assert!(run(&node, "domain apply DIR/domains.csv").status.success());
+    assert_eq!(run(&node, "audit").stdout, audit);
 
     // A file with the name is not yet the thing.
     says(&run(&node, "snapshot save DIR/domains.csv"), 1, "exists");
@@ -107,9 +106,7 @@ fn a_second_run_succeeds_and_changes_nothing() {
     says(&run(&node, grant), 1, "exists");
 
     node.kill();
-    std::fs::remove_dir_all(node.folder().join("n1")).expect("the data");
-    says(&run(&node, "snapshot restore DIR/backup"), 0, "cluster_id");
-    says(&run(&node, "snapshot restore DIR/backup"), 0, UNCHANGED);
+    says(&run(&node, "snapshot restore DIR/backup"), 5, "has data");
 }
 
 /// A `~` is a space within an argument.

@@ -1,6 +1,7 @@
 //! The answer to `holdfast status`.
 
 pub mod blocked;
+pub mod bounces;
 pub mod certificates;
 mod copies;
 pub(crate) mod health;
@@ -142,7 +143,8 @@ pub async fn with_health(
     };
     health.add_missed(finished.missed);
     health.add_concern(copies.attention());
-    let incidents = incidents::of(&reports);
+    let mut incidents = incidents::of(&reports);
+    incidents.extend(bounces::refused(&view, now())?);
     health.add_concern(incidents::attention(&incidents));
     let survey = surveys.recent(cluster).await?;
     let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);

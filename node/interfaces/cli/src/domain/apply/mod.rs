@@ -16,7 +16,7 @@ use serde_json::{Value, json};
 
 use super::file::entry::Entry;
 use super::{file, pages, recipients, shortened};
-use crate::cli::{Global, if_missing};
+use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output, progress};
@@ -52,12 +52,6 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     let mut entries = read(&asked.file)?;
     let client = client::connect(global).await?;
     let mut known = existing_domains(&client).await?;
-    let mut counts = Counts::default();
-    if global.if_missing {
-        let named = entries.len();
-        entries.retain(|entry| known.remove(&entry.name).is_none());
-        counts.same += (named - entries.len()) as u64;
-    }
     for entry in &mut entries {
         let warning = Limit::Quota.warning(entry.settings.quota_bytes);
         output.warn(warning.map(|text| format!("{}: {text}", entry.name.to_unicode())));
@@ -82,6 +76,7 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
             }
         }
     }));
+    let mut counts = Counts::default();
     let mut result = Ok(());
     while let Some(difference) = done.next().await {
         match difference {
@@ -95,9 +90,6 @@ pub(super) async fn run(global: &Global, asked: &Apply, output: Output) -> Resul
     result.map_err(|failure: Failure| failure.because(vec![counts.before_a_failure()]))?;
     if asked.only_these {
         print_others(&known, output)?;
-    }
-    if global.if_missing && counts.added == 0 {
-        return if_missing::print_unchanged("each domain of the file exists", output);
     }
     if !output.is_json() {
         output.line(counts.summary(asked.dry_run))?;
