@@ -199,6 +199,18 @@ macro_rules! with_member_commands { ($($earlier:tt)*) => { with_customer_command
         Ok(Reply::Done)
     };
 
+    /// A readiness check has ended. Its remarks replace the earlier ones.
+    RecordReadiness = "record_readiness" {
+        remarks: Vec<Remark>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| readiness::record(tx, remarks);
+
+    RecordBackup = "record_backup"
+    body: None; repeat: Repeat::Safe;
+    audit: "backup completed".to_owned();
+    apply: |tx| readiness::record_backup(tx);
+
     /// The first entry of a cluster.
     Bootstrap = "bootstrap" encoded by bootstrap {
         cluster_id: [u8; 16],

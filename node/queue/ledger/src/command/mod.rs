@@ -42,6 +42,7 @@ use crate::mail::{
 };
 use crate::members::acme::AcmeChange;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
+use crate::members::readiness::{self, Remark};
 use crate::members::{access, acme, apply as membership, authority, drill, duty};
 use crate::wire::custom;
 use crate::wire::field::Field;

@@ -8,6 +8,7 @@ use crate::customers::account::AccountChange;
 use crate::customers::notice::{Announcement, Target};
 use crate::members::acme::AcmeChange;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
+use crate::members::readiness::Remark;
 use crate::{
     Brand, Command, Disposal, Member, Observation, OperatorToken, Outcome, PickupAcl, PlanChange,
     PolicyChange, Primary, ReportOutcome, Role, Route, Seq, Source, State, Terms, ZoneCheck,
@@ -54,6 +55,9 @@ from_values! { values;
     MessageId => Some(values.message());
     Seq => Some(values.seq());
     Timestamp => Some(values.time());
+    Remark => Some(Self {
+        subject: values.text(), of: values.text(), found: values.text(), fix: values.text(), at_ms: values.number()
+    });
     AccountChange, AcmeChange, PickupAcl, Box<Command>, Disposal, (Domain, u64), DrillEvent, DrillPlan, DrillReport,
     DrillSchedule, Envelope, Kind, Member, Outcome, PlanChange, PolicyChange, Primary, ReportOutcome, Role,
     Observation, Proof, State, (MessageId, u64), Announcement, Target, ZoneCheck, Terms, Source, OperatorToken, Brand,

@@ -134,6 +134,8 @@ fields! {
         Self::EvictCopies: EVICTED_COPIES(content_bytes);
         Self::NoteBounceAnswer: BOUNCE_ANSWERS(bounce, domain, client, is_refused, codes);
         Self::NotePassed: ROUNDS(domain, node);
+        Self::RecordReadiness: READINESS(remarks);
+        Self::RecordBackup: READINESS();
     }
 }
 

@@ -197,6 +197,9 @@ pub const PORTAL_NAMES: u32 = 8;
 /// A plan keeps each day's price, and a bill that has ended stays as it is (`customers/usage/bill.rs`).
 pub(crate) const FINAL_BILLS: u32 = 8;
 
+/// The ledger has the faults of the last readiness check, and the time of the last backup.
+pub const READINESS: u32 = 8;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
     if level < INBOXES {

@@ -16,6 +16,7 @@ use crate::drill::{
     DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule, DrillTime, DrillVerdict,
 };
 use crate::level::declare::{fields, scalars, variants};
+use crate::members::readiness::Remark;
 use crate::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use crate::{
     Brand, ClientInfo, Disposal, Filter, Member, Observation, OperatorToken, Origin, Outcome,
@@ -74,6 +75,7 @@ fields! {
         Self: FIRST(kind = of_enum::<DrillKind>(*kind), region, every_ms, next_at_ms, duration_ms, rate),
             DRILL_TIMES(time, not_run, not_run_at_ms);
     }
+    Remark { Self: READINESS(subject, of, found, fix, at_ms); }
     DrillTime { Self: DRILL_TIMES(minute, weekdays, zone); }
 
     AccessToken { Self: FIRST(id, secret_hash, scopes, label, expires_at), CRAM_KEYS(cram_key); }
