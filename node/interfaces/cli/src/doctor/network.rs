@@ -15,6 +15,9 @@ use super::{Check, output_of};
 /// A name server that is silent for this long counts as down.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// The time limit for the lookup of the node's name, with its retries.
+const DNS_TIME_MAX: Duration = Duration::from_secs(10);
+
 /// All listen addresses with their names. A listener's socket unit, if it has one, is `holdfast-NAME.socket`.
 fn listeners(config: &Config) -> Vec<(&'static str, SocketAddr)> {
     let all = [
@@ -140,8 +143,13 @@ pub(super) async fn names(config: &Config, is_cut_off: bool) -> Vec<Check> {
         };
         return vec![Check::fault("dns", who, fix)];
     }
-    let findings = readiness::names::of_node(&resolver, &config.smtp.name).await;
-    let mut checks = Vec::from_iter(findings.into_iter().map(name_check));
+    let name = &config.smtp.name;
+    let (findings, addresses) = tokio::join!(
+        readiness::names::of_node(&resolver, name),
+        tokio::time::timeout(DNS_TIME_MAX, resolver.addresses(name)),
+    );
+    let has_address = matches!(addresses, Ok(Ok(_)));
+    let mut checks = Vec::from_iter(findings.into_iter().map(|it| name_check(it, has_address)));
 
     let finder = NodeFinder::new(&config.dns.servers);
     let found = finder.find(&config.cluster.address).await;
@@ -217,16 +225,16 @@ fn judge_address(
     }
 }
 
-/// A node cannot take mail without an address, but it can without a PTR record.
-fn name_check(finding: Finding) -> Check {
+/// A node cannot take mail without an address. It can without a PTR record, or if only one family gets an answer.
+fn name_check(finding: Finding, has_address: bool) -> Check {
     let fix = match finding.verdict {
         readiness::Verdict::Good => return Check::ok("dns", finding.found),
         readiness::Verdict::Fault { fix } => fix,
         readiness::Verdict::NotTried { fix } => fix.unwrap_or_else(|| "try again".to_owned()),
     };
     match finding.subject {
-        Subject::Ptr => Check::warn("dns", finding.found, fix),
-        _ => Check::fault("dns", finding.found, fix),
+        Subject::Address if !has_address => Check::fault("dns", finding.found, fix),
+        _ => Check::warn("dns", finding.found, fix),
     }
 }
 
@@ -319,8 +327,10 @@ mod tests {
             (Subject::Address.fault("", "", ""), Verdict::Fault),
             (Subject::Address.not_tried("", ""), Verdict::Fault),
         ] {
-            assert_eq!(name_check(finding).verdict, verdict);
+            assert_eq!(name_check(finding, false).verdict, verdict);
         }
+        let one_family = name_check(Subject::Address.not_tried("", ""), true);
+        assert_eq!(one_family.verdict, Verdict::Warn);
     }
 
     #[test]
