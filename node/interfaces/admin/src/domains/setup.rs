@@ -32,7 +32,10 @@ pub(crate) async fn cluster_dns(
         published,
         mut findings,
     } = spf::records(cluster.resolver(), &nodes).await;
-    findings.retain(|it| it.verdict != Verdict::Good && !published.records.is_empty());
+    // Without a fix, a finding is about another's zone.
+    let is_done =
+        |verdict: &Verdict| matches!(verdict, Verdict::Good | Verdict::NotTried { fix: None });
+    findings.retain(|it| !is_done(&it.verdict) && !published.records.is_empty());
     let unpublished = Vec::from_iter(findings.into_iter().map(|it| it.found));
     Ok(wire::ClusterDnsReply {
         records: published.records.into_iter().map(record).collect(),

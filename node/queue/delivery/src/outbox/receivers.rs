@@ -10,13 +10,16 @@ use holdfast_mail::answer::MailboxState;
 use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::auth::spf;
 use holdfast_mail::ip::ip_scope::is_public;
-use holdfast_mail::{Domain, Network};
+use holdfast_mail::{Domain, Network, Timestamp};
 use tokio::time::timeout;
 
 use super::Context;
 use super::turns::Attempted;
 
 const DNS_TIME_MAX: Duration = Duration::from_secs(2);
+
+/// Thousands of bounces may wait for one receiver. The same answer is recorded again only after this time.
+const REPEAT_AFTER: Duration = Duration::from_secs(3600);
 
 pub(super) struct Answer {
     bounce: Seq,
@@ -39,14 +42,20 @@ impl Answer {
         let view = cluster.view();
         let reply = &attempted.sent.reply;
         let domain = registered(to.as_str());
-        let is_news = if attempted.sent.outcome == Outcome::Delivered {
+        let now = cluster.time();
+        let known = query::bounce_answers(&view, now)?;
+        let is_repeated = known.iter().any(|answer| {
+            answer.domain == domain
+                && answer.is_refused == attempted.refuses_all_nodes
+                && now.since(Timestamp(answer.at_ms)) < REPEAT_AFTER
+        });
+        let counts = if attempted.sent.outcome == Outcome::Delivered {
             // A cluster whose bounces all arrive records nothing.
-            let known = query::bounce_answers(&view, cluster.time())?;
-            !known.is_empty() && known.iter().all(|it| it.is_refused || it.domain != domain)
+            !known.is_empty()
         } else {
             attempted.refuses_all_nodes && MailboxState::of(reply).is_none()
         };
-        if !is_news || cluster.level() < level::BOUNCE_ANSWERS {
+        if !counts || is_repeated || cluster.level() < level::BOUNCE_ANSWERS {
             return Ok(None);
         }
         Ok(query::proven_original(&view, bounce)?.map(|original| Self {
@@ -87,10 +96,10 @@ async fn lacks_spf(context: &Context) -> bool {
     matches!(texts, Ok(Ok(texts)) if !texts.iter().any(|it| spf::is_record(it)))
 }
 
-/// A hash for a client on the internet. One customer of a hoster can have a /48.
+/// A hash for a client on the internet, too short to reveal its address. One customer of a hoster can have a /48.
 fn stranger(client: &str) -> Option<u32> {
     let address = client.parse::<IpAddr>().ok()?.to_canonical();
     let network = Network::around(address, if address.is_ipv4() { 32 } else { 48 })?;
-    let [a, b, c, d, ..] = *blake3::hash(network.to_string().as_bytes()).as_bytes();
-    is_public(address).then_some(u32::from_be_bytes([a, b, c, d]) | 1)
+    let [a, b, ..] = *blake3::hash(network.to_string().as_bytes()).as_bytes();
+    is_public(address).then_some(u32::from_be_bytes([0, 1, a, b]))
 }

@@ -1,8 +1,8 @@
 //! Decides whether refused bounces are a problem of the cluster. One row has the answers to the latest bounces.
 //!
 //! Some receivers refuse every bounce, and a stranger can run such receivers. So the row has one answer for each domain,
-//! and one for each client that sent the bounced mail. The refusals must also be a share of all answers. The row changes
-//! nothing about any mail.
+//! and one for each client that sent the bounced mail. The refusals must also be a share of all answers, unless they are
+//! known not to be a stranger's work: then they have no client. The row changes nothing about any mail.
 
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -12,9 +12,14 @@ use holdfast_proto::ledger::{BounceAnswer, BounceAnswersRow, ReportRow};
 
 use super::pending_dsn::is_unproven;
 use crate::row::unreadable;
-use crate::{Kv, KvError, KvRead, REPORT_KEPT, Reply, Seq, query, row, tables, wire};
+use crate::{
+    Kv, KvError, KvRead, REPORT_KEPT, Refusal, Reply, Seq, query, refuse, row, tables, wire,
+};
 
 const ANSWERS_MAX: usize = 64;
+
+/// The domain and the reply codes of one answer.
+const TEXT_OCTETS_MAX: usize = 300;
 
 /// There is a problem if so many receivers refuse, and at least one in [`SHARE`].
 const REFUSALS_MIN: usize = 3;
@@ -29,7 +34,9 @@ pub fn refused_bounces(kv: &dyn KvRead, now: Timestamp) -> Result<Vec<BounceAnsw
     let all = answers.len();
     answers.retain(|it| it.is_refused);
     let is_recent = |it: &BounceAnswer| now.since(Timestamp(it.at_ms)) < QUIET_TIME;
-    if answers.len() < REFUSALS_MIN.max(all.div_ceil(SHARE)) || !answers.iter().any(is_recent) {
+    let are_many = answers.len() >= REFUSALS_MIN.max(all.div_ceil(SHARE))
+        || answers.iter().filter(|it| it.client == 0).count() >= REFUSALS_MIN;
+    if !are_many || !answers.iter().any(is_recent) {
         answers.clear();
     }
     Ok(answers)
@@ -54,6 +61,9 @@ pub fn proven_original(kv: &dyn KvRead, bounce: Seq) -> Result<Option<Envelope>,
 }
 
 pub(crate) fn note(kv: &mut dyn Kv, new: BounceAnswer) -> Result<Reply, KvError> {
+    if new.domain.len() + new.codes.len() > TEXT_OCTETS_MAX {
+        return refuse(Refusal::Malformed);
+    }
     let mut answers = bounce_answers(kv, Timestamp(new.at_ms))?;
     answers.retain(|it| it.domain != new.domain && (new.client == 0 || it.client != new.client));
     answers.push(new);
@@ -77,13 +87,14 @@ mod tests {
     use crate::MemoryKv;
 
     /// How many refusals are a problem after 1,000 bounces to different receivers, and a retry of each refused one.
-    fn problem_if_refused_by_one_in(receivers: u64) -> usize {
+    fn problem_if_refused_by_one_in(receivers: u64, has_spf: bool) -> usize {
         let mut kv = MemoryKv::new();
         let is_refused = |bounce: &u64| bounce.is_multiple_of(receivers);
         for bounce in (0..1000).chain((0..1000).filter(is_refused)) {
             let answer = BounceAnswer {
                 bounce,
                 domain: format!("d{bounce}.example"),
+                client: if has_spf { bounce as u32 + 1 } else { 0 },
                 is_refused: is_refused(&bounce),
                 ..BounceAnswer::default()
             };
@@ -98,6 +109,8 @@ mod tests {
 
     #[test]
     fn a_large_cluster_always_meets_some_receivers_that_refuse_bounces() {
-        assert_eq!([10, 4, 1].map(problem_if_refused_by_one_in), [0, 16, 64]);
+        let problems = [10, 4, 1].map(|it| problem_if_refused_by_one_in(it, true));
+        assert_eq!(problems, [0, 16, 64]);
+        assert_eq!(problem_if_refused_by_one_in(10, false), 6);
     }
 }
