@@ -19,7 +19,7 @@ use holdfast_net::dns::Resolver;
 use holdfast_operations::domains::check;
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_operations::pickup::{atrn, finger};
-use holdfast_operations::{acme, drill, watch};
+use holdfast_operations::{acme, drill, readiness, watch};
 use holdfast_portal::console;
 use holdfast_transport::primary::{monitor, other_nodes};
 use tokio::time::timeout;
@@ -72,6 +72,11 @@ impl Node {
         let replica = holdfast_cluster::start(options, stores, listener, bootstrap);
         let cluster = Cluster::new(self.consensus.run(replica).await?, sources);
         check::answer_others(&cluster);
+        let this = readiness::ThisNode {
+            config: self.config.clone(),
+            answers_acme: self.listeners.acme.is_some(),
+        };
+        readiness::answer_others(&cluster, this);
         holdfast_context::fault_injector::answer_others(&cluster);
         history::answer_others(&cluster);
         tracing::info!(
@@ -132,8 +137,7 @@ impl Node {
         services.start(Stage::Cluster, "erasure", Runs, |stop| {
             holdfast_operations::erasure::run(cluster.clone(), stop)
         });
-        // The names of a sandbox are in no public zone.
-        if config.sandbox_clock.is_none() || !config.dns.servers.is_empty() {
+        if config.has_zone() {
             services.start(Stage::Cluster, "zones", Off, |stop| {
                 watch::zones::run(cluster.clone(), dns.clone(), stop)
             });
@@ -155,6 +159,9 @@ impl Node {
         });
         services.start(Stage::Cluster, "certificate", Off, |stop| {
             acme::run(cluster.clone(), dns.clone(), stop)
+        });
+        services.start(Stage::Cluster, "readiness", Off, |stop| {
+            readiness::run(cluster.clone(), stop)
         });
         services.start(Stage::Cluster, "delivery", Off, |stop| {
             let mut options = settings.delivery.clone();

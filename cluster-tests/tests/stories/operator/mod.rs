@@ -10,5 +10,6 @@ mod openapi;
 mod orders;
 mod own_names;
 mod provider;
+mod readiness;
 mod tour;
 mod tracing;

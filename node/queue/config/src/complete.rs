@@ -29,6 +29,12 @@ impl Config {
         })
     }
 
+    /// Whether the DNS can know this cluster's names. Those of a sandbox are in no public zone.
+    #[must_use]
+    pub fn has_zone(&self) -> bool {
+        self.sandbox_clock.is_none() || !self.dns.servers.is_empty()
+    }
+
     /// Adds default ports and listen addresses, and converts the names of node and region to lower case.
     pub(super) fn complete(&mut self) {
         for name in [&mut self.name, &mut self.region] {

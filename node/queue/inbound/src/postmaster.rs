@@ -3,7 +3,7 @@
 //! the operator's mailbox elsewhere.
 
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_mail::{Address, Domain};
+use holdfast_mail::Address;
 
 use super::Options;
 
@@ -20,14 +20,5 @@ pub(super) fn mailbox(view: &dyn KvRead, options: &Options) -> Result<Option<Add
     if options.postmaster.is_some() {
         return Ok(options.postmaster.clone());
     }
-    let mut name = options.name.as_str();
-    while let Some((_, above)) = name.split_once('.') {
-        name = above;
-        if let Ok(domain) = Domain::parse(above)
-            && query::domain(view, &domain)?.is_some()
-        {
-            return Ok(Address::parse(&format!("postmaster@{domain}"), false).ok());
-        }
-    }
-    Ok(None)
+    query::postmaster_above(view, &options.name)
 }

@@ -24,12 +24,11 @@ use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::ip::network::enclosing_networks;
-use holdfast_mail::{
-    Address, BodyRef, Domain, Envelope, MessageId, Network, Recipient, ReversePath, mutant,
-};
+use holdfast_mail::{Address, Domain, Network, mutant};
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_transport::primary::callout;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::Destination;
 use parking_lot::Mutex;
@@ -206,30 +205,17 @@ impl RecipientVerification {
             reversed: ReversedConnections::default(),
             relay: None,
         };
-        let mut asked = vec![address.clone()];
+        let mut also = None;
         if self
             .is_catch_all_check_due(domain)
             .map_err(|e| e.to_string())?
         {
             let invented = format!("no-such-mailbox-{:032x}@{domain}", random_id());
-            asked.push(Address::parse(&invented, false).map_err(|e| e.to_string())?);
+            also = Some(Address::parse(&invented, false).map_err(|e| e.to_string())?);
         }
-        let opened = destination.open(OPENING_WAIT_MAX).await;
-        let mut connection = opened.map_err(|why| why.to_string())?;
-        let recipients = asked.into_iter().map(Recipient::new);
-        let sender = format!("postmaster@{}", self.cluster.me().smtp_name);
-        let sender = Address::parse(&sender, false).map_err(|e| e.to_string())?;
-        let callout = callout_envelope(ReversePath::Mailbox(sender), recipients.collect());
-        let outcome = connection.ask(callout).await;
-        tokio::spawn(connection.quit());
-        let outcome = outcome.ok_or_else(|| "it ended the session".to_owned())?;
-        let mut answers = outcome.results.into_iter();
-        let mut next = || answers.next();
-        match (next(), next()) {
-            _ if outcome.connection_failed => Err("the connection was lost".to_owned()),
-            (Some(name), invented) => Ok(Answers { name, invented }),
-            (None, _) => Err("the primary was not asked".to_owned()),
-        }
+        let asked = callout::ask(&destination, address.clone(), also, OPENING_WAIT_MAX);
+        let (name, invented) = asked.await?;
+        Ok(Answers { name, invented })
     }
 
     fn is_catch_all_check_due(&self, domain: &Domain) -> Result<bool, KvError> {
@@ -360,19 +346,6 @@ impl Callouts {
 struct Answers {
     name: RecipientResult,
     invented: Option<RecipientResult>,
-}
-
-/// The envelope for a callout. It has no content.
-pub(super) fn callout_envelope(reverse_path: ReversePath, recipients: Vec<Recipient>) -> Envelope {
-    let body = BodyRef {
-        id: MessageId::new(now(), random_id()),
-        len: 0,
-        digest: [0; 32],
-    };
-    Envelope {
-        reverse_path,
-        ..Envelope::new(body, recipients)
-    }
 }
 
 #[cfg(test)]

@@ -15,6 +15,7 @@
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
 //! | `signing/` | DKIM keys, and the check of SPF and DMARC |
 //! | `acme/`, `drill/` | one certificate for all nodes; simulated failures |
+//! | `readiness/` | tries whether the cluster is ready for customers, on request and daily |
 //!
 //! | question | file |
 //! |---|---|
@@ -43,6 +44,7 @@ pub mod notices;
 mod operator_advice;
 pub mod pickup;
 pub mod provider;
+pub mod readiness;
 mod rehearsal;
 pub mod self_service;
 pub mod signing;

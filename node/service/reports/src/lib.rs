@@ -1,7 +1,8 @@
-//! What operators read about the cluster, at the command line and in the console. Nothing here changes the state.
+//! What operators read about the cluster, at the command line and in the console.
 //!
 //! - `status/`: the nodes, the cluster's health, and the oldest mail.
 //! - `events/`: the problems that begin and end.
+//! - `readiness.rs`: whether the cluster is ready for customers. Only this report changes the state: its faults are stored.
 //! - `trace/`: the history of a message.
 //! - `domain.rs`, `drill.rs`: one domain; the drills and their schedules.
 //!
@@ -10,6 +11,7 @@
 pub mod domain;
 pub mod drill;
 pub mod events;
+pub mod readiness;
 pub mod status;
 pub mod trace;
 

@@ -39,8 +39,10 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
     let mut client = client::connect(global).await?;
     let mut events = client::untimed(failed, client.events(EventsRequest { follow }).await)?;
     let mut exit = Exit::Done;
+    let mut has_remarks = false;
     while let Some(event) = client::next(failed, &mut events).await? {
         output.result("event/v1", &as_json(&event), &line(&event))?;
+        has_remarks |= event.remark;
         if !event.good {
             exit = Exit::Unhealthy;
         }
@@ -51,14 +53,24 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
             .fix("ask another node"));
     }
     if exit == Exit::Done && !output.is_json() {
-        eprintln!("No problem. To see changes as they happen: holdfast events --follow");
+        if has_remarks {
+            eprintln!(
+                "The remarks are from the last check. To check again: holdfast doctor --cluster"
+            );
+        } else {
+            eprintln!("No problem. To see changes as they happen: holdfast events --follow");
+        }
     }
     Ok(exit)
 }
 
 fn line(event: &Event) -> String {
     let at = output::rfc3339(event.at_ms).unwrap_or_default();
-    let mark = if event.good { "  " } else { "! " };
+    let mark = match (event.remark, event.good) {
+        (true, _) => "  remark: ",
+        (false, true) => "  ",
+        (false, false) => "! ",
+    };
     let page = match event.alert.as_str() {
         "" => String::new(),
         alert => format!("  [{alert}]"),
@@ -67,7 +79,7 @@ fn line(event: &Event) -> String {
 }
 
 fn as_json(event: &Event) -> Value {
-    json!({
+    let mut json = json!({
         "at": output::rfc3339(event.at_ms),
         "kind": event.kind,
         "good": event.good,
@@ -75,7 +87,11 @@ fn as_json(event: &Event) -> Value {
         "node": output::non_empty(&event.node),
         "domain": output::non_empty(&event.domain),
         "alert": output::non_empty(&event.alert),
-    })
+    });
+    if event.remark {
+        json["remark"] = json!(true);
+    }
+    json
 }
 
 #[cfg(test)]

@@ -24,6 +24,7 @@ use holdfast_mail::{Domain, Envelope, Recipient, Status};
 use holdfast_smtp::client::{Fate, Mail, OriginalClient, Outcome, RecipientResult};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request;
+use holdfast_transport::primary::callout::callout_envelope;
 use holdfast_transport::primary::original_client;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::{Destination, NextHop, Purpose};
@@ -32,7 +33,6 @@ use tokio::sync::Mutex;
 use tokio::time::timeout;
 
 use super::Shared;
-use super::recipient_verification::callout_envelope;
 use limits::PassSlot;
 use refusals::PassedRefusals;
 

@@ -7,6 +7,7 @@ pub(crate) mod authority;
 pub mod drill;
 pub(crate) mod duty;
 pub(crate) mod queries;
+pub mod readiness;
 pub mod restore_cluster;
 
 use holdfast_mail::NodeId;

@@ -50,6 +50,7 @@ same_type!(
     Option<String>,
     Option<u32>,
     Option<Source>,
+    proto::Remark,
 );
 
 /// Fields that are messages themselves. proto3 cannot demand them.

@@ -142,7 +142,7 @@ impl NoSession {
     }
 
     /// This machine has no route for the address's family.
-    fn is_without_route(&self) -> bool {
+    pub(super) fn is_without_route(&self) -> bool {
         let Self::Unavailable(Unavailable::Connect { why, .. }) = self else {
             return false;
         };

@@ -7,7 +7,9 @@
 //! `server.rs` says which domains share its probes. `original_client.rs` is for primaries that get a message's client
 //! by XCLIENT or PROXY. `relay.rs` is the smarthost for external domains. `other_nodes.rs` asks peers to try a server,
 //! `mta_sts/` fetches policies, and `reversed.rs` has the connections of ATRN.
+//! `callout.rs` asks about a recipient, and `outbound.rs` tries whether connections get out at all.
 
+pub mod callout;
 pub mod dial;
 mod due;
 pub mod failed_hosts;
@@ -17,6 +19,7 @@ pub mod monitor;
 pub mod mta_sts;
 pub mod original_client;
 pub mod other_nodes;
+pub mod outbound;
 pub mod own_nodes;
 pub mod relay;
 pub mod reversed;

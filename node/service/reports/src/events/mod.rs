@@ -12,6 +12,7 @@ mod incidents;
 mod links;
 mod node;
 mod problems;
+mod remarks;
 #[cfg(test)]
 mod tests;
 mod undelivered;
@@ -22,6 +23,7 @@ use std::time::Duration;
 
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
+use holdfast_ledger::members::readiness::{self, Remark};
 use holdfast_mail::Timestamp;
 use holdfast_mail::readable::count;
 use holdfast_operations::Error;
@@ -78,6 +80,7 @@ struct ClusterState {
     /// Messages that expired without a notification. Also those of external domains.
     missed: ByDomain,
     cancellations: Cancellations,
+    remarks: Vec<Remark>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
@@ -145,8 +148,10 @@ async fn read_state(
     let at = now();
     let service = cluster.service();
     let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
+    let remarks = readiness::stored(&cluster.view())?.remarks;
     let mut state = ClusterState {
         at,
+        remarks,
         leader,
         term: status.term,
         quorum: status.quorum,
@@ -220,6 +225,7 @@ impl ClusterState {
                 .collect(),
             missed: ByDomain::new(),
             cancellations: Cancellations::default(),
+            remarks: Vec::new(),
             ..self.clone()
         }
     }
@@ -443,6 +449,7 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
     }
     events.of_cancellations(&before.cancellations, &after.cancellations);
     events.of_missed(&before.missed, &after.missed);
+    events.of_remarks(&before.remarks, &after.remarks);
     events.list
 }
 

@@ -1,12 +1,25 @@
 //! A domain's recipient list.
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::mail::domain::host;
 use crate::query::policy;
 use crate::row::unreadable;
 use crate::{KvError, KvRead, query, row, tables};
+
+/// The postmaster of the closest domain of the cluster above this host name.
+pub fn postmaster_above(kv: &dyn KvRead, mut name: &str) -> Result<Option<Address>, KvError> {
+    while let Some((_, above)) = name.split_once('.') {
+        name = above;
+        if let Ok(domain) = Domain::parse(above)
+            && query::domain(kv, &domain)?.is_some()
+        {
+            return Ok(Address::parse(&format!("postmaster@{domain}"), false).ok());
+        }
+    }
+    Ok(None)
+}
 
 /// Whether mail for this recipient is accepted. An empty list refuses no recipient, and postmaster is never refused
 /// (RFC 5321 section 4.5.1).

@@ -1,0 +1,135 @@
+//! One line of a readiness check.
+
+use std::fmt;
+
+/// Findings are listed in this order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Subject {
+    Links,
+    Spare,
+    Port25,
+    Relay,
+    Address,
+    Ptr,
+    Spf,
+    Certificate,
+    Tlsa,
+    Portal,
+    Postmaster,
+    Notices,
+    Quota,
+    Backup,
+    Drill,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Good,
+    Fault { fix: String },
+    NotTried { fix: Option<String> },
+}
+
+/// A fault is stored, and an erasure does not search it. So a fault must name no customer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Finding {
+    pub subject: Subject,
+    /// A node, or a name in the DNS. Empty: the whole cluster.
+    pub of: String,
+    pub verdict: Verdict,
+    /// What was found, or why nothing was tried. It can be read without `of`.
+    pub found: String,
+}
+
+impl Subject {
+    /// The name that programs read, and that the ledger stores.
+    #[must_use]
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Links => "links",
+            Self::Spare => "spare",
+            Self::Port25 => "port-25",
+            Self::Relay => "relay",
+            Self::Address => "address",
+            Self::Ptr => "ptr",
+            Self::Spf => "spf",
+            Self::Certificate => "certificate",
+            Self::Tlsa => "tlsa",
+            Self::Portal => "portal",
+            Self::Postmaster => "postmaster",
+            Self::Notices => "notices",
+            Self::Quota => "quota",
+            Self::Backup => "backup",
+            Self::Drill => "drill",
+        }
+    }
+
+    pub fn good(self, of: impl Into<String>, found: impl Into<String>) -> Finding {
+        Finding {
+            subject: self,
+            of: of.into(),
+            verdict: Verdict::Good,
+            found: found.into(),
+        }
+    }
+
+    pub fn fault(
+        self,
+        of: impl Into<String>,
+        found: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Finding {
+        Finding {
+            verdict: Verdict::Fault { fix: fix.into() },
+            ..self.good(of, found)
+        }
+    }
+
+    pub fn not_tried(self, of: impl Into<String>, why: impl Into<String>) -> Finding {
+        Finding {
+            verdict: Verdict::NotTried { fix: None },
+            ..self.good(of, why)
+        }
+    }
+}
+
+impl Verdict {
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Fault { .. } => "fault",
+            Self::NotTried { .. } => "not_tried",
+        }
+    }
+
+    #[must_use]
+    pub fn fix(&self) -> Option<&str> {
+        match self {
+            Self::Good => None,
+            Self::Fault { fix } => Some(fix),
+            Self::NotTried { fix } => fix.as_deref(),
+        }
+    }
+}
+
+impl Finding {
+    /// For a subject that was not tried: adds what to do so that it can be.
+    #[must_use]
+    pub fn to_try(mut self, advice: impl Into<String>) -> Self {
+        if let Verdict::NotTried { fix } = &mut self.verdict {
+            *fix = Some(advice.into());
+        }
+        self
+    }
+}
+
+impl fmt::Display for Finding {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let head = [self.verdict.word(), self.subject.word(), &self.of].join(" ");
+        write!(f, "{}: {}", head.trim_end(), self.found)?;
+        match self.verdict.fix() {
+            Some(fix) => write!(f, "; fix: {fix}"),
+            None => Ok(()),
+        }
+    }
+}

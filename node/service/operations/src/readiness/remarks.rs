@@ -1,0 +1,158 @@
+//! Runs the check daily, and stores the faults of each check as *remarks*, which every node shows in `holdfast events`.
+
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::members::readiness::{self, REMARK_OCTETS_MAX, REMARKS_MAX, Remark};
+use holdfast_ledger::{Command, KvError, level};
+use holdfast_mail::Timestamp;
+use holdfast_smtp::PORT;
+use holdfast_system::ticker::Ticker;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use super::{Finding, Subject, Verdict, setup};
+use crate::{Error, audit};
+
+const CHECK_EVERY: Duration = Duration::from_secs(86_400);
+const POLL_EVERY: Duration = Duration::from_secs(10);
+
+/// The pause after a check whose result was not stored.
+const RETRY_AFTER: Duration = Duration::from_secs(3600);
+
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// The leader checks the cluster a day after the last check, or else a day after its own start.
+pub async fn run(cluster: Cluster, stop: CancellationToken) {
+    let checking = async {
+        let first = (!is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
+        let mut not_before = Timestamp(0);
+        let mut ticker = Ticker::of("readiness");
+        loop {
+            ticker.after(sleep(POLL_EVERY)).await;
+            if cluster.time() < not_before {
+                continue;
+            }
+            let checked = match is_due(&cluster, first) {
+                Ok(false) => continue,
+                Ok(true) => super::check(&cluster, None).await,
+                Err(error) => Err(error.into()),
+            };
+            if let Err(error) = checked {
+                tracing::warn!(%error, "the daily readiness check has failed");
+            }
+            not_before = cluster.time().plus(RETRY_AFTER);
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        () = checking => {}
+    }
+}
+
+/// A sandbox that no sender could find, such as `holdfast dev`. Its daily checks begin only after one by hand.
+fn is_playground(cluster: &Cluster) -> bool {
+    setup::config(cluster).is_none_or(|config| {
+        let has_port = config.smtp.listen.iter().any(|it| it.port() == PORT);
+        config.sandbox_clock.is_some() && !(has_port && config.has_zone())
+    })
+}
+
+fn is_due(cluster: &Cluster, first: Option<Timestamp>) -> Result<bool, KvError> {
+    if !cluster.is_acting_leader() || cluster.level() < level::READINESS {
+        return Ok(false);
+    }
+    let last = readiness::stored(&cluster.view())?.checked_at;
+    let due = last.map(|at| at.plus(CHECK_EVERY)).or(first);
+    Ok(due.is_some_and(|at| at <= cluster.time()) && cluster.drill_under_way()?.is_none())
+}
+
+pub(super) async fn store(cluster: &Cluster, findings: &[Finding]) -> Result<(), Error> {
+    if cluster.level() < level::READINESS {
+        return Ok(());
+    }
+    let old = readiness::stored(&cluster.view())?.remarks;
+    let remarks = updated(old, findings, cluster.time());
+    let until = Instant::now() + PROPOSAL_TIME_MAX;
+    audit::commit(cluster, Command::RecordReadiness { remarks }, until).await?;
+    Ok(())
+}
+
+/// The new faults, and the old ones that could not be tried again.
+fn updated(mut old: Vec<Remark>, findings: &[Finding], now: Timestamp) -> Vec<Remark> {
+    let cut = |text: &str| text[..text.floor_char_boundary(REMARK_OCTETS_MAX)].to_owned();
+    let remark = |finding: &Finding| match &finding.verdict {
+        Verdict::Fault { fix } => Some(Remark {
+            subject: finding.subject.word().to_owned(),
+            of: cut(&finding.of),
+            found: cut(&finding.found),
+            fix: cut(fix),
+            at_ms: now.0,
+        }),
+        _ => None,
+    };
+    let mut remarks: Vec<Remark> = findings.iter().filter_map(remark).collect();
+    old.retain(|old| {
+        let is_replaced = remarks
+            .iter()
+            .any(|it| it.subject == old.subject && it.of == old.of);
+        !is_replaced && findings.iter().any(|it| leaves_open(it, old))
+    });
+    remarks.extend(old);
+    remarks.truncate(REMARKS_MAX);
+    remarks
+}
+
+fn leaves_open(finding: &Finding, remark: &Remark) -> bool {
+    // Not every cluster has a relay or a portal, so a check that did not run at all does not mention them.
+    let implied = match finding.subject {
+        Subject::Port25 => Subject::Relay,
+        Subject::Certificate => Subject::Portal,
+        same => same,
+    };
+    let is_about = |subject: Subject| subject.word() == remark.subject;
+    let is_covered = if finding.of.is_empty() {
+        is_about(finding.subject) || is_about(implied)
+    } else {
+        is_about(finding.subject) && finding.of == remark.of
+    };
+    is_covered && matches!(finding.verdict, Verdict::NotTried { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Subject::{Port25, Ptr, Relay};
+    use super::*;
+
+    #[test]
+    fn a_remark_stays_until_its_subject_was_tried_again() {
+        let old = updated(Vec::new(), &[Relay.fault("n1", "old", "")], Timestamp(1));
+        for (finding, left) in [
+            (Relay.good("n1", ""), ""),
+            (Relay.fault("n1", "new", ""), "new at 2"),
+            (Relay.not_tried("n1", ""), "old at 1"),
+            (Port25.not_tried("", ""), "old at 1"),
+            // The node has left, or has no relay any more.
+            (Relay.not_tried("n2", ""), ""),
+            (Port25.not_tried("n1", ""), ""),
+            (Ptr.not_tried("", ""), ""),
+        ] {
+            let new = updated(old.clone(), std::slice::from_ref(&finding), Timestamp(2));
+            let new = new.iter().map(|it| format!("{} at {}", it.found, it.at_ms));
+            assert_eq!(Vec::from_iter(new).join(", "), left, "{finding}");
+        }
+    }
+
+    #[test]
+    fn the_ledger_takes_the_remarks_of_any_check() {
+        let long = "€".repeat(REMARK_OCTETS_MAX);
+        let findings = vec![Ptr.fault(&long, &long, &long); 2 * REMARKS_MAX];
+        let remarks = updated(Vec::new(), &findings, Timestamp(1));
+        let mut ledger = holdfast_fixtures::ledger::TestState::at_level(level::NEWEST);
+        ledger.enter(Command::RecordReadiness { remarks });
+        assert_eq!(
+            readiness::stored(&ledger.kv).unwrap().remarks.len(),
+            REMARKS_MAX
+        );
+    }
+}

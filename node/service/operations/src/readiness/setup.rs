@@ -1,0 +1,93 @@
+//! The settings that only a node's own file has.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use futures::future::join_all;
+use holdfast_cluster::PeerRequest;
+use holdfast_cluster_proto::{Envelope, SetupRequest};
+use holdfast_config::Config;
+use holdfast_context::Cluster;
+use holdfast_ledger::Member;
+use holdfast_mail::NodeId;
+
+pub use holdfast_cluster_proto::Setup;
+
+pub(super) const BRING_BACK: &str = "see `holdfast status`, and start or upgrade the node";
+
+#[derive(Clone, Debug)]
+pub struct Node {
+    pub member: Member,
+    /// The error says why the settings are not known. It does not name the node.
+    pub setup: Result<Setup, String>,
+}
+
+pub struct ThisNode {
+    pub config: Arc<ArcSwap<Config>>,
+    /// The file does not show this, because systemd can pass the listener too.
+    pub answers_acme: bool,
+}
+
+type Registered = OnceLock<ThisNode>;
+
+struct ShowSetup;
+
+impl PeerRequest for ShowSetup {
+    type Message = SetupRequest;
+    type Reply = Setup;
+    const METHOD: &'static str = "Setup";
+    const TIME_MAX: Duration = Duration::from_secs(3);
+
+    fn envelope(message: &mut Self::Message) -> &mut Option<Envelope> {
+        &mut message.envelope
+    }
+}
+
+pub(super) fn answer_others(cluster: &Cluster, this: ThisNode) {
+    cluster.cache::<Registered>().get_or_init(|| this);
+    cluster.answer::<ShowSetup, _>(|cluster, _: NodeId, _| async move { own(&cluster) });
+}
+
+/// Asks all members for their settings.
+pub async fn nodes(cluster: &Cluster) -> Vec<Node> {
+    let asks = cluster.members().into_iter().map(|member| async move {
+        let setup = if member.id == cluster.me().id {
+            own(cluster)
+        } else {
+            let asked = cluster.ask::<ShowSetup>(member.id, SetupRequest::default());
+            let unknown = "it does not answer, or runs a version before 0.4";
+            asked.await.map_err(|_| unknown.to_owned())
+        };
+        Node { member, setup }
+    });
+    join_all(asks).await
+}
+
+fn own(cluster: &Cluster) -> Result<Setup, String> {
+    let registered = cluster.cache::<Registered>();
+    let this = registered.get().ok_or("it is starting")?;
+    let config = this.config.load_full();
+    // A node that takes mail only on loopback is a sandbox, and the machine's addresses are not its own.
+    let listen = &config.smtp.listen;
+    let is_local = !listen.is_empty() && listen.iter().all(|it| it.ip().is_loopback());
+    let sources = holdfast_net::connect::source_addresses();
+    let sources = sources.iter().filter(|_| !is_local);
+    Ok(Setup {
+        source_addresses: sources.map(ToString::to_string).collect(),
+        portal_url: config.portal_url(),
+        answers_acme: this.answers_acme,
+        has_certificate_files: config.smtp.tls_cert.is_some(),
+        relay: config.courier.relay_via.clone(),
+        postmaster: config.smtp.postmaster.clone(),
+    })
+}
+
+pub(super) fn config(cluster: &Cluster) -> Option<Arc<Config>> {
+    let registered = cluster.cache::<Registered>();
+    registered.get().map(|this| this.config.load_full())
+}
+
+pub(super) fn has_zone(cluster: &Cluster) -> bool {
+    config(cluster).is_some_and(|it| it.has_zone())
+}

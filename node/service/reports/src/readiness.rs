@@ -1,0 +1,139 @@
+//! The answer to `holdfast doctor --cluster`: the checks of `operations/src/readiness/`, and what the status shows.
+
+use holdfast_context::Cluster;
+use holdfast_ledger::level;
+use holdfast_operations::Error;
+use holdfast_operations::domains::names::parse_primary;
+use holdfast_operations::readiness::Subject::{Links, Spare};
+use holdfast_operations::readiness::{self, Finding, Verdict};
+use holdfast_operations::watch::Surveys;
+use holdfast_report_proto::{self as report, readiness_finding};
+
+use crate::status::health::{Tolerance, has_unfit_member};
+use crate::status::status;
+
+/// `server` is where the outgoing port 25 is tried, as the operator has typed it.
+pub async fn check(
+    cluster: &Cluster,
+    surveys: &Surveys,
+    server: Option<&str>,
+) -> Result<report::Readiness, Error> {
+    let server = server.map(parse_primary).transpose()?;
+    let (status, others) = tokio::try_join!(
+        status(cluster, surveys),
+        readiness::check(cluster, server.as_ref())
+    )?;
+    let links = status
+        .nodes
+        .iter()
+        .flat_map(|node| links(node, &status.nodes));
+    let findings = links.chain([spare(&status)]).chain(others);
+    Ok(report::Readiness {
+        findings: findings.map(reported).collect(),
+    })
+}
+
+/// Each node probes its links all the time, so nothing more has to be tried.
+fn links(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Vec<Finding> {
+    let name = &node.name;
+    let broken = node.broken_links.iter();
+    let mut findings = Vec::from_iter(broken.map(|it| Links.fault(name, &it.text, &it.fix)));
+    if !node.reachable {
+        let found = format!("{name} does not answer: {}", node.error);
+        findings.push(Links.fault(name, found, format!("on {name}: holdfast doctor")));
+    } else if node.level < level::READINESS {
+        let why = format!("the version of {name} does not probe its links");
+        findings.push(Links.not_tried(name, why).to_try(format!("upgrade {name}")));
+    } else if findings.is_empty() {
+        let others = all
+            .iter()
+            .filter(|it| it.name != *name && it.reachable && it.level >= level::READINESS);
+        let others = Vec::from_iter(others.map(|it| it.name.as_str())).join(", ");
+        findings.extend(
+            (!others.is_empty()).then(|| Links.good(name, format!("{name} reaches {others}"))),
+        );
+    }
+    findings
+}
+
+fn spare(status: &report::StatusReply) -> Finding {
+    const SEE_WHY: &str = "see why: holdfast status";
+    if !status.quorum || status.stalled {
+        return Spare.fault("", "the cluster accepts no mail now", SEE_WHY);
+    }
+    let by_quorum = Tolerance::of(&status.nodes, None);
+    if status.nodes_may_fail < by_quorum.nodes {
+        return Spare.fault("", "some mail has too few good copies", SEE_WHY);
+    }
+    let has_unfit = has_unfit_member(&status.nodes);
+    let found = format!("the cluster {}", by_quorum.says(has_unfit));
+    match (by_quorum.regions, has_unfit) {
+        (1.., _) => Spare.good("", found),
+        (0, true) => Spare.fault("", found, SEE_WHY),
+        (0, false) => Spare.fault(
+            "",
+            found,
+            "put nodes into three regions: holdfast cluster invite",
+        ),
+    }
+}
+
+fn reported(finding: Finding) -> report::ReadinessFinding {
+    let verdict = match finding.verdict {
+        Verdict::Good => readiness_finding::Verdict::Good,
+        Verdict::Fault { .. } => readiness_finding::Verdict::Fault,
+        Verdict::NotTried { .. } => readiness_finding::Verdict::NotTried,
+    };
+    report::ReadinessFinding {
+        subject: finding.subject.word().into(),
+        verdict: verdict.into(),
+        fix: finding.verdict.fix().unwrap_or_default().into(),
+        of: finding.of,
+        found: finding.found,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The verdicts about the links of three nodes, and about the spare, after a change of the third node.
+    fn verdicts(change: fn(&mut report::NodeStatus)) -> String {
+        let mut nodes = ["a", "b", "c"].map(|name| report::NodeStatus {
+            name: name.into(),
+            region: name.into(),
+            reachable: true,
+            spare: true,
+            level: level::NEWEST,
+            ..report::NodeStatus::default()
+        });
+        change(&mut nodes[2]);
+        let status = report::StatusReply {
+            quorum: true,
+            nodes_may_fail: 1,
+            nodes: nodes.to_vec(),
+            ..report::StatusReply::default()
+        };
+        let all = nodes
+            .iter()
+            .flat_map(|it| links(it, &nodes))
+            .chain([spare(&status)]);
+        Vec::from_iter(all.map(|it| it.verdict.word())).join(" ")
+    }
+
+    #[test]
+    fn a_ready_cluster_has_probed_links_and_can_lose_a_region() {
+        assert_eq!(verdicts(|_| {}), "good good good good");
+        assert_eq!(
+            verdicts(|it| it.region = "a".into()),
+            "good good good fault"
+        );
+        assert_eq!(verdicts(|it| it.level = 7), "good good not_tried good");
+        let silent = verdicts(|it| (it.reachable, it.spare) = (false, false));
+        assert_eq!(silent, "good good fault fault");
+        let broken = verdicts(|it| {
+            (it.broken_links, it.spare) = (vec![report::BrokenLink::default()], false)
+        });
+        assert_eq!(broken, "good good fault fault");
+    }
+}
