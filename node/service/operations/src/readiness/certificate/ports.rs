@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::ErrorKind::{AddrNotAvailable, NetworkUnreachable, TimedOut};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes};
@@ -24,6 +24,9 @@ use crate::readiness::{Finding, Node, Subject};
 const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const VISIT_TIME_MAX: Duration = Duration::from_secs(15);
 const ANSWER_OCTETS_MAX: usize = 256 << 10;
+
+/// Every portal serves this style sheet, and another web site hardly does.
+const PORTAL_PATH: &str = "/brand.css";
 
 /// Why an address gave no answer.
 #[derive(Debug)]
@@ -110,6 +113,9 @@ pub(super) async fn portals(
     let fix = match acme {
         _ if has_files => "put a public certificate that also has this name into smtp.tls_cert",
         Some(_) if is_old => "holdfast cluster finalize-upgrade",
+        Some(acme) if acme.left_out.is_some() => {
+            "see why the name was left out: holdfast cluster acme show"
+        }
         _ => SHOW,
     };
     let mut findings = join_all(urls.iter().map(|url| portal(cluster, url, fix))).await;
@@ -120,7 +126,7 @@ pub(super) async fn portals(
                 let why = format!("the portal's URL at {name} is not known: {why}");
                 findings.push(
                     Subject::Portal
-                        .not_tried(name, why)
+                        .not_tried("", why)
                         .to_try("holdfast cluster status"),
                 );
             }
@@ -136,16 +142,26 @@ pub(super) async fn portals(
 }
 
 async fn portal(cluster: &Cluster, url: &str, certificate_fix: &str) -> Finding {
-    judge_portal(url, &visit_all(cluster, url).await, certificate_fix)
+    judge_portal(
+        url,
+        &visit_all(cluster, &format!("{url}{PORTAL_PATH}")).await,
+        certificate_fix,
+    )
 }
 
 fn judge_portal(url: &str, visits: &[Visit], certificate_fix: &str) -> Finding {
-    let is_broken =
-        |status: StatusCode| status.is_server_error() || status == StatusCode::NOT_FOUND;
+    let is_portal = |answer: &Response<Bytes>| {
+        let kind = answer.headers().get(header::CONTENT_TYPE);
+        answer.status() == StatusCode::OK
+            && kind.is_some_and(|it| it.as_bytes().starts_with(b"text/css"))
+    };
     for (at, answer) in visits {
         let (why, fix) = match answer {
-            Ok(answer) if is_broken(answer.status()) => (
-                format!("it answers {}", answer.status()),
+            Ok(answer) if !is_portal(answer) => (
+                format!(
+                    "the answer ({}) is not that of a working portal",
+                    answer.status()
+                ),
                 format!("see whether {at} is a node, and is well: holdfast cluster status"),
             ),
             Ok(_) | Err(Miss::NotTried(_)) => continue,
@@ -214,10 +230,14 @@ async fn visit(
     let request = request
         .body(Body::empty())
         .map_err(|why| Miss::NotTried(why.to_string()))?;
-    let connected = connect::tcp(address, CONNECT_TIME_MAX).await;
+    let mut connected = connect::tcp(address, CONNECT_TIME_MAX).await;
+    // Behind NAT, a machine often does not reach its own public address.
+    if is_own && connected.as_ref().is_err_and(|why| why.kind() == TimedOut) {
+        let local = SocketAddr::from((Ipv4Addr::LOCALHOST, address.port()));
+        connected = connect::tcp(local, CONNECT_TIME_MAX).await.or(connected);
+    }
     let stream = connected.map_err(|why| match why.kind() {
         NetworkUnreachable | AddrNotAvailable => Miss::NotTried(why.to_string()),
-        // Behind NAT, a machine often does not reach its own public address.
         TimedOut if is_own => Miss::NotTried(why.to_string()),
         _ => Miss::Closed(why.to_string()),
     })?;
@@ -228,14 +248,19 @@ async fn visit(
     } else {
         http_client::exchange(stream, request, ANSWER_OCTETS_MAX).await
     };
-    answer.map_err(|why| Miss::Closed(why.to_string()))
+    let answer = answer.map_err(|why| Miss::Closed(why.to_string()))?;
+    // An authority follows redirects (RFC 8555 section 8.3), perhaps to a node.
+    if !origin.is_secure && answer.status().is_redirection() {
+        return Err(Miss::NotTried("another server redirects it".to_owned()));
+    }
+    Ok(answer)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// One visit for each word: a miss, a status, or the body of an answer.
+    /// One visit for each word: a miss, a status, or type and body of an answer.
     fn visits(words: &str) -> Vec<Visit> {
         let answer = |word: &str| match word {
             "unrouted" => Err(Miss::NotTried(word.to_owned())),
@@ -243,6 +268,7 @@ mod tests {
             "untrusted" => Err(Miss::Tls(word.to_owned())),
             _ => {
                 let answer = Response::builder().status(word.parse::<u16>().unwrap_or(200));
+                let answer = answer.header(header::CONTENT_TYPE, word);
                 Ok(answer.body(Bytes::from(word.to_owned())).unwrap())
             }
         };
@@ -270,11 +296,12 @@ mod tests {
     #[test]
     fn the_portal_must_open_at_every_address() {
         for (answers, words) in [
-            ("200 303", "good portal"),
-            ("200 closed", "holdfast-portal.socket"),
-            ("200 untrusted", "fix: order"),
+            ("text/css text/css", "good portal"),
+            ("text/css text/html", "not that of a working portal"),
+            ("text/css closed", "holdfast-portal.socket"),
+            ("text/css untrusted", "fix: order"),
             ("503", "fault portal"),
-            ("200 unrouted", "not_tried portal"),
+            ("text/css unrouted", "not_tried portal"),
         ] {
             let finding = judge_portal("https://portal", &visits(answers), "order").to_string();
             assert!(finding.contains(words), "{answers}: {finding}");

@@ -53,19 +53,26 @@ pub(super) async fn check(cluster: &Cluster, node: &Node, acme: Option<&Acme>) -
     let next_key = acme
         .filter(|_| !has_files)
         .and_then(|it| authority::key_fingerprint(&it.next_key.as_ref()?.key).ok());
-    let records = tlsa_records(cluster.resolver(), &host).await;
+    let addresses = cluster.resolver().look_up(&host).await.known;
+    let tlsa = match addresses.first() {
+        Some(ip) => {
+            let records = tlsa_records(cluster.resolver(), &host, SocketAddr::new(*ip, PORT)).await;
+            presented.judge_tlsa(records, next_key)
+        }
+        None => Subject::Tlsa
+            .not_tried(name, format!("no address of {host} is known"))
+            .to_try(format!("dig {host}")),
+    };
     let roots = Authorities::of_machine().map(|_| Trust::Roots);
-    [
-        presented.judge(roots, cluster.time()),
-        presented.judge_tlsa(records, next_key),
-    ]
+    [presented.judge(roots, cluster.time()), tlsa]
 }
 
 /// Records count also without validation, because a sender's name server may validate where this node's does not.
-async fn tlsa_records(resolver: &Resolver, host: &str) -> io::Result<Option<Dane>> {
-    let addresses = resolver.addresses(host).await?;
-    let ip = addresses.first().ok_or(io::ErrorKind::NotFound)?;
-    let address = SocketAddr::new(*ip, PORT);
+async fn tlsa_records(
+    resolver: &Resolver,
+    host: &str,
+    address: SocketAddr,
+) -> io::Result<Option<Dane>> {
     let validated = resolver.published_dane(host, address).await?;
     match validated {
         Some(mut dane) => {
@@ -135,10 +142,11 @@ impl Presented<'_> {
                     format!("{host} has no TLSA records, so no key is pinned"),
                 );
             }
+            // In a signed zone, senders must not use the host then (RFC 7672 section 2.1.2).
             Err(why) => {
-                return Subject::Tlsa
-                    .not_tried(node, found(&format!("cannot be read: {why}")))
-                    .to_try(format!("dig TLSA _25._tcp.{host}"));
+                let fix =
+                    format!("repair the zone or its signatures; to see: dig TLSA _25._tcp.{host}");
+                return Subject::Tlsa.fault(node, found(&format!("cannot be read: {why}")), fix);
             }
         };
         let publish = |key: [u8; 32]| format!("publish {}", tlsa_record(host, &key));
@@ -245,7 +253,7 @@ mod tests {
             (zone(1, &[own]), None, "fault", own_record.as_str()),
             (zone(3, &[own]), Some(next), "fault", "3 1 1 0707"),
             (zone(3, &[own, next]), Some(next), "good", "match"),
-            (Err(io::Error::other("late")), None, "not_tried", "late"),
+            (Err(io::Error::other("late")), None, "fault", "late"),
         ] {
             let finding = presented(&host, &chain).judge_tlsa(records, next_key);
             says(&finding, verdict, words);
