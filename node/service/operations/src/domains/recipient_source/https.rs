@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
 use super::follow::{self, Answer, Server, is_same_server};
-use super::{check_ip_literal, identity, trust};
+use super::{check_ip_literal, ended_before_answer, identity, trust};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;
@@ -140,10 +140,10 @@ async fn get(
         let request = request
             .body(Body::empty())
             .map_err(|error| error.to_string())?;
-        let answer = client
-            .open(request)
-            .await
-            .map_err(|error| error.to_string())?;
+        let answer = client.open(request).await.map_err(|error| match error {
+            Error::Http(error) if !error.is_parse() => ended_before_answer(source),
+            other => other.to_string(),
+        })?;
         if answer.status() == StatusCode::OK {
             return Ok((url, answer));
         }
