@@ -32,7 +32,7 @@ fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
         relay.come_up();
         let zone = Zone::new(Duration::from_secs(1));
         let [dns, via] = [zone.address(), relay.address()].map(|it| it.to_string());
-        let options = ["--dns", &dns, "--relay-via", &via];
+        let options = ["--dns", &dns, "--relay", &via];
         // The nodes' names are in this domain, so it has their postmaster.
         let mut sandbox = Sandbox::start_with(3, "holdfast.test", primary.address(), &options);
         // A private primary shows nothing about port 25, unless the operator names it.

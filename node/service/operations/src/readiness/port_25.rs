@@ -105,13 +105,19 @@ pub(super) async fn check(
             Err(why) => {
                 let why = format!("{name} has not tried: {why}");
                 findings.push(Port25.not_tried(name, &why).to_try(BRING_BACK));
-                if all.iter().any(|it| it.relay.is_some()) {
+                if all.iter().any(|it| it.relay.is_some()) || has_relay_remark(cluster, name) {
                     findings.push(Subject::Relay.not_tried(name, why).to_try(BRING_BACK));
                 }
             }
         }
     }
     findings
+}
+
+fn has_relay_remark(cluster: &Cluster, node: &str) -> bool {
+    let stored = holdfast_ledger::members::readiness::stored(&cluster.view());
+    let mut remarks = stored.into_iter().flat_map(|it| it.remarks);
+    remarks.any(|it| it.subject == Subject::Relay.word() && it.of == node)
 }
 
 async fn ask(
@@ -198,7 +204,11 @@ fn judge(
         .as_ref()
         .filter(|it| it.is_public_port_25 && own.servers.is_empty());
     if let Some(server) = own.servers.iter().chain(relay).find(has_answered) {
-        let reaches = format!("{name} reaches {} on port {}", server.host, asked.port);
+        let whose = relay.map_or("", |_| "its relay ");
+        let reaches = format!(
+            "{name} reaches {whose}{} on port {}",
+            server.host, asked.port
+        );
         return if asked.port != u32::from(PORT) {
             not_tried(format!("{reaches}, which shows nothing about port 25"))
         } else if server.is_public_port_25 {
@@ -219,7 +229,7 @@ fn judge(
         });
     };
     let servers = if asked.is_named {
-        first.host.clone()
+        "the server that was named".to_owned()
     } else {
         format!("{} of customers", count(silent.len() as u64, "server"))
     };
@@ -306,7 +316,7 @@ mod tests {
             };
             let finding = judge("n1", &asked, &reply(own), &[&reply(own), &reply(other)]);
             assert_eq!(finding.verdict.word(), verdict, "{own} {other}: {finding}");
-            if verdict == "fault" && !asked.is_named {
+            if verdict == "fault" {
                 assert!(!finding.to_string().contains(".example"), "{finding}");
             }
         }

@@ -78,6 +78,12 @@ fn accepted_mailbox(view: &dyn KvRead, node: &Node) -> Result<(Address, Domain),
             "{address} is not on its domain's list of recipients"
         )));
     }
+    if policy.stop.is_some() {
+        let why = format!("<postmaster> at {name} is {address}, whose server gets no mail now");
+        return Err(Postmaster
+            .not_tried(name, why)
+            .to_try(format!("holdfast domain show {domain}")));
+    }
     Ok((address, domain))
 }
 

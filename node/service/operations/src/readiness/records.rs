@@ -21,6 +21,9 @@ const BACKUP_AGE_MAX: Duration = Duration::from_secs(2 * 86_400);
 /// As in the alert HoldfastDrillOverdue.
 const DRILL_AGE_MAX: Duration = Duration::from_secs(35 * 86_400);
 
+/// A server that greylists defers the first attempts of a notice.
+const ATTEMPTS_MAX: u32 = 2;
+
 /// Records that a backup was written completely. A cluster below level 8 has no such record.
 pub async fn record_backup(cluster: &Cluster, person: &Person) -> Result<(), Error> {
     if cluster.level() < level::READINESS {
@@ -69,7 +72,7 @@ fn notices_to(view: &dyn KvRead, target: &Target) -> Result<Finding, KvError> {
     let sent = query::sent_notices(view, None)?;
     let last = sent.iter().rfind(|it| it.target == target.id);
     let has_failed = target.gone_at_ms > 0
-        || queued.iter().any(|it| it.attempts > 0)
+        || queued.iter().any(|it| it.attempts > ATTEMPTS_MAX)
         || last.is_some_and(|it| !it.delivered);
     Ok(if has_failed {
         let found = format!("the last notice to target {id} has not arrived");

@@ -68,7 +68,8 @@ fn is_due(cluster: &Cluster, first: Option<Timestamp>) -> Result<bool, KvError> 
 }
 
 pub(super) async fn store(cluster: &Cluster, findings: &[Finding]) -> Result<(), Error> {
-    if cluster.level() < level::READINESS {
+    // The faults that a drill simulates must not outlast it.
+    if cluster.level() < level::READINESS || cluster.drill_under_way()?.is_some() {
         return Ok(());
     }
     let old = readiness::stored(&cluster.view())?.remarks;
