@@ -48,8 +48,8 @@ pub(crate) struct Route {
     /// XCLIENT command, by the PROXY protocol (version 2), or not [unless set: none]
     #[arg(long, value_enum, value_name = "HOW")]
     pub(crate) tell_client: Option<TellClient>,
-    /// Show the cluster's certificate if the primary asks for one: Microsoft 365 can know a partner by it
-    /// [unless set: no]
+    /// Show the cluster's certificate if the primary asks for one; one from a public authority may no longer
+    /// identify a client [unless set: no]
     #[arg(long, value_enum, value_name = "WHETHER")]
     pub(crate) client_certificate: Option<YesNo>,
     /// Whether a host's name may lead to a private or loopback address; one that is configured as an

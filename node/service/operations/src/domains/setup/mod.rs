@@ -282,12 +282,25 @@ mod tests {
             "ignoreip = 127.0.0.1/8 ::1 192.0.2.1 198.51.100.1 2001:db8::1",
             "fail2ban-client reload",
             "smtpd_authorized_xclient_hosts = 192.0.2.1, 198.51.100.1, [2001:db8::1]",
-            "holdfast domain route a.example --tell-client xclient",
+            "holdfast domain set a.example --tell-client xclient",
             "    hostname_map = [\"mx1.ours.example\"];",
         ] {
             assert!(postfix.lines().any(|it| it == line), "{postfix}");
         }
         assert!(pasted(Product::Mailcow).contains("\"hostname\": \"nodes.ours.example\""));
+    }
+
+    #[test]
+    fn the_steps_for_google_say_who_applies_dmarc_and_at_which_price() {
+        let steps = of(Product::Google).steps;
+        for (option, words) in [
+            ("--while-up defer", "leaves SPF and DMARC"),
+            ("--sender-check refuse", "mailing lists"),
+        ] {
+            let command = format!("holdfast domain set a.example {option}");
+            let step = steps.iter().find(|step| step.paste == command).unwrap();
+            assert!(step.text.contains(words), "{step:?}");
+        }
     }
 
     #[test]
