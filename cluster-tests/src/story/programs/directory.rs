@@ -25,6 +25,12 @@ impl Directory {
     /// A running directory with these entries below `dc=example,dc=test`, as LDIF.
     #[must_use]
     pub fn start(entries: &str) -> Self {
+        Self::start_with("", entries)
+    }
+
+    /// The same, with a further line for slapd.conf.
+    #[must_use]
+    pub fn start_with(setting: &str, entries: &str) -> Self {
         let folder = folder("slapd");
         let certificate = Certificate::make(folder.path(), "dc.example.test", None);
         let (here, Certificate { file, key, .. }) = (folder.path().display(), &certificate);
@@ -33,7 +39,7 @@ impl Directory {
         let settings = format!(
             "{}attributetype ( 1.2.840.113556.1.2.210 NAME 'proxyAddresses' SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )\n\
              modulepath /usr/lib/ldap\nmoduleload back_mdb\n\
-             TLSCertificateFile {file}\nTLSCertificateKeyFile {key}\nsecurity tls=1\n\
+             TLSCertificateFile {file}\nTLSCertificateKeyFile {key}\nsecurity tls=1\n{setting}\n\
              sizelimit size=1000 size.prtotal=unlimited\n\
              database mdb\nsuffix dc=example,dc=test\ndirectory {here}\n\
              access to * by users read by anonymous auth\n",

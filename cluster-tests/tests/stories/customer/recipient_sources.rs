@@ -89,6 +89,15 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
             &set(&url.replace("dc=example", "dc=typo"), secret, &trusted),
             "base DN",
         );
+        let strict = Directory::start_with("TLSVerifyClient demand", "");
+        fails(
+            &set(
+                &strict.url("ldaps"),
+                secret,
+                &["--private", "--pin", &strict.pin()],
+            ),
+            "may want a client certificate",
+        );
         assert_eq!(answer(&sandbox, "n1", "ann"), 250, "before there is a list");
         for url in [url, directory.url("ldap")] {
             let set = set(&url, secret, &trusted);
@@ -239,11 +248,9 @@ fn a_list_in_pages_comes_whole_from_the_second_server_of_a_company_with_its_own_
             &source(&sandbox, &[&url, "--private"]),
             "name its authority",
         );
-        assert!(
-            !source(&sandbox, &[&[&*url][..], &trusting].concat())
-                .status
-                .success(),
-            "the server wants a certificate"
+        fails(
+            &source(&sandbox, &[&[&*url][..], &trusting].concat()),
+            "may want a client certificate",
         );
         let set = source(
             &sandbox,

@@ -10,6 +10,11 @@ const RSA_BITS_MIN: usize = 2048;
 
 /// `has_certificate`: the server had sent its certificate, so both sides had agreed on a cipher.
 pub(super) fn explained(error: io::Error, has_certificate: bool) -> io::Error {
+    let refused = || {
+        format!(
+            "the server ended the handshake; it may want a client certificate that it trusts ({error})"
+        )
+    };
     let text = match error.get_ref().and_then(|it| it.downcast_ref::<Error>()) {
         Some(Error::General(text)) => text.clone(),
         Some(
@@ -23,6 +28,19 @@ pub(super) fn explained(error: io::Error, has_certificate: bool) -> io::Error {
             "the server and this node have no cipher or version of TLS in common. This node needs TLS 1.3, or TLS 1.2 \
              with ECDHE and AES-GCM or ChaCha20 ({cause})"
         ),
+        Some(Error::AlertReceived(
+            AlertDescription::HandshakeFailure
+            | AlertDescription::BadCertificate
+            | AlertDescription::UnknownCA,
+        )) if has_certificate => refused(),
+        None if has_certificate
+            && matches!(
+                error.kind(),
+                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
+            ) =>
+        {
+            refused()
+        }
         _ => return error,
     };
     io::Error::new(error.kind(), text)

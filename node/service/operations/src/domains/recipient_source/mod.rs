@@ -92,6 +92,16 @@ fn identity(source: &Source) -> Result<Option<Identity>, String> {
     })
 }
 
+/// With TLS 1.3, a server refuses a client only after the handshake, and often without a word.
+fn ended_before_answer(source: &Source) -> String {
+    let cause = if source.client_certificate.is_empty() {
+        "it may want a client certificate (--client-certificate)"
+    } else {
+        "it may not accept the client certificate"
+    };
+    format!("the server ended the connection before it answered; {cause}")
+}
+
 fn check_length(names: usize, domain: &Domain) -> Result<(), String> {
     if names > RECIPIENTS_MAX {
         return Err(format!(

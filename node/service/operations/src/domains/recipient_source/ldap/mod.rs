@@ -15,12 +15,14 @@ use holdfast_net::tls;
 use holdfast_recipient_files::directory;
 use holdfast_recipient_files::paging::{Gap, List};
 use holdfast_transport::http_client::{Addresses, Scope};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
-use super::{ENTRIES_MAX, check_ip_literal, check_length, identity, trust};
+use super::{ENTRIES_MAX, check_ip_literal, check_length, ended_before_answer, identity, trust};
 use request::Search;
 
 const TIMED_OUT: &str = "the directory does not answer in time";
@@ -108,20 +110,24 @@ async fn bind(
     search: &Search,
     domain: &Domain,
 ) -> Result<Box<dyn Stream>, String> {
-    let mut stream: Box<dyn Stream> = if source.plain {
-        Box::new(BufReader::new(stream))
-    } else {
-        if !search.is_ldaps {
-            // The stream has no buffer yet, so no octets from before the handshake can be read after it.
-            ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
-        }
-        let identity = identity(source)?;
-        let secured = tls::client_as(identity.as_ref(), stream, &search.host, trust(source)).await;
-        Box::new(BufReader::new(secured.map_err(|error| error.to_string())?))
-    };
-    let bind = request::bind(2, &source.user, &source.secret);
-    ask(&mut stream, bind, domain, "the login").await?;
-    Ok(stream)
+    let login = request::bind(2, &source.user, &source.secret);
+    if source.plain {
+        ask(&mut stream, login, domain, "the login").await?;
+        return Ok(Box::new(BufReader::new(stream)));
+    }
+    if !search.is_ldaps {
+        // The stream has no buffer yet, so no octets from before the handshake can be read after it.
+        ask(&mut stream, request::start_tls(1), domain, "StartTLS").await?;
+    }
+    let identity = identity(source)?;
+    let secured = tls::client_as(identity.as_ref(), stream, &search.host, trust(source)).await;
+    let mut stream = BufReader::new(secured.map_err(|error| error.to_string())?);
+    let is_sent = send(&mut stream, &login).await.is_ok();
+    if !is_sent || stream.fill_buf().await.unwrap_or_default().is_empty() {
+        return Err(ended_before_answer(source));
+    }
+    read_result(&mut stream, domain, "the login").await?;
+    Ok(Box::new(stream))
 }
 
 /// Sends a request whose answer is a single result message.
@@ -132,6 +138,14 @@ async fn ask(
     what: &str,
 ) -> Result<(), String> {
     send(stream, &request).await?;
+    read_result(stream, domain, what).await
+}
+
+async fn read_result(
+    stream: &mut (impl AsyncRead + Unpin),
+    domain: &Domain,
+    what: &str,
+) -> Result<(), String> {
     let mut message = Vec::new();
     read_message(stream, &mut message).await?;
     let end = decode(&message, domain, what).await?.end;
@@ -144,7 +158,11 @@ async fn send(stream: &mut (impl AsyncWrite + Unpin), request: &[u8]) -> Result<
 }
 
 fn broken(error: std::io::Error) -> String {
-    format!("the connection to the directory ended: {error}")
+    match error.kind() {
+        // The text of rustls for this is a link to its manual.
+        std::io::ErrorKind::UnexpectedEof => "the directory closed the connection".to_owned(),
+        _ => format!("the connection to the directory ended: {error}"),
+    }
 }
 
 /// Adds the next message to `batch`. Returns whether more follow it.
