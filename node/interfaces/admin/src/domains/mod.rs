@@ -81,6 +81,7 @@ fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError>
             .as_ref()
             .map(shortened_to_wire),
         lost_names: query::loss(view, name)?.map_or(0, |loss| loss.names),
+        queued_messages: Some(query::pending(view, name)?),
         quota_used_messages: used.messages,
         quota_used_bytes: used.bytes,
         refused_messages: query::refused(view, name, REFUSED_MAX)?.len() as u64,

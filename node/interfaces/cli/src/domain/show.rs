@@ -108,7 +108,11 @@ fn row(domain: &Shown) -> [String; 7] {
     [
         to_unicode(&domain.name).into_owned(),
         domain.primary.clone(),
-        domain.held_messages.to_string(),
+        // An older node sends only the total of all open states.
+        domain
+            .queued_messages
+            .unwrap_or(domain.held_messages)
+            .to_string(),
         output::bytes(domain.held_bytes),
         Now(domain.now_ms).age(domain.created_at_ms),
         or_none(&domain.plan),
