@@ -4,9 +4,10 @@ use std::fs;
 use std::net::SocketAddr;
 use std::process::{Command, Output};
 
-use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, node_binary};
-use holdfast_cluster_tests::story::{Mailbox, Postfix, need_programs, offer};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, node_binary, wait_for};
+use holdfast_cluster_tests::story::{Mailbox, Postfix, need_programs, offer, send};
 
+use crate::deferred_queue::name_server;
 use crate::{BOB, DOMAIN};
 
 const USUAL: &str = "relay_domains = shop.test
@@ -94,5 +95,70 @@ fn every_parameter_of_this_postfix_is_followed_or_harmless_with_its_default() {
         let found = from_postfix(&postfix);
         assert!(all.lines().count() > 500);
         assert!(found.status.success(), "{found:?}");
+    });
+}
+
+const ZONE: &str = "shop.test. MX 10 mail.shop.test.
+shop.test. A 127.0.0.80
+mail.shop.test. A 127.0.0.25
+reset.test. MX 10 mail.shop.test.
+";
+
+const TRANSPORTS: &str = "brackets.test smtp:[shop.test]:2501
+exchanger.test smtp:shop.test:2502
+host.test smtp:mail.shop.test:submission
+unchanged.test :
+hop.test :[mail.shop.test]
+reset.test smtp:
+lmtp.test lmtp:shop.test
+nodns.test nodns:shop.test
+";
+
+#[test]
+#[ignore = "needs root"]
+fn each_primary_is_the_server_that_postfix_connects_to() {
+    in_its_own_world(|| {
+        need_programs(&["postfix"]);
+        let postfix = Postfix::new(
+            "relay_domains = relayhost.test $transport_maps\n\
+             transport_maps = hash:$config_directory/transport\n\
+             parent_domain_matches_subdomains =\n\
+             relayhost = shop.test:2503\n\
+             smtp_tcp_port = 2504",
+        );
+        let _zone = name_server(ZONE, &postfix.etc());
+        postfix.write_table("transport", TRANSPORTS);
+        for service in [
+            "lmtp/unix=lmtp unix - - n - - lmtp",
+            "nodns/unix=nodns unix - - n - - smtp -o disable_dns_lookups=yes -o smtp_tcp_port=2505",
+        ] {
+            postfix.command("postconf", &["-M", service]);
+        }
+        postfix.start();
+
+        let found = from_postfix(&postfix);
+        assert!(found.status.success(), "{found:?}");
+        let file = String::from_utf8_lossy(&found.stdout);
+        let domains: Vec<&str> = file.split("[[domain]]").skip(1).collect();
+        assert_eq!(domains.len(), TRANSPORTS.lines().count() + 1, "{file}");
+        for domain in domains {
+            let values: Vec<&str> = domain.split('"').collect();
+            let to = format!("joe@{}", values[1]);
+            let (host, port) = values[3].split_once(':').expect("a port");
+            assert_eq!(send(postfix.address(), BOB, &to, "Hello").code, 250);
+            // No server listens, so the log says where Postfix has tried.
+            let tried = wait_for("an attempt", || {
+                let log = postfix.log();
+                let attempt = log
+                    .lines()
+                    .find(|line| line.contains(&format!("to=<{to}>")));
+                attempt.map(str::to_owned)
+            });
+            let parts = [format!("connect to {host}["), format!("]:{port}:")];
+            assert!(
+                parts.iter().all(|part| tried.contains(part)),
+                "{domain}{tried}"
+            );
+        }
     });
 }

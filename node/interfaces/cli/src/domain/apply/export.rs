@@ -165,7 +165,10 @@ fn keys_of(shown: &Shown, listed: Vec<String>) -> Keys {
 pub(crate) fn as_toml(named: &Keys) -> String {
     let quoted = |text: &String| toml::Value::from(text.as_str()).to_string();
     let mut text = "[[domain]]\n".to_owned();
-    for key in keys() {
+    for mut key in keys() {
+        if key == "hold" && named.contains_key("lifetime") {
+            key = "lifetime".to_owned();
+        }
         let value = match named.get(&key) {
             Some(Value::Text(text)) => quoted(text),
             Some(Value::List(texts)) => {
@@ -174,7 +177,7 @@ pub(crate) fn as_toml(named: &Keys) -> String {
             }
             None => continue,
         };
-        // The key for the lifetime stays `hold`, because programs read it.
+        // In an export, the key for the lifetime stays `hold`, because programs read it.
         let word = if key == "hold" {
             "  # the lifetime"
         } else {

@@ -73,8 +73,11 @@ impl Addresses {
             rejects_unlisted: false,
             is_verified: checks.is_verified,
             has_unknown_aliases: false,
-            delimiter: setting("delimiter", &parameters.value("recipient_delimiter"))
-                .filter(|it| it != "+"),
+            delimiter: match parameters.value("recipient_delimiter").as_str() {
+                "" => Some("none".to_owned()),
+                "+" => None,
+                other => setting("delimiter", other),
+            },
         };
         let listed = Maps::of(postfix, MAPS);
         for (key, _) in &listed.entries {
@@ -162,6 +165,18 @@ impl Addresses {
 
     pub(super) fn recipients(&self, name: &Domain, report: &mut Report) -> Recipients {
         self.report_rewritten(name, report);
+        let recipients = self.choose(name, report);
+        let instead = match recipients {
+            Recipients::Any if self.is_verified => "accept every address",
+            Recipients::Listed(_) if self.is_verified => "go by the list alone",
+            _ => return recipients,
+        };
+        let note = format!("`reject_unverified_recipient` is not taken over: the nodes {instead}.");
+        report.note(note).about(name);
+        recipients
+    }
+
+    fn choose(&self, name: &Domain, report: &mut Report) -> Recipients {
         if !self.rejects_unlisted || self.keys(name).any(|key| key.local.is_empty()) {
             // Postfix verifies the rewritten address. The nodes would verify the original, which may be unknown there.
             return if self.is_verified && !self.is_rewritten(name) {

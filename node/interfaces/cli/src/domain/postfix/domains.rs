@@ -107,6 +107,11 @@ impl Domains {
         &self.parents
     }
 
+    /// The excluded domains whose parents are relayed with their subdomains.
+    pub(super) fn excluded_below(&self) -> impl Iterator<Item = &Domain> {
+        self.excluded.iter().filter(|name| self.has_parent(name))
+    }
+
     /// Whether Postfix knows the domain, in any class.
     pub(super) fn has(&self, name: &Domain) -> bool {
         self.is_relayed(name) || self.kept.contains_key(name)
@@ -121,9 +126,13 @@ impl Domains {
     }
 
     fn is_below(&self, name: &Domain) -> bool {
+        !self.excluded.contains(name) && self.has_parent(name)
+    }
+
+    fn has_parent(&self, name: &Domain) -> bool {
         let dots = name.as_str().match_indices('.');
         let mut above = dots.filter_map(|(at, _)| Domain::parse(&name.as_str()[at + 1..]).ok());
-        !self.excluded.contains(name) && above.any(|parent| self.parents.contains(&parent))
+        above.any(|parent| self.parents.contains(&parent))
     }
 
     /// Names the domains that Postfix accepts mail for and does not relay. A table of aliases has other words too, so
@@ -141,13 +150,13 @@ impl Domains {
                     "{shown} is left out: Postfix rewrites all its addresses ({ALIAS}), and the nodes rewrite none. \
                      Add it with a primary that knows these addresses."
                 )),
-                ALIAS => {}
-                _ if is_own_host(name.as_str(), postfix) && !self.relayed.contains(name) => {}
+                ALIAS => continue,
+                _ if is_own_host(name.as_str(), postfix) && !self.relayed.contains(name) => continue,
                 _ => report.problem(format!(
                     "{shown} is left out: Postfix delivers its mail itself ({parameter}). If the nodes are to take \
                      it, add it with its primary."
                 )),
-            }
+            };
         }
     }
 }
@@ -159,7 +168,7 @@ pub(super) fn domain(name: &str) -> Option<Domain> {
 }
 
 /// Whether `name` is a name of the Postfix machine itself.
-fn is_own_host(name: &str, postfix: &Postfix<'_>) -> bool {
+pub(super) fn is_own_host(name: &str, postfix: &Postfix<'_>) -> bool {
     let host = postfix.parameters.value("myhostname").to_lowercase();
     let first = |name: &str| name.split('.').next().unwrap_or_default().to_owned();
     first(name) == "localhost"
@@ -172,8 +181,9 @@ impl List {
     /// Reads the names in the parameter itself, in files (`/name`) and in tables (`type:name`). The first match counts,
     /// so a name that follows its `!name` is left out.
     fn of(postfix: &Postfix<'_>, parameter: &str, report: &mut Report) -> Self {
-        let mut report_unread =
-            |unread: String| report.problem(format!("{unread}. Its domains are missing."));
+        let mut report_unread = |unread: String| {
+            report.problem(format!("{unread}. Its domains are missing."));
+        };
         if let Some(doubt) = postfix.parameters.unresolved(parameter) {
             report_unread(doubt);
         }
@@ -181,6 +191,7 @@ impl List {
         left.reverse();
         let mut list = Self::default();
         let mut opened = BTreeSet::new();
+        let mut unread_exclusions = Vec::new();
         while let Some(item) = left.pop() {
             let pattern = item.trim_start_matches('!');
             let is_excluded = (item.len() - pattern.len()) % 2 == 1;
@@ -207,10 +218,14 @@ impl List {
             match found {
                 Ok(names) if is_excluded => list.excluded.extend(names),
                 Ok(names) => list.add(names),
-                // An unreadable exclusion is harmless: it only makes the import accept more.
-                Err(_) if is_excluded => {}
+                Err(why) if is_excluded => {
+                    unread_exclusions.push(table::unread(parameter, &item, &why))
+                }
                 Err(why) => report_unread(table::unread(parameter, pattern, &why)),
             }
+        }
+        for unread in unread_exclusions {
+            report.note(format!("{unread}. Its domains are not excluded."));
         }
         list
     }

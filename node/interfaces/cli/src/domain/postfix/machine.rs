@@ -1,15 +1,20 @@
 //! Reads Postfix's files. A Postfix that is installed on this machine is asked instead: `postconf` knows its defaults,
 //! and `postmap` can list its compiled tables.
 
+use std::cell::{Cell, LazyCell};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use holdfast_net::dns::{Memory, Resolver};
 use holdfast_recipient_files::{Unusable, decoded};
+use tokio::runtime::Handle;
+use tokio::task::block_in_place;
 
-use super::Postfix;
 use super::main_cf::Parameters;
+use super::master_cf::services;
 use super::table::{self, Entries, Tables};
+use super::{LookUp, Postfix};
 use crate::domain::recipients::octets_of;
 
 /// Postfix's default configuration directory.
@@ -20,6 +25,9 @@ const PROGRAM_DIRS: [&str; 3] = ["", "/usr/sbin/", "/usr/local/sbin/"];
 
 /// The file extension of each compiled table, and its type (postmap(1)).
 const DATABASES: [(&str, &str); 3] = [("db", "hash"), ("lmdb", "lmdb"), ("cdb", "cdb")];
+
+/// After so many failed look-ups in a row the DNS is not asked again, because each one can take seconds.
+const FAILURES_MAX: u32 = 5;
 
 pub(super) struct Machine<'a> {
     /// main.cf, or what `postconf -n` has printed.
@@ -53,7 +61,8 @@ impl<'a> Machine<'a> {
         let (parameters, master_cf) = match &self.folder {
             Some(folder) if self.is_installed => {
                 let postconf = |option| output_of("postconf", Some(folder), &[option]);
-                let mut parameters = Parameters::answered(&postconf("-n")?, &postconf("-x")?);
+                // `postconf -n` would leave out the parameters that Postfix does not know.
+                let mut parameters = Parameters::answered(&text_of(&self.file)?, &postconf("-x")?);
                 // On Debian, `myorigin` can be the path of a file with the name: /etc/mailname.
                 let origin = parameters.value("myorigin");
                 if let Some(Ok(name)) = origin.starts_with('/').then(|| self.text(&origin)) {
@@ -71,7 +80,8 @@ impl<'a> Machine<'a> {
         };
         Ok(Postfix {
             parameters,
-            master_cf,
+            services: services(&master_cf),
+            exchangers: look_up(),
             tables: self,
         })
     }
@@ -94,6 +104,21 @@ impl Tables for Machine<'_> {
             can_list.then(|| output_of("postmap", self.folder.as_deref(), &["-s", name]))?;
         Some(listed.map(|text| table::dumped(&text)))
     }
+}
+
+/// Asks the name servers of this machine.
+fn look_up() -> LookUp<'static> {
+    let resolver = LazyCell::new(|| Resolver::new(&[], Memory::Kept));
+    let failures = Cell::new(0);
+    Box::new(move |name: &str| {
+        let resolver = resolver.as_ref().map_err(ToString::to_string)?;
+        if failures.get() == FAILURES_MAX {
+            return Err("the DNS does not answer".to_owned());
+        }
+        let found = block_in_place(|| Handle::current().block_on(resolver.exchangers(name)));
+        failures.set(if found.is_ok() { 0 } else { failures.get() + 1 });
+        found.map_err(|error| error.to_string())
+    })
 }
 
 /// Whether the folder is that of a Postfix on this machine. A copy from another machine must not get this machine's
@@ -157,6 +182,10 @@ fn text_of(file: &Path) -> Result<String, String> {
     })?;
     match decoded(&octets) {
         Err(Unusable::Empty) => Ok(String::new()),
+        Ok(text) if text.lines().any(|line| line.trim().contains('\r')) => Err(format!(
+            "{}: lines end with CR alone, which is no line end for Postfix; convert the file with: tr '\\r' '\\n'",
+            file.display()
+        )),
         decoded => decoded.map_err(|why| format!("{}: {why}", file.display())),
     }
 }
@@ -178,6 +207,9 @@ mod tests {
         let why = machine.text("/etc/postfix/domains").unwrap_err();
         assert!(why.contains("first type: postmap -s hash:"), "{why}");
         assert!(machine.text("/etc/postfix/main.cf").is_err());
+        std::fs::write(copy.path().join("mac"), "a.example x\rb.example x\r").unwrap();
+        let why = machine.text("/etc/postfix/mac").unwrap_err();
+        assert!(why.contains("CR alone"), "{why}");
     }
 
     #[test]

@@ -4,11 +4,12 @@ use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Postfix's defaults, for when `postconf` is not available.
-static DEFAULTS: [(&str, &str); 23] = [
+static DEFAULTS: [(&str, &str); 28] = [
     ("canonical_maps", ""),
     ("compatibility_level", "0"),
     ("config_directory", "/etc/postfix"),
     ("default_database_type", "hash"),
+    ("lmtp_tcp_port", "24"),
     (
         "mydestination",
         "$myhostname, localhost.$mydomain, localhost",
@@ -22,6 +23,9 @@ static DEFAULTS: [(&str, &str); 23] = [
     ),
     ("relay_recipient_maps", ""),
     ("relay_transport", "relay"),
+    ("relayhost", ""),
+    ("smtp_tcp_port", "smtp"),
+    ("smtpd_delay_reject", "yes"),
     ("smtpd_recipient_restrictions", ""),
     ("smtpd_reject_unlisted_recipient", "yes"),
     (
@@ -32,6 +36,7 @@ static DEFAULTS: [(&str, &str); 23] = [
     ("stress", ""),
     ("transport_maps", ""),
     ("unknown_relay_recipient_reject_code", "550"),
+    ("unverified_recipient_reject_code", "450"),
     ("virtual_alias_domains", "$virtual_alias_maps"),
     ("virtual_alias_maps", "$virtual_maps"),
     ("virtual_mailbox_domains", "$virtual_mailbox_maps"),
@@ -55,7 +60,7 @@ impl Parameters {
         Self::answered(text, "")
     }
 
-    /// Parses the output of `postconf -n` (`written`) and of `postconf -x` (`answers`).
+    /// Parses main.cf (`written`) and the output of `postconf -x` (`answers`).
     pub(super) fn answered(written: &str, answers: &str) -> Self {
         Self {
             written: assignments(written),

@@ -1,6 +1,8 @@
-//! Options in master.cf that overrule main.cf for mail from untrusted clients (master(5)).
+//! The services in master.cf, and their options that overrule main.cf (master(5)).
 
-use super::main_cf::{items, logical_lines};
+use std::collections::BTreeMap;
+
+use super::main_cf::{Parameters, items, logical_lines};
 use super::table::bare;
 
 /// Ports at which only the server's own users send mail.
@@ -9,41 +11,78 @@ const SUBMISSION: [&str; 5] = ["submission", "submissions", "smtps", "587", "465
 /// Columns of a service before its arguments.
 const COLUMNS: usize = 8;
 
-/// `-o name=value`
-#[derive(Debug, PartialEq)]
-pub(super) struct Override {
-    pub(super) service: String,
+#[derive(Clone, Default)]
+pub(super) struct Service {
     pub(super) name: String,
-    pub(super) value: String,
+    kind: String,
+    /// Empty: it is not known.
+    pub(super) command: String,
+    /// `-o name=value`, unexpanded.
+    pub(super) options: BTreeMap<String, String>,
 }
 
-pub(super) fn overrides(master_cf: &str) -> Vec<Override> {
-    let mut overrides = Vec::new();
-    for line in logical_lines(master_cf) {
-        // In master.cf a comma separates nothing, so hide it from `items`.
-        let words = items(&line.replace(',', "\0"));
-        let Some(([service, kind, .., command], arguments)) = words.split_first_chunk::<COLUMNS>()
-        else {
-            continue;
+impl Service {
+    /// The service that a transport names. If master.cf does not have it, it is the one that Postfix ships.
+    pub(super) fn of_transport(services: &[Self], name: &str) -> Self {
+        let found = services
+            .iter()
+            .rfind(|it| it.name == name && it.kind == "unix");
+        let command = match name {
+            "relay" => "smtp",
+            "smtp" | "lmtp" | "local" | "virtual" => name,
+            _ => "",
         };
-        if !(command == "trivial-rewrite" || command == "smtpd" && is_public(service, kind)) {
-            continue;
-        }
-        let mut arguments = arguments.iter().map(String::as_str);
-        while let Some(argument) = arguments.next() {
-            let option = match argument.strip_prefix("-o") {
-                Some("") => arguments.next(),
-                option => option,
-            };
-            let option = option.and_then(|option| bare(option).split_once('='));
-            overrides.extend(option.map(|(name, value)| Override {
-                service: service.clone(),
-                name: name.trim().to_owned(),
-                value: value.trim().replace('\0', ","),
-            }));
+        found.cloned().unwrap_or_else(|| Self {
+            command: command.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    /// The expanded value of a parameter for this service.
+    pub(super) fn value(&self, parameters: &Parameters, name: &str) -> String {
+        match self.options.get(name) {
+            Some(value) => parameters.expanded(value),
+            None => parameters.value(name),
         }
     }
-    overrides
+
+    pub(super) fn is_public_smtpd(&self) -> bool {
+        self.command == "smtpd" && is_public(&self.name, &self.kind)
+    }
+
+    /// Whether mail from untrusted clients for relay domains can pass this service.
+    pub(super) fn sees_relayed_mail(&self) -> bool {
+        let others = ["smtpd", "pickup", "local", "virtual", "pipe", "spawn"];
+        self.is_public_smtpd() || !others.contains(&self.command.as_str())
+    }
+}
+
+pub(super) fn services(master_cf: &str) -> Vec<Service> {
+    let lines = logical_lines(master_cf);
+    lines.iter().filter_map(|line| service(line)).collect()
+}
+
+fn service(line: &str) -> Option<Service> {
+    // In master.cf a comma separates nothing, so hide it from `items`.
+    let words = items(&line.replace(',', "\0"));
+    let ([name, kind, .., command], arguments) = words.split_first_chunk::<COLUMNS>()?;
+    let mut options = BTreeMap::new();
+    let mut arguments = arguments.iter().map(String::as_str);
+    while let Some(argument) = arguments.next() {
+        let option = match argument.strip_prefix("-o") {
+            Some("") => arguments.next(),
+            option => option,
+        };
+        if let Some((name, value)) = option.and_then(|option| bare(option).split_once('=')) {
+            options.insert(name.trim().to_owned(), value.trim().replace('\0', ","));
+        }
+    }
+    Some(Service {
+        name: name.clone(),
+        kind: kind.clone(),
+        command: command.clone(),
+        options,
+    })
 }
 
 /// Whether a service gets mail from the Internet: submission and a filter's reinjection port do not. A service of type

@@ -1,15 +1,18 @@
 //! `holdfast domain from-postfix`: converts the relay domains of a Postfix backup MX into a file for `domain apply`.
 //!
-//! The rule: an address for which Postfix accepts mail from untrusted clients is in the file, or a problem names the
-//! setting that prevents this. Where a recipient list cannot be complete, the file accepts more.
+//! The rule: the file follows each setting that decides which mail Postfix accepts and where it goes, or a line names
+//! that setting with its value. The line is a problem if the difference can cost mail. Where a recipient list cannot be
+//! complete, the file accepts more.
 //!
-//! [`machine`] reads files and runs Postfix's programs. The conversion does no I/O itself, and begins in [`relay`].
+//! [`machine`] reads files, runs Postfix's programs and asks the DNS. The conversion does no I/O itself, and begins in
+//! [`relay`].
 
 mod addresses;
 mod domains;
 mod machine;
 mod main_cf;
 mod master_cf;
+mod primary;
 mod relay;
 mod report;
 mod restrictions;
@@ -22,6 +25,7 @@ mod transport;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_net::dns::Exchangers;
 
 use crate::domain::print_keys;
 use crate::failure::{Exit, Failure};
@@ -40,11 +44,15 @@ pub(crate) struct FromPostfix {
     table: Vec<(String, PathBuf)>,
 }
 
+/// Looks up the MX records of a name.
+type LookUp<'a> = Box<dyn Fn(&str) -> Result<Exchangers, String> + 'a>;
+
 /// The configuration of a Postfix.
 struct Postfix<'a> {
     parameters: Parameters,
-    /// The text of master.cf, or empty if it is not available.
-    master_cf: String,
+    /// Empty: master.cf is not available.
+    services: Vec<master_cf::Service>,
+    exchangers: LookUp<'a>,
     tables: &'a dyn Tables,
 }
 
@@ -63,8 +71,17 @@ pub(crate) fn run(asked: &FromPostfix, output: Output) -> Result<Exit, Failure> 
         Failure::new("Postfix's settings are not known", why)
             .fix("name Postfix's folder, or - and pass it what `postconf -n` prints")
     })?;
-    let (domains, report) = relay::protected(&postfix);
-    for domain in &domains {
+    let (mut domains, mut report) = relay::protected(&postfix);
+    if postfix.services.is_empty() {
+        report.note("master.cf was not read. Its options can overrule these settings.");
+    }
+    for domain in &mut domains {
+        // Programs read the lifetime under its released key.
+        if output.is_json()
+            && let Some(lifetime) = domain.remove("lifetime")
+        {
+            domain.insert("hold".to_owned(), lifetime);
+        }
         print_keys(domain, output)?;
     }
     for line in report.lines() {

@@ -1,15 +1,43 @@
 //! What Postfix's restrictions do with the recipients of untrusted clients (SMTPD_ACCESS_README).
 //!
-//! A recipient must pass two lists. In each, the first restriction that permits or rejects decides. So a check
-//! is certain to run only if no restriction before it can permit.
+//! A recipient must pass all lists. In each, the first restriction that permits or rejects decides. So a check
+//! is certain to run only if no restriction before it can permit. Every restriction that the file does not follow is named.
 
 use super::Postfix;
-use super::main_cf::items;
-use super::master_cf::overrides;
+use super::main_cf::{Parameters, items};
+use super::master_cf::Service;
 use super::report::Report;
 use super::table;
 
-const LISTS: [&str; 2] = ["smtpd_relay_restrictions", "smtpd_recipient_restrictions"];
+/// Each list, and the restriction that a bare table stands for there. The first two decide on relaying.
+const LISTS: [(&str, &str); 7] = [
+    ("smtpd_relay_restrictions", "check_recipient_access"),
+    ("smtpd_recipient_restrictions", "check_recipient_access"),
+    ("smtpd_client_restrictions", "check_client_access"),
+    ("smtpd_helo_restrictions", "check_helo_access"),
+    ("smtpd_sender_restrictions", "check_sender_access"),
+    ("smtpd_data_restrictions", "check_recipient_access"),
+    ("smtpd_end_of_data_restrictions", "check_recipient_access"),
+];
+
+/// How many of the first lists see each recipient: always, and with `smtpd_delay_reject`.
+const AT_RCPT: usize = 2;
+const AT_RCPT_IF_DELAYED: usize = 5;
+
+const VERIFY: &str = "reject_unverified_recipient";
+
+/// The restrictions that the file's domains and lists stand for.
+const FOLLOWED: [&str; 6] = [
+    "defer_unauth_destination",
+    "permit",
+    "permit_auth_destination",
+    "reject_non_fqdn_recipient",
+    "reject_unauth_destination",
+    "reject_unlisted_recipient",
+];
+
+/// The most restriction classes that are expanded in one list, because a class can name itself.
+const CLASSES_MAX: usize = 100;
 
 /// The restrictions that stop relaying to other domains than Postfix's own.
 const GUARDS: [&str; 6] = [
@@ -66,62 +94,103 @@ pub(super) fn checks(
     report: &mut Report,
 ) -> Checks {
     let parameters = &postfix.parameters;
-    for doubt in LISTS.iter().filter_map(|list| parameters.unresolved(list)) {
+    let written = LISTS
+        .iter()
+        .filter(|(list, _)| parameters.written().contains_key(*list));
+    for doubt in written.filter_map(|(list, _)| parameters.unresolved(list)) {
         report.problem(format!("{doubt}."));
     }
-    let overrides = overrides(&postfix.master_cf);
-    let mut services: Vec<&str> = overrides.iter().map(|it| it.service.as_str()).collect();
-    // The empty name stands for a service without `-o` options.
-    services.push("");
-    services.dedup();
+    let without_options = Service::default();
+    let mut services = Vec::from_iter(postfix.services.iter().filter(|it| it.is_public_smtpd()));
+    if services.is_empty() {
+        services.push(&without_options);
+    }
     let mut checks = Checks {
         is_verified: true,
         unchecked_by: None,
     };
+    let mut all = Vec::new();
     for service in services {
-        let value = |name: &str| {
-            let own = overrides
-                .iter()
-                .rfind(|it| it.service == service && it.name == name);
-            own.map_or_else(
-                || parameters.value(name),
-                |it| parameters.expanded(&it.value),
-            )
+        let value = |name: &str| service.value(parameters, name);
+        let lists = LISTS.map(|(list, bare)| steps(list, bare, &value(list), parameters));
+        report_other_domains(&lists[..AT_RCPT], postfix, is_known, report);
+        let at_rcpt = if value("smtpd_delay_reject").eq_ignore_ascii_case("yes") {
+            &lists[..AT_RCPT_IF_DELAYED]
+        } else {
+            &lists[..AT_RCPT]
         };
-        let lists = LISTS.map(|list| steps(list, &value(list)));
-        report_other_domains(&lists, postfix, is_known, report);
-        let is_certain = |word: &str| lists.iter().any(|steps| reaches(steps, word, postfix));
-        checks.is_verified &= is_certain("reject_unverified_recipient");
+        let is_certain = |word: &str| at_rcpt.iter().any(|steps| reaches(steps, word, postfix));
+        let code = value("unverified_recipient_reject_code");
+        checks.is_verified &= is_certain(VERIFY) && !code.starts_with('2');
+        if is_certain(VERIFY) && !code.starts_with('5') {
+            report.note(format!(
+                "unverified_recipient_reject_code = {code}, but recipients = \"verify\" rejects unknown names with 550."
+            ));
+        }
         let is_on = value("smtpd_reject_unlisted_recipient").eq_ignore_ascii_case("yes");
         if value("receive_override_options").contains("no_unknown_recipient_checks") {
             checks.unchecked_by = Some("receive_override_options has no_unknown_recipient_checks");
         } else if !is_on && !is_certain("reject_unlisted_recipient") {
             checks.unchecked_by = Some("smtpd_reject_unlisted_recipient = no");
         }
-        for step in lists
-            .iter()
-            .flatten()
-            .filter(|it| it.word == "check_recipient_access")
-        {
-            report.note(format!(
-                "{}: `{} {}` is not taken over: the nodes also accept the addresses that it refuses.",
-                step.list, step.word, step.argument
-            ));
-        }
+        all.extend(lists);
+    }
+    for steps in &all {
+        report_not_followed(steps, &checks, postfix, report);
     }
     checks
 }
 
-/// Parses a list of restrictions, without those that `warn_if_reject` turns into warnings.
-fn steps(list: &'static str, text: &str) -> Vec<Step> {
+fn report_not_followed(
+    steps: &[Step],
+    checks: &Checks,
+    postfix: &Postfix<'_>,
+    report: &mut Report,
+) {
+    let mut left = Vec::new();
+    for step in steps {
+        let (list, word, shown) = (step.list, step.word.as_str(), step.shown());
+        if word == VERIFY && !checks.is_verified {
+            report.note(format!(
+                "{list}: {shown} is not taken over, because some mail passes without it. Add recipients = \"verify\" \
+                 where the primary knows all addresses."
+            ));
+        } else if table::reroutes(&step.argument, postfix.tables) {
+            report.problem(format!(
+                "{list}: {shown} is not taken over: {}.",
+                table::REROUTES
+            ));
+        } else if word != VERIFY && !FOLLOWED.contains(&word) && !FOR_TRUSTED.contains(&word) {
+            left.push(shown);
+        }
+    }
+    if let Some(Step { list, .. }) = steps.first().filter(|_| !left.is_empty()) {
+        report.note(format!(
+            "{list}: the nodes decide without {}.",
+            left.join(", ")
+        ));
+    }
+}
+
+/// Parses a list of restrictions and its classes, without those that `warn_if_reject` turns into warnings.
+fn steps(list: &'static str, bare: &str, text: &str, parameters: &Parameters) -> Vec<Step> {
     let mut steps = Vec::new();
-    let mut words = items(text).into_iter();
+    let mut words = items(text);
+    words.reverse();
     let mut is_warning = false;
-    while let Some(word) = words.next() {
+    let mut classes = 0;
+    while let Some(word) = words.pop() {
+        if !is_warning
+            && classes < CLASSES_MAX
+            && parameters.has("smtpd_restriction_classes", &word)
+        {
+            classes += 1;
+            words.extend(items(&parameters.value(&word)).into_iter().rev());
+            continue;
+        }
         let (word, argument) = match word.to_lowercase() {
-            // A bare table is short for `check_recipient_access`.
-            _ if word.contains(':') => ("check_recipient_access".to_owned(), word),
-            word if has_argument(&word) => (word, words.next().unwrap_or_default()),
+            _ if word.contains(':') => (bare.to_owned(), word),
+            word if has_argument(&word) => (word, words.pop().unwrap_or_default()),
             word => (word, String::new()),
         };
         let only_warns = std::mem::replace(&mut is_warning, word == "warn_if_reject");
@@ -151,6 +220,11 @@ fn has_argument(word: &str) -> bool {
 }
 
 impl Step {
+    fn shown(&self) -> String {
+        let text = format!("{} {}", self.word, self.argument);
+        format!("`{}`", text.trim_end())
+    }
+
     fn only_refuses(&self) -> bool {
         let word = self.word.as_str();
         word.starts_with("reject")
@@ -241,16 +315,11 @@ fn report_other_domains(
             return;
         }
     }
-    for Step {
-        list,
-        word,
-        argument,
-    } in open
-    {
-        let step = format!("{word} {argument}");
+    for step in open {
         report.problem(format!(
-            "{list}: `{}` can let mail in for domains that relay_domains does not have. Add each of them.",
-            step.trim_end()
+            "{}: {} can let mail in for domains that relay_domains does not have. Add each of them.",
+            step.list,
+            step.shown()
         ));
     }
 }

@@ -96,6 +96,36 @@ pub(super) fn entries(table: &str, tables: &dyn Tables) -> Result<Entries, Strin
     }
 }
 
+/// What to say of a table that [`reroutes`].
+pub(super) const REROUTES: &str =
+    "it sends some mail elsewhere (FILTER, REDIRECT), and the nodes do not";
+
+/// Whether a table of access(5) or header_checks(5) is known to have an action that overrules a transport.
+pub(super) fn reroutes(table: &str, tables: &dyn Tables) -> bool {
+    let is_action = |text: &str| {
+        let word = bare(text).split_whitespace().next().unwrap_or_default();
+        matches!(word.to_lowercase().as_str(), "filter" | "redirect")
+    };
+    if let Ok(entries) = entries(table, tables) {
+        return entries.iter().any(|(_, action)| is_action(action));
+    }
+    // The action follows the first word, or the slash that ends a pattern with spaces.
+    let has_action = |line: &String| {
+        let words: Vec<&str> = line.split_whitespace().collect();
+        let mut pairs = words.windows(2).enumerate();
+        pairs.any(|(at, pair)| (at == 0 || pair[0].contains('/')) && is_action(pair[1]))
+    };
+    match unproxied(table).split_once(':') {
+        Some(("static", action)) => is_action(action),
+        Some(("regexp" | "pcre" | "cidr", name)) => {
+            // The rules can stand in the place of the file's name.
+            let text = tables.text(name).unwrap_or_else(|_| name.to_owned());
+            logical_lines(&text).iter().any(has_action)
+        }
+        _ => false,
+    }
+}
+
 /// Parses the output of `postmap -s`, and sorts it by key.
 pub(super) fn dumped(text: &str) -> Entries {
     let pairs = text.lines().filter_map(|line| line.split_once('\t'));

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_fuzz::Random;
+use holdfast_mail::routing::route::Exchanger;
 
 use super::report::Report;
 use super::table::Entries;
@@ -12,7 +13,10 @@ use crate::domain::{KeyValue, Keys, as_toml, count_domains};
 const EXAMPLES: &str = include_str!("examples.txt");
 
 /// The pieces of which random configurations are made.
-const WORDS: [&str; 38] = [
+const WORDS: [&str; 41] = [
+    "relayhost = ",
+    "smtpd_restriction_classes = smtpd_recipient_restrictions",
+    "relay unix - - n - - lmtp ",
     "virtual_alias_maps = ",
     "smtpd_recipient_restrictions = ",
     "myorigin = ",
@@ -86,10 +90,27 @@ impl Tables for Files<'_> {
     }
 }
 
+fn exchangers(files: &Files<'_>, name: &str) -> Result<Exchangers, String> {
+    let mut lines = files.get("DNS").ok_or("no answer")?.lines();
+    let Some(records) = lines.find_map(|line| line.strip_prefix(name)) else {
+        return Ok(Exchangers::NoDomain);
+    };
+    let words: Vec<&str> = records.split_whitespace().collect();
+    let all = words.chunks(2).map(|record| Exchanger {
+        preference: record[0].parse().unwrap(),
+        host: record[1].to_owned(),
+    });
+    Ok(match records {
+        "" => Exchangers::Implicit,
+        _ => Exchangers::Mx(all.collect()),
+    })
+}
+
 fn found(files: &Files<'_>) -> (Vec<Keys>, Report) {
     relay::protected(&Postfix {
         parameters: Parameters::parse(files["main.cf"]),
-        master_cf: files.text("master.cf").unwrap_or_default(),
+        services: master_cf::services(&files.text("master.cf").unwrap_or_default()),
+        exchangers: Box::new(|name: &str| exchangers(files, name)),
         tables: files,
     })
 }
@@ -105,9 +126,14 @@ fn rendered(files: &Files<'_>) -> String {
 fn the_files_that_people_have_are_understood() {
     let examples = examples();
     assert!(examples.len() > 5);
-    for Example { name, files, gives } in &examples {
-        assert_eq!(rendered(files).trim_end(), *gives, "{name}");
-    }
+    let wrong = examples
+        .iter()
+        .filter_map(|Example { name, files, gives }| {
+            let given = rendered(files);
+            (given.trim_end() != *gives).then(|| format!("==== {name}\n{given}\n"))
+        });
+    let wrong: String = wrong.collect();
+    assert!(wrong.is_empty(), "these give something else:\n{wrong}");
 }
 
 #[test]
