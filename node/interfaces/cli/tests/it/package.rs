@@ -114,7 +114,8 @@ fn a_package_gets_a_page_for_each_command_and_a_completion_for_each_shell() {
 
 #[test]
 fn the_notices_have_the_crates_and_the_libraries_inside_them() {
-    let folder = folder("notices").join("new");
+    let parent = tempfile::tempdir().expect("a folder");
+    let folder = parent.path().join("notices");
     let ran = Command::new(repository().join("ops/debian/notices"))
         .arg(&folder)
         .output()
