@@ -33,14 +33,7 @@ pub(super) fn explained(error: io::Error, has_certificate: bool) -> io::Error {
             | AlertDescription::BadCertificate
             | AlertDescription::UnknownCA,
         )) if has_certificate => refused(),
-        None if has_certificate
-            && matches!(
-                error.kind(),
-                io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset
-            ) =>
-        {
-            refused()
-        }
+        None if has_certificate && error.kind() == io::ErrorKind::UnexpectedEof => refused(),
         _ => return error,
     };
     io::Error::new(error.kind(), text)

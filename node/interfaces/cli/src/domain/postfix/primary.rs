@@ -7,7 +7,7 @@ use holdfast_net::dns::Exchangers;
 use holdfast_smtp::PORT;
 
 use super::Postfix;
-use super::domains::is_own_host;
+use super::domains::{domain, is_own_host};
 use super::main_cf::items;
 use super::master_cf::Service;
 use super::relay::text;
@@ -153,12 +153,15 @@ impl<'a> Delivery<'a> {
         let port = number.ok_or_else(|| unknown(&format!("has the unknown port `{port}`")))?;
         let host = host.trim_start_matches("ipv6:").trim_end_matches('.');
         let address = host.parse::<IpAddr>().ok();
-        if host.split('.').next() == Some("localhost") || address.is_some_and(|it| it.is_loopback())
+        let is_postfix = self.postfix.parameters.has("myhostname", host);
+        if is_postfix
+            || host.split('.').next() == Some("localhost")
+            || address.is_some_and(|it| it.is_loopback())
         {
             return Err(NoPrimary::Local("is a program on the same machine"));
         }
-        if address.is_none() && Domain::parse(host).is_err() {
-            return Err(unknown("names no server"));
+        if address.is_none() && domain(host).is_none() {
+            return Err(unknown("has no full name of a server"));
         }
         Ok(NextHop {
             host: host.to_owned(),
@@ -188,7 +191,14 @@ impl<'a> Delivery<'a> {
             Ok(Exchangers::NoDomain) => return Err(unknown("the DNS does not have that name")),
             Err(why) => return Err(unknown(&format!("the look-up has failed: {why}"))),
         };
-        all.sort_by_key(|mx| (mx.preference, mx.host.clone()));
+        // Postfix uses no host that has its own preference, so it is the first of those.
+        all.sort_by_key(|mx| {
+            (
+                mx.preference,
+                !is_own_host(&mx.host, self.postfix),
+                mx.host.clone(),
+            )
+        });
         let first = all.first().map_or("", |mx| mx.host.trim_end_matches('.'));
         if Domain::parse(first).is_err() || is_own_host(first, self.postfix) {
             return Err(unknown("they name no server before Postfix"));
