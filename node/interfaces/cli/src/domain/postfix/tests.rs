@@ -10,7 +10,10 @@ use super::table::Entries;
 use super::*;
 use crate::domain::{KeyValue, Keys, as_toml, count_domains};
 
-const EXAMPLES: &str = include_str!("examples.txt");
+const EXAMPLES: &str = concat!(
+    env!("CARGO_MANIFEST_DIR"),
+    "/src/domain/postfix/examples.txt"
+);
 
 /// The pieces of which random configurations are made.
 const WORDS: [&str; 41] = [
@@ -63,8 +66,8 @@ struct Example<'a> {
     gives: &'a str,
 }
 
-fn examples() -> Vec<Example<'static>> {
-    let examples = EXAMPLES.split("\n==== ").skip(1);
+fn examples(text: &str) -> Vec<Example<'_>> {
+    let examples = text.split("\n==== ").skip(1);
     let examples = examples.map(|example| {
         let mut parts = example.split("\n== ");
         let name = parts.next().unwrap();
@@ -124,7 +127,8 @@ fn rendered(files: &Files<'_>) -> String {
 
 #[test]
 fn the_files_that_people_have_are_understood() {
-    let examples = examples();
+    let text = std::fs::read_to_string(EXAMPLES).unwrap();
+    let examples = examples(&text);
     assert!(examples.len() > 5);
     let wrong = examples
         .iter()
