@@ -42,7 +42,7 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         let said = wait_until_it_says(world.any(), "holdfast doctor", ordered);
         assert!(!said.contains("self-signed"), "{said}");
         page.type_through(&world, "notify test");
-        the_link_of_the_notice_opens_at_each_node(&world);
+        the_links_of_the_notice_open_at_each_node(&world);
         wait_for_a_spare(world.any());
         page.type_through(&world, "drill run");
         faults::wait_until_all_is_good(&world);
@@ -133,17 +133,23 @@ fn the_receiver_refuses_mail_without_spf() {
     assert!(answer.text.starts_with("550 5.7.26 "), "{answer:?}");
 }
 
-fn the_link_of_the_notice_opens_at_each_node(world: &World) {
+fn the_links_of_the_notice_open_at_each_node(world: &World) {
     let notice = world.mail_with("This is a test").text();
-    let link = format!("{PORTAL}/{}", word_after(&notice, &format!("{PORTAL}/")));
     let root = world.root.path().to_str().expect("a path");
-    for server in &world.servers {
-        let node = format!("::{}:", server.address());
-        // A node may get the certificate a moment after the others.
-        let shown = wait_while_moving(&link, || {
-            curl(&["--cacert", root, "--connect-to", &node, &link])
-        });
-        assert!(shown.contains(ONCALL), "{link}: {shown}");
+    for (label, title) in [
+        ("Notices arrive here.", "Sign in"),
+        ("To stop these notices:", ONCALL),
+    ] {
+        let link = word_after(&notice, label);
+        assert!(link.starts_with(PORTAL), "{notice}");
+        for server in &world.servers {
+            let node = format!("::{}:", server.address());
+            // A node shows a new certificate after some seconds.
+            let shown = wait_while_moving(&link, || {
+                curl(&["--cacert", root, "--connect-to", &node, &link])
+            });
+            assert!(shown.contains(title), "{link}: {shown}");
+        }
     }
 }
 

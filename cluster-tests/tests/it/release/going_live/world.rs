@@ -22,8 +22,7 @@ const AUTHORITY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 77));
 const CERTIFICATE_LIFE: Duration = Duration::from_secs(90 * 86_400);
 
 /// policyd-spf lets mail without a record pass. A large provider does not.
-const WANTS_SPF: &str = "myhostname = mail.example.net
-header_checks = regexp:{ {/^Received-SPF: Pass/ DUNNO}, {/^Received-SPF:/ REJECT 5.7.26 SPF does not pass} }";
+const WANTS_SPF: &str = "header_checks = regexp:{ {/^Received-SPF: Pass/ DUNNO}, {/^Received-SPF:/ REJECT 5.7.26 SPF does not pass} }";
 
 pub(super) struct World {
     pub(super) servers: Vec<Server>,
@@ -152,12 +151,14 @@ fn name_server(records: &str) -> SignedZone {
 
 /// The records of other people, and those that the two pages ask for in words.
 fn first_records(servers: &[Server]) -> String {
+    // Unbound proves that a name is missing only if the name above it has a record.
     let mut records = format!(
         "example.org. MX 10 mail.example.org.\n\
          mail.example.org. A {PRIMARY}\n\
          example.net. MX 10 mail.example.net.\n\
          example.net. TXT \"v=spf1 mx -all\"\n\
          mail.example.net. A {RECEIVER}\n\
+         holdfast.example. TXT provider\n\
          sender.example. A {RECEIVER}\n"
     );
     for ((number, server), [node, _, exchanger]) in (1..).zip(servers).zip(NAMES) {
