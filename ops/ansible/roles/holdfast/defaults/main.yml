@@ -6,6 +6,8 @@ holdfast_hosts: "{{ groups['holdfast'] }}"
 holdfast_name: "{{ inventory_hostname_short }}"
 holdfast_address: "{{ inventory_hostname }}:7400"
 holdfast_template: holdfast.toml.j2
+# Prometheus on another machine needs another address.
+holdfast_metrics_listen: "127.0.0.1:9400"
 
 # The role turns the portal and the certificate on, and never off.
 # Every node serves the portal. Its name must have the addresses of all nodes: https://portal.holdfast.example
