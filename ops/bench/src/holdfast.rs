@@ -167,6 +167,8 @@ impl Sandbox {
             .replace("wan_profile = \"lan\"", "wan_profile = \"global\"");
         fs::write(config, text)?;
         self.stop(node)?;
+        // 0.3.0 forgets the round trips to the old address only when a probe fails. It probes every five seconds.
+        std::thread::sleep(Duration::from_secs(6));
         started(self.serve(node)?);
         self.nodes[node].wait_for_log("the cluster has this node's new cluster.address")
     }

@@ -68,13 +68,17 @@ async fn probe_connection(replica: &Replica, node: u64, purpose: Purpose) {
     let is_small = purpose == Purpose::Pulse;
     loop {
         let begun = Instant::now();
+        let address = replica.0.peers.addresses.of(node);
         let Some(answer) = wait_for_answer(replica, node, purpose).await else {
             links.with_link(node, |link| *link = Link::default());
             continue;
         };
         if is_small {
-            let round_trip = answer.is_ok().then(|| begun.elapsed());
-            replica.0.placement.record(node, round_trip);
+            let placement = &replica.0.placement;
+            match address.filter(|_| answer.is_ok()) {
+                Some(address) => placement.record(node, address, begun.elapsed()),
+                None => placement.forget(node),
+            }
         }
         if let Err(why) = answer {
             tracing::debug!(node, ?purpose, "a probe has failed: {why}");

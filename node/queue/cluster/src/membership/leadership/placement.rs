@@ -36,27 +36,39 @@ const SAMPLES: usize = 300;
 /// What this node reports so that the leader can choose the best leader.
 #[derive(Default)]
 pub(crate) struct Placement {
-    round_trips: Mutex<BTreeMap<u64, VecDeque<Duration>>>,
+    round_trips: Mutex<BTreeMap<u64, Samples>>,
     /// When an operator last moved leadership away from this node.
     operator_chose: Mutex<Option<Instant>>,
 }
 
+/// The latest round trips to one address of a node.
+#[derive(Default)]
+struct Samples {
+    address: String,
+    times: VecDeque<Duration>,
+}
+
 impl Placement {
-    /// Records a round trip to a node. `None`: it has not answered.
-    pub(crate) fn record(&self, node: u64, round_trip: Option<Duration>) {
+    /// Records a round trip to a node. Those to its former address no longer count.
+    pub(crate) fn record(&self, node: u64, address: String, round_trip: Duration) {
         let mut all = self.round_trips.lock();
-        let Some(round_trip) = round_trip else {
-            all.remove(&node);
-            return;
-        };
         let samples = all.entry(node).or_default();
-        samples.push_front(round_trip);
-        samples.truncate(SAMPLES);
+        if samples.address != address {
+            samples.address = address;
+            samples.times.clear();
+        }
+        samples.times.push_front(round_trip);
+        samples.times.truncate(SAMPLES);
+    }
+
+    /// The node has not answered.
+    pub(crate) fn forget(&self, node: u64) {
+        self.round_trips.lock().remove(&node);
     }
 
     pub(crate) fn round_trips(&self) -> Vec<wire::RoundTrip> {
-        let shortest = |(node, samples): (&u64, &VecDeque<Duration>)| {
-            let micros = samples.iter().min()?.as_micros().try_into().ok()?;
+        let shortest = |(node, samples): (&u64, &Samples)| {
+            let micros = samples.times.iter().min()?.as_micros().try_into().ok()?;
             let node = *node;
             Some(wire::RoundTrip { node, micros })
         };
@@ -242,14 +254,22 @@ mod tests {
     fn a_longer_round_trip_counts_only_when_it_lasts_and_a_silent_node_has_none() {
         let placement = Placement::default();
         let after = |count, ms| {
-            (0..count).for_each(|_| placement.record(2, Some(Duration::from_millis(ms))));
+            (0..count).for_each(|_| placement.record(2, "eu".into(), Duration::from_millis(ms)));
             placement.round_trips()[0].micros / 1000
         };
         assert_eq!(
             [after(1, 80), after(SAMPLES - 1, 900), after(1, 900)],
             [80, 80, 900]
         );
-        placement.record(2, None);
+        placement.forget(2);
         assert_eq!(placement.round_trips(), []);
+    }
+
+    #[test]
+    fn a_node_that_has_moved_is_as_far_away_as_its_new_address() {
+        let placement = Placement::default();
+        placement.record(2, "eu".into(), Duration::from_millis(1));
+        placement.record(2, "ap".into(), Duration::from_millis(160));
+        assert_eq!(placement.round_trips()[0].micros, 160_000);
     }
 }
