@@ -253,6 +253,7 @@ pub(crate) async fn change(
     posted: Posted,
 ) -> Result<Response, Problem> {
     let domain = posted.who.domain(&portal, &name)?.name;
+    let name = domain.own_name();
     let fields = &posted.fields;
     portal.cluster.read_barrier().await;
     let change = policy_change(fields)?;
@@ -295,7 +296,6 @@ pub(crate) async fn change(
     for command in commands {
         portal.change(&posted.who.person(), command).await?;
     }
-    let name = domain.own_name();
     Ok(Redirect::to(&format!("/d/{name}/settings?done={done}")).into_response())
 }
 
