@@ -106,7 +106,7 @@ fn listed(name: &str, value: &str) -> Treatment {
         (_, Some(begin)) => name.starts_with(begin),
         _ => name == pattern,
     };
-    let found = PARAMETERS.split("\n==").skip(1).find_map(|group| {
+    let found = PARAMETERS.split("\n#").skip(1).find_map(|group| {
         let (head, words) = group.split_once('\n')?;
         let (kind, advice) = head.split_once(':')?;
         let words = words.split_whitespace();
