@@ -36,8 +36,8 @@ const NO_FILE: &str = "doctor needs the node's configuration file: holdfast doct
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// Try the whole cluster instead: links, outgoing port 25, DNS, certificate, postmaster, backup and drill. It
-    /// sends no mail (exit 3 on a fault, or if something could not be tried)
+    /// Try the whole cluster instead: links, spare nodes, outgoing port 25, DNS, certificate, portal, postmaster,
+    /// notices, quotas, backup and drill. It sends no mail (exit 3 on a fault, or if something could not be tried)
     #[arg(long)]
     cluster: bool,
     /// The mail server at which each node tries its outgoing port 25 [default: customers' primaries]

@@ -52,12 +52,12 @@ pub(crate) async fn run(global: &Global, asked: Events, output: Output) -> Resul
             .exit(Exit::Unreachable)
             .fix("ask another node"));
     }
-    if exit == Exit::Done && !output.is_json() {
+    if !output.is_json() {
         if has_remarks {
             eprintln!(
                 "The remarks are from the last check. To check again: holdfast doctor --cluster"
             );
-        } else {
+        } else if exit == Exit::Done {
             eprintln!("No problem. To see changes as they happen: holdfast events --follow");
         }
     }
