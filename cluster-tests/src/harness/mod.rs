@@ -40,7 +40,7 @@ pub use run::{Ailment, ClonedNode, DOMAINS, Image, Run};
 pub use sandbox::{Node, Sandbox, binary as node_binary, lacks};
 pub use sender::flood::{Flood, PESTS, Pest};
 pub use sender::letter::Letter;
-pub(crate) use sender::letter::{ANSWER, FULL};
+pub(crate) use sender::letter::{ANSWER, FULL, PRIVATE};
 pub use sender::{Load, Session, Unfinished};
 pub use world::{apart, have_address, in_its_own_world};
 

@@ -384,6 +384,20 @@ pub enum Event {
         state: State,
         recipients: Vec<String>,
     },
+    /// The cluster has confirmed that a domain's people no longer have this private address.
+    PersonRemoved {
+        private: String,
+    },
+    /// A private address got the message with this id.
+    PersonMailed {
+        private: String,
+        id: Option<String>,
+    },
+    /// The owner of this private address has tried a session or a code.
+    InboxTried {
+        private: String,
+        is_open: bool,
+    },
     /// A person has read the cluster's books.
     Read(Books),
     /// The cluster uses an older feature level, until [`Self::Finalized`].

@@ -8,6 +8,7 @@
 //! | [`unexpected_mail`] | no sender sent this |
 //! | [`bytes_changed`] | this is not what was sent |
 //! | [`delivered_to_someone_else`] | this was for another person |
+//! | [`removed_person_served`] | this person has left us, and still gets at our mail |
 //! | [`delivered_although_refused`] | you answered 451, and the mail came anyway |
 //! | [`envelope_changed`] | the sender gave other parameters |
 //! | [`acknowledged_by_a_minority`] | you answered 250 without a quorum |
@@ -45,8 +46,8 @@ use acceptance::{
 use delivery::{
     acknowledged_mail_lost, bytes_changed, command_not_obeyed, delivered_although_refused,
     delivered_to_someone_else, duplicates, duplicates_without_cause, early_or_missing_bounce,
-    envelope_changed, mail_waits_for_a_fit_node, out_of_order, too_many_duplicates,
-    unexpected_mail,
+    envelope_changed, mail_waits_for_a_fit_node, out_of_order, removed_person_served,
+    too_many_duplicates, unexpected_mail,
 };
 use replication::{copies_missing, replicas_disagree, two_lease_holders};
 use reporting::{
@@ -120,6 +121,7 @@ pub const RULES: &[(&str, Rule)] = &[
         "delivered although refused",
         delivered_although_refused::check,
     ),
+    ("removed person served", removed_person_served::check),
     ("envelope changed", envelope_changed::check),
     (
         "acknowledged by a minority",
@@ -288,6 +290,7 @@ mod tests {
         ]));
         assert!(!report.is_broken(), "{report}");
         let without_faults = [
+            "removed person served",
             "acknowledged by a minority",
             "acknowledged before the sync",
             "two lease holders",

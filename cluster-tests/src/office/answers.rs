@@ -1,7 +1,7 @@
 //! Answers from an inbox. Each is an attempt like a sender's, so all rules judge it.
 
 use super::LISTED;
-use super::customer::{self, answered, get, insist, value_of};
+use super::customer::{self, answered, codes_in, get, insist, value_of};
 use super::desk::Desk;
 use crate::books::Sender;
 use crate::harness::{ANSWER, wait_for};
@@ -36,10 +36,9 @@ fn enter(web: Web, address: &str) -> Result<(String, String), String> {
         ("hours", "0"),
     ];
     let sheet = answered(admin.try_send_form(&path, &fields)?)?.body;
-    let (_, code) = sheet
-        .split_once("class=\"code\">")
+    let code = codes_in(&sheet)
+        .remove(address)
         .ok_or("the page has no code")?;
-    let code = code.split('<').next().unwrap_or_default();
     let fields = [
         ("address", address),
         ("code", code),

@@ -1,5 +1,7 @@
 //! The owner of both domains, in the portal and with the HTTP API.
 
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::desk::Desk;
@@ -93,6 +95,41 @@ impl Customer {
         let reply = insist(desk, path, |web| get(&web.with_token(&self.token), path));
         (reply.code == 200).then(|| reply.json())
     }
+}
+
+/// Adds another customer: a domain with these options, and its account.
+pub(super) fn move_in(desk: &Desk, domain: &str, options: &[&str], (name, password): (&str, &str)) {
+    let file = desk.nodes[0]
+        .config
+        .with_file_name(format!("{name}.password"));
+    std::fs::write(&file, password).expect("a file");
+    let file = file.to_str().expect("a path");
+    desk.set_up(&[&["domain", "add", domain], options].concat());
+    desk.set_up(&[
+        "account",
+        "add",
+        name,
+        "--domain",
+        domain,
+        "--password-file",
+        file,
+    ]);
+}
+
+/// Sends the form of a page. The node may be down.
+pub(super) fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Result<Reply, String> {
+    let form = get(web, path)?.body;
+    let hidden = ["key", "nonce"].map(|name| (name, value_of(&form, name).unwrap_or_default()));
+    answered(web.try_send_form(path, &[&hidden, fields].concat())?)
+}
+
+/// The code for each address on a sheet of links.
+pub(super) fn codes_in(sheet: &str) -> BTreeMap<&str, &str> {
+    let links = sheet.split("<h2>").skip(1).filter_map(|link| {
+        let (_, code) = link.split_once("class=\"code\">")?;
+        Some((link.split('<').next()?, code.split('<').next()?))
+    });
+    links.collect()
 }
 
 /// A browser that is signed in.

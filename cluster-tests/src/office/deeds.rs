@@ -7,7 +7,7 @@ use serde_json::json;
 
 use super::answers;
 use super::customer::read;
-use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Neighbour, Office, PASSING, PLAN};
+use super::{FORMER, HOUR, LIFETIME_HOURS, LISTED, Neighbour, Office, PASSING, PLAN, Staff};
 use crate::books::{Act, Content, Row, Sender, State};
 use crate::harness::{FULL, wait_for};
 use crate::history::Event;
@@ -20,6 +20,8 @@ const REVIEW_TIME: Duration = Duration::from_secs(6);
 const UNNOTICED: Duration = Duration::from_secs(2);
 /// The feature level from which every customer has bounds, and inboxes have lasting links.
 const BOUNDS_LEVEL: u64 = 7;
+/// The feature level from which links are mailed by themselves.
+const PEOPLE_LEVEL: u64 = 8;
 /// The rows that a person acts on in one deed.
 const ROWS: usize = 2;
 
@@ -55,10 +57,12 @@ pub enum Deed {
     Erase,
     /// Another customer asks for all that it can get in the portal and the API.
     BadNeighbour,
+    /// Another customer uploads its people, removes some, and chooses automatic links. Then its server fails.
+    PeopleLeave,
 }
 
 /// Each deed comes this often in a round. Mail expires after two days.
-const ROUND: [Deed; 19] = [
+const ROUND: [Deed; 20] = [
     Deed::ShortenLifetime,
     Deed::ShortenPlan,
     Deed::CollapseList,
@@ -78,6 +82,7 @@ const ROUND: [Deed; 19] = [
     Deed::OrderSenders,
     Deed::Erase,
     Deed::BadNeighbour,
+    Deed::PeopleLeave,
 ];
 
 /// The deeds of the next round.
@@ -155,6 +160,12 @@ impl Office {
                     .neighbour
                     .get_or_insert_with(|| Neighbour::move_in(&self.desk, "5MB"));
                 neighbour.ask_for_too_much(&self.desk);
+            }
+            Deed::PeopleLeave
+                if self.desk.must(&["status"])["level"].as_u64() < Some(PEOPLE_LEVEL) => {}
+            Deed::PeopleLeave => {
+                let staff = Staff::change_before_an_outage(&self.desk, self.staffs.len());
+                self.staffs.push(staff);
             }
             Deed::OrderSenders => self.order_senders(),
         }

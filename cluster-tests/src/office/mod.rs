@@ -4,10 +4,12 @@
 //! It needs a run that [`Run::in_public`] has started.
 
 mod answers;
+mod company;
 mod customer;
 mod deeds;
 mod desk;
 mod neighbour;
+mod staff;
 mod stops;
 mod views;
 
@@ -16,10 +18,12 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
+pub use company::Company;
 use customer::Customer;
 pub use deeds::{Deed, round};
 pub use desk::Desk;
 pub use neighbour::{NOISY, Neighbour};
+use staff::Staff;
 
 use crate::books::{Act, Books, Content, Row, Sender, State};
 use crate::harness::{
@@ -55,6 +59,7 @@ pub struct Office {
     pub desk: Desk,
     customer: Customer,
     neighbour: Option<Neighbour>,
+    staffs: Vec<Staff>,
     /// The token of a billing system. `None`: the cluster began at a level without them.
     billing: Option<String>,
     zone: Zone,
@@ -107,6 +112,7 @@ impl Office {
             billing: has_tokens.then(token),
             customer: Customer::sign_up(&desk),
             neighbour: None,
+            staffs: Vec::new(),
             desk,
             zone: Zone::at(DNS, Duration::from_secs(1)),
             mx_records: run.mx_records(),

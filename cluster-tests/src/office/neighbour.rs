@@ -5,7 +5,7 @@ use std::thread;
 
 use serde_json::json;
 
-use super::customer::{answered, get, insist, value_of};
+use super::customer::{answered, codes_in, fill_in, get, insist, move_in, value_of};
 use super::desk::Desk;
 use crate::harness::{Node, wait_for};
 use crate::story::{Secure, Web};
@@ -15,7 +15,7 @@ const NAME: &str = "nick";
 const PASSWORD: &str = "all of it is for me";
 
 /// No server listens there.
-const PRIMARY: &str = "127.0.0.1:1";
+pub(super) const NO_SERVER: &str = "127.0.0.1:1";
 
 pub struct Neighbour {
     token: String,
@@ -33,37 +33,11 @@ fn web(node: &Node) -> Web {
     Web::new(node.portal.expect("a portal"))
 }
 
-/// Sends the form of a page. The node may be down.
-fn fill_in(web: &Web, path: &str, fields: &[(&str, &str)]) -> Result<String, String> {
-    let form = get(web, path)?.body;
-    let hidden = ["key", "nonce"].map(|name| (name, value_of(&form, name).unwrap_or_default()));
-    Ok(answered(web.try_send_form(path, &[&hidden, fields].concat())?)?.body)
-}
-
 impl Neighbour {
     #[must_use]
     pub fn move_in(desk: &Desk, quota: &str) -> Self {
-        let file = desk.nodes[0].config.with_file_name("nick.password");
-        std::fs::write(&file, PASSWORD).expect("a file");
-        desk.set_up(&[
-            "domain",
-            "add",
-            NOISY,
-            "--primary",
-            PRIMARY,
-            "--quota",
-            quota,
-        ]);
-        let file = file.to_str().expect("a path");
-        desk.set_up(&[
-            "account",
-            "add",
-            NAME,
-            "--domain",
-            NOISY,
-            "--password-file",
-            file,
-        ]);
+        let options = ["--primary", NO_SERVER, "--quota", quota];
+        move_in(desk, NOISY, &options, (NAME, PASSWORD));
         let token = desk.token(NAME, "read,mail,settings,fetch");
         Self { token }
     }
@@ -102,7 +76,7 @@ impl Neighbour {
                 ("current", PASSWORD),
             ];
             let invited = wait_for("an invitation", || {
-                let invited = fill_in(&admin, &people, &invite).ok()?;
+                let invited = fill_in(&admin, &people, &invite).ok()?.body;
                 Some(
                     invited
                         .split_once("/join?")?
@@ -144,12 +118,10 @@ impl Neighbour {
             &[("do", "make"), ("names", "joe"), ("hours", "8")],
         )
         .expect("a sheet");
-        let code = sheet
-            .split_once("class=\"code\">")
-            .and_then(|(_, rest)| rest.split('<').next());
+        let (address, code) = codes_in(&sheet.body).pop_first().expect("a code");
         let fields = [
-            ("address", &*format!("joe@{NOISY}")),
-            ("code", code.expect("a code")),
+            ("address", address),
+            ("code", code),
             ("browser", &format!("{:032}", 1)),
         ];
         let entered = web(node).send_form("/inbox/enter", &fields);
@@ -201,7 +173,7 @@ impl Neighbour {
             let reply = bring(
                 Secure::connect(node.smtp),
                 "",
-                &format!("joe@{NOISY}"),
+                &[format!("joe@{NOISY}")],
                 content,
             );
             assert!(reply.starts_with("250"), "{reply}");
@@ -216,7 +188,7 @@ impl Neighbour {
         bring(
             Secure::connect(node.smtp),
             "",
-            &format!("joe@{NOISY}"),
+            &[format!("joe@{NOISY}")],
             &large(octets),
         )
     }
@@ -228,7 +200,7 @@ impl Neighbour {
         session.ask("EHLO office.noisy.test");
         session.log_in((NAME, PASSWORD));
         let own = format!("joe@{NOISY}");
-        bring(session, &own, &own, &large(octets))
+        bring(session, &own, std::slice::from_ref(&own), &large(octets))
     }
 
     /// Bounces or purges one message with the API. Returns the answer. The customer's other requests may be in the way.
@@ -245,28 +217,33 @@ impl Neighbour {
 }
 
 /// No store can pack it.
-fn large(octets: usize) -> String {
-    use base64::Engine as _;
-    let mut bytes = vec![0; octets / 4 * 3];
+pub(super) fn noise(octets: usize) -> Vec<u8> {
+    let mut bytes = vec![0; octets];
     blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    bytes
+}
+
+pub(super) fn in_base64(bytes: &[u8]) -> String {
+    use base64::Engine as _;
     let lines = bytes
         .chunks(570)
         .map(|it| base64::prelude::BASE64_STANDARD.encode(it));
-    format!(
-        "Subject: more\r\n\r\n{}",
-        Vec::from_iter(lines).join("\r\n")
-    )
+    Vec::from_iter(lines).join("\r\n")
 }
 
-fn bring(mut session: Secure, from: &str, to: &str, content: &str) -> String {
+fn large(octets: usize) -> String {
+    format!("Subject: more\r\n\r\n{}", in_base64(&noise(octets / 4 * 3)))
+}
+
+/// Sends a message, and returns the last reply.
+pub(super) fn bring(mut session: Secure, from: &str, to: &[String], content: &str) -> String {
     if from.is_empty() {
         session.ask("EHLO mail.stranger.test");
     }
-    for command in [
-        format!("MAIL FROM:<{from}>"),
-        format!("RCPT TO:<{to}>"),
-        "DATA".to_owned(),
-    ] {
+    let mut commands = vec![format!("MAIL FROM:<{from}>")];
+    commands.extend(to.iter().map(|to| format!("RCPT TO:<{to}>")));
+    commands.push("DATA".to_owned());
+    for command in commands {
         let reply = session.ask(&command);
         if !reply.starts_with(['2', '3']) {
             return reply;

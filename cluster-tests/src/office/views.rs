@@ -179,12 +179,17 @@ impl Office {
     }
 }
 
-/// The answers to the outside that ended in this state. No customer's usage has them.
+/// The answers and links to the outside that ended in this state. No customer's usage has them.
 fn ended_outside(history: &History, rows: &[Row], state: State) -> u64 {
     if state == State::Delivered {
         let mut deliveries = history.deliveries();
         deliveries.retain(|it| !DOMAINS.contains(&it.primary));
-        return BTreeSet::from_iter(deliveries.iter().map(|it| &it.id)).len() as u64;
+        let answers = BTreeSet::from_iter(deliveries.iter().map(|it| &it.id));
+        let links = history.events.iter().filter_map(|event| match event {
+            Event::PersonMailed { id, .. } => Some(id),
+            _ => None,
+        });
+        return (answers.len() + BTreeSet::from_iter(links).len()) as u64;
     }
     // A row leaves the list after some days.
     let earlier = history.events.iter().flat_map(|event| match event {

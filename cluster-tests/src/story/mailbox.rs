@@ -38,6 +38,8 @@ struct Inside {
     received: Mutex<Vec<Received>>,
     /// The existing addresses. `None`: all addresses exist.
     users: Mutex<Option<BTreeSet<String>>>,
+    /// Addresses that do not exist in any case.
+    unknown: Mutex<BTreeSet<String>>,
     /// The address of every RCPT command.
     asked: Mutex<Vec<String>>,
     /// Whether the server defers every recipient.
@@ -124,6 +126,11 @@ impl Mailbox {
         *self.inside.users.lock() = Some(users.collect());
     }
 
+    /// From now on the server refuses this recipient.
+    pub fn lacks(&self, user: &str) {
+        self.inside.unknown.lock().insert(user.to_owned());
+    }
+
     /// From now on the server defers every recipient that it has.
     pub fn be_busy(&self) {
         self.inside.is_busy.store(true, Ordering::Relaxed);
@@ -196,6 +203,7 @@ impl Script for Arc<Inside> {
         self.asked.lock().push(recipient.to_owned());
         say(match &*self.users.lock() {
             Some(users) if !users.contains(recipient) => "550 5.1.1 no such user",
+            _ if self.unknown.lock().contains(recipient) => "550 5.1.1 no such user",
             _ if self.is_busy.load(Ordering::Relaxed) => "451 4.3.2 later",
             _ => "250 2.1.5 ok",
         })

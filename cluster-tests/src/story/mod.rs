@@ -12,6 +12,7 @@ mod misbehaving_primary;
 mod post;
 pub(crate) mod programs;
 mod secure;
+mod tab;
 mod tour;
 mod web;
 mod zone;
@@ -36,7 +37,9 @@ pub use programs::prometheus::Prometheus;
 pub use programs::rspamd::Rspamd;
 pub use programs::signed_zone::SignedZone;
 pub use secure::Secure;
+pub(crate) use tab::Tab;
 pub use tour::Tour;
+pub(crate) use web::{MULTIPART, around_file};
 pub use web::{OpenPage, Reply, Web};
 pub use zone::Zone;
 

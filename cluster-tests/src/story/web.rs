@@ -37,6 +37,17 @@ impl Reply {
         })
     }
 
+    /// The value of the page's first field with this name.
+    fn field(&self, name: &str) -> Result<String, String> {
+        let found = self.body.split_once(&format!("name=\"{name}\" value=\""));
+        let value = found.and_then(|(_, rest)| rest.split('"').next());
+        let value = value.ok_or_else(|| format!("no field {name}: {self:?}"))?;
+        let unescape = |text: String, sign: u8| {
+            text.replace(&format!("&#{sign};"), &char::from(sign).to_string())
+        };
+        Ok(b"\"'<>&".iter().copied().fold(value.to_owned(), unescape))
+    }
+
     #[must_use]
     pub fn json(&self) -> Value {
         serde_json::from_str(&self.body).unwrap_or_else(|_| panic!("no JSON: {self:?}"))
@@ -137,14 +148,33 @@ impl Web {
         self.send("POST", path, FORM, &encoded(fields))
     }
 
+    /// Uploads a table of a domain's people, and saves the proposal. People who are missing in it are removed.
+    ///
+    /// # Errors
+    /// The list is not saved, or that is not known.
+    pub fn import_people(&self, domain: &str, table: &str) -> Result<(), String> {
+        let path = format!("/d/{domain}/inboxes/people");
+        let key = self.try_send("GET", &path, "", "")?.field("key")?;
+        let (before, after) = around_file(&[("key", &key), ("do", "propose")], "people.csv");
+        let proposal = self.try_send("POST", &path, MULTIPART, &(before + table + after))?;
+        let fields = [
+            ("do", "save"),
+            ("key", &key),
+            ("version", &proposal.field("version")?),
+            ("list", &proposal.field("list")?),
+            ("remove_missing", "yes"),
+        ];
+        match self.try_send_form(&path, &fields)? {
+            saved if saved.code == 303 && saved.head.contains("/inboxes?") => Ok(()),
+            other => Err(format!("{other:?}")),
+        }
+    }
+
     /// Presses a button on the page at `page`, and keeps the answer from `path` open.
     #[must_use]
     pub fn press_and_stay(&self, page: &str, path: &str) -> OpenPage {
-        let form = self.get(page).body;
-        let key = form.split_once("name=\"key\" value=\"");
-        let key = key.and_then(|(_, rest)| rest.split_once('"'));
-        let (key, _) = key.unwrap_or_else(|| panic!("no form: {form}"));
-        let request = self.request("POST", path, FORM, &encoded(&[("key", key)]));
+        let key = self.get(page).field("key").expect("a form");
+        let request = self.request("POST", path, FORM, &encoded(&[("key", &key)]));
         let (client, mut lines) = self.ask(&request);
         let said: Arc<Mutex<String>> = Arc::default();
         let heard = said.clone();
@@ -237,9 +267,19 @@ impl Web {
     }
 }
 
-const FORM: &str = "application/x-www-form-urlencoded";
+pub(super) const FORM: &str = "application/x-www-form-urlencoded";
+pub(crate) const MULTIPART: &str = "multipart/form-data; boundary=between-the-fields";
 
-fn encoded(fields: &[(&str, &str)]) -> String {
+/// What a [`MULTIPART`] form has before and after the content of its file.
+pub(crate) fn around_file(fields: &[(&str, &str)], file_name: &str) -> (String, &'static str) {
+    const PART: &str = "--between-the-fields\r\nContent-Disposition: form-data; name=";
+    let field = |(name, value): &(&str, &str)| format!("{PART}\"{name}\"\r\n\r\n{value}\r\n");
+    let fields = String::from_iter(fields.iter().map(field));
+    let before = format!("{fields}{PART}\"file\"; filename=\"{file_name}\"\r\n\r\n");
+    (before, "\r\n--between-the-fields--\r\n")
+}
+
+pub(super) fn encoded(fields: &[(&str, &str)]) -> String {
     let escape = |text: &str| -> String {
         text.bytes()
             .map(|byte| match byte {

@@ -10,7 +10,9 @@ use std::time::Duration;
 use super::block::{Point, TARPIT};
 use super::{Behaviour, Block, End, Reply, SENDERS, Script, Shared, Transaction, say, stall_while};
 use crate::harness::network::node_at;
-use crate::harness::sender::letter::{FULL, GHOST, answered, is_spam, opened, reported, traced_id};
+use crate::harness::sender::letter::{
+    FULL, GHOST, PRIVATE, answered, is_spam, opened, reported, traced_id,
+};
 use crate::history::{Answer, Digest, Event, Framing};
 use crate::random::Random;
 
@@ -166,7 +168,12 @@ impl Script for Visit {
             Some(_) => mail.sender.as_deref() == Some(""),
             None => self.primary.domain == SENDERS,
         };
-        if is_report {
+        if let Some(private) = mail.recipients.iter().find(|to| to.starts_with(PRIVATE)) {
+            self.record(Event::PersonMailed {
+                private: private.clone(),
+                id: traced_id(&mail.text),
+            });
+        } else if is_report {
             self.record_bounced(&mail);
         } else {
             let number = self.record_delivered(mail);

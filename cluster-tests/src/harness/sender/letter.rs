@@ -32,6 +32,8 @@ const PEN: &str = "pen";
 const MAILBOXES: u64 = 10;
 /// The subject of an answer from an inbox. Its attempt follows.
 pub(crate) const ANSWER: &str = "Answer ";
+/// The beginning of each private address, which gets links to an inbox.
+pub(crate) const PRIVATE: &str = "private.";
 /// The subject that a picky primary refuses as spam.
 const SPAM: &str = "Cheap pills";
 

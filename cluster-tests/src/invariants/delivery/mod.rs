@@ -11,5 +11,6 @@ pub mod early_or_missing_bounce;
 pub mod envelope_changed;
 pub mod mail_waits_for_a_fit_node;
 pub mod out_of_order;
+pub mod removed_person_served;
 pub mod too_many_duplicates;
 pub mod unexpected_mail;

@@ -38,6 +38,7 @@ impl Directory {
             .map(|it| format!("include /etc/ldap/schema/{it}.schema\n"));
         let settings = format!(
             "{}attributetype ( 1.2.840.113556.1.2.210 NAME 'proxyAddresses' SYNTAX 1.3.6.1.4.1.1466.115.121.1.15 )\n\
+             attributetype ( 1.2.840.113556.1.4.8 NAME 'userAccountControl' SYNTAX 1.3.6.1.4.1.1466.115.121.1.27 )\n\
              modulepath /usr/lib/ldap\nmoduleload back_mdb\n\
              TLSCertificateFile {file}\nTLSCertificateKeyFile {key}\nsecurity tls=1\n{setting}\n\
              sizelimit size=1000 size.prtotal=unlimited\n\
@@ -52,12 +53,19 @@ impl Directory {
             addresses: [(); 2].map(|()| (Ipv4Addr::LOCALHOST, free_port()).into()),
             running: None,
         };
+        directory.replace(entries);
+        directory
+    }
+
+    /// Starts it again with only these entries.
+    pub fn replace(&mut self, entries: &str) {
+        self.stop();
+        fs::write(self.folder.path().join("data.mdb"), []).expect("an empty database");
         let (login, secret) = Self::LOGIN;
-        directory.add(&format!(
+        self.add(&format!(
             "dn: dc=example,dc=test\nobjectClass: domain\ndc: example\n\n\
              dn: {login}\nobjectClass: person\ncn: backup\nsn: backup\nuserPassword: {secret}\n\n{entries}"
         ));
-        directory
     }
 
     /// Starts it again with more entries.

@@ -1,4 +1,5 @@
-//! One customer, one link and one stranger take all that they can get. Another customer notices nothing.
+//! One customer, one link and one stranger take all that they can get. Other customers notice nothing, not even a
+//! company of 400 that works from its inboxes.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -7,12 +8,16 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{
     Behaviour, Node, Run, Session, Size, in_its_own_world, node_binary, wait_for,
 };
-use holdfast_cluster_tests::office::{Desk, NOISY, Neighbour, Office, PASSING};
+use holdfast_cluster_tests::office::{Company, Desk, NOISY, Neighbour, Office, PASSING};
 
 const SIZE: Size = Size {
-    disk_bytes: 320 << 20,
+    disk_bytes: 1_800 << 20,
     memory_bytes: Some(700_000_000),
 };
+/// The free space of each disk while the neighbour fills it.
+const ROOM_BYTES: u64 = 270 << 20;
+/// The rest of a machine's memory is for the decoders.
+const NODE_BYTES_MAX: u64 = 600_000_000;
 const MESSAGE_OCTETS: usize = 2_000_000;
 
 /// Ends the threads that run beside the story, also if the story fails.
@@ -44,6 +49,13 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
         let browsers = Vec::from_iter(nodes.iter().map(|node| office.browser(node)));
         let link = neighbour.link(&nodes[0]);
         let costly = Neighbour::get_costly_mail(&nodes[0]);
+        let company = Company::move_in(desk, &nodes[0]);
+        let disks = Vec::from_iter(nodes.iter().map(|it| &run.sandbox.machine(&it.name).disk));
+        disks.iter().for_each(|disk| disk.fill(ROOM_BYTES));
+        let misbehave = || {
+            Neighbour::misuse_link(&link, &costly);
+            neighbour.ask_for_too_much(desk);
+        };
         let is_over = AtomicBool::new(false);
         let load = &run.load;
         let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
@@ -67,16 +79,17 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
                 });
                 rounds.count()
             });
-            scope.spawn(|| {
-                for _ in (0..6).take_while(goes_on) {
-                    Neighbour::misuse_link(&link, &costly);
-                    neighbour.ask_for_too_much(desk);
-                }
-            });
+            scope.spawn(|| company.watch_lists(&is_over));
+            scope.spawn(|| (0..3).take_while(goes_on).for_each(|_| misbehave()));
             store_within_a_quota(desk, &neighbour, &nodes[1]);
-            // They use up the customer's rate of changes.
-            let colleagues = scope.spawn(|| neighbour.fill_the_audit(desk, 10));
             fill_the_disks(desk, nodes);
+            disks.iter().for_each(|disk| disk.make_room());
+            let colleagues = company.move_large_files(|| {
+                // Each round asks the next node.
+                nodes.iter().for_each(|_| misbehave());
+                // They come last, because they use up the customer's rate of changes.
+                scope.spawn(|| neighbour.fill_the_audit(desk, 10))
+            });
             let changes = colleagues.join().expect("the colleagues");
             drop(end);
             (
@@ -102,6 +115,9 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
                 .as_ref()
                 .expect("a limit");
             assert_eq!(memory.kills(), 0, "{name} has run out of memory");
+            let peak = run.sandbox.resident_bytes(&name);
+            eprintln!("  {name} had at most {} MB", peak / 1_000_000);
+            assert!((1..NODE_BYTES_MAX).contains(&peak), "{name}: {peak} bytes");
         }
     });
 }

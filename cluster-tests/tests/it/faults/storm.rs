@@ -128,6 +128,7 @@ fn survive_with_people(machines: u8) {
 
     // In the end the books have mail in every state.
     run.primaries_behave(Behaviour::Reliable);
+    office.wait_for_links();
     office.outlast();
     run.wait_for_acknowledged(80);
     run.stop_sending();
@@ -138,6 +139,7 @@ fn survive_with_people(machines: u8) {
     office.restore(&run);
     run.drain();
     let tried = [
+        "removed person served",
         "out of order",
         "quota not exact",
         "copies missing",

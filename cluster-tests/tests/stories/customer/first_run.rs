@@ -59,7 +59,10 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         let home = format!("{}/d/{DOMAIN}", portal(&sandbox, "n1"));
         sign_in(&page, &portal(&sandbox, "n1"));
         page.expect("Not protected");
-        expect_steps(&page, &["dns", "notices", "recipients", "signing"]);
+        expect_steps(
+            &page,
+            &["dns", "notices", "inboxes", "recipients", "signing"],
+        );
         look(&page, "new");
 
         // The customer copies the last record's value, and puts it into the zone.
@@ -76,7 +79,7 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
         page.go(&home);
         page.expect("This page is live");
         drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
-        expect_steps(&page, &["notices", "recipients", "signing"]);
+        expect_steps(&page, &["notices", "inboxes", "recipients", "signing"]);
         let url = hook.url("/");
         let add = [
             "notify",
@@ -88,6 +91,8 @@ fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
             "allow",
         ];
         sandbox.must("n1", &add);
+        expect_steps(&page, &["inboxes", "recipients", "signing"]);
+        page.press("We need no inboxes");
         expect_steps(&page, &[]);
         page.expect("Your server is up");
         look(&page, "protected");

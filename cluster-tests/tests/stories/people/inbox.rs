@@ -243,7 +243,8 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
 
         sandbox.restart("n2");
         admin.go(&format!("{}{INBOXES}", portal(&sandbox, "n1")));
-        admin.expect("In use since");
+        admin.expect("In use");
+        assert!(admin.read("tr[data-state=in-use]").contains("joe"));
         look(&admin, "inbox-8-inboxes");
         sandbox.wait_until_empty();
         admin.follow("history");

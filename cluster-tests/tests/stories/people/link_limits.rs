@@ -7,7 +7,6 @@ use super::inbox::{between, web};
 use crate::{DOMAIN, NAME, PASSWORD, add_account, apart};
 
 const INBOXES: &str = "/d/example.test/inboxes";
-const PEOPLE: &str = "/d/example.test/inboxes/people";
 
 const COLLEAGUES: usize = 400;
 const BAITS: usize = 100;
@@ -20,16 +19,13 @@ fn press(admin: &Web, path: &str, fields: &[(&str, &str)]) -> Reply {
 }
 
 fn save_private_addresses(admin: &Web, lines: &str) {
-    let page = admin.get(PEOPLE).body;
-    let version = between(&page, "name=\"version\" value=\"", '"');
-    let fields = [("version", version), ("private", lines), ("do", "save")];
-    let saved = press(admin, PEOPLE, &fields);
-    assert_eq!(saved.code, 303, "{saved:?}");
+    let table = format!("Email,Private email\n{lines}");
+    admin.import_people(DOMAIN, &table).expect("saved people");
 }
 
 /// A hundred mailboxes, each with another spelling of the stranger's address.
 fn baits(name: &str) -> String {
-    let line = |number| format!("{name}-{number}: Vic+{number}@Stranger.test\n");
+    let line = |number| format!("{name}-{number}@{DOMAIN},Vic+{number}@Stranger.test\n");
     (0..BAITS).map(line).collect()
 }
 
@@ -59,7 +55,8 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
     add_account(&sandbox);
     let admin = web(&sandbox, "n1").sign_in(NAME, PASSWORD);
     assert_eq!(press(&admin, INBOXES, &[("do", "on")]).code, 303);
-    let colleagues = (0..COLLEAGUES).map(|number| format!("p{number}: p{number}@home.test\n"));
+    let colleagues =
+        (0..COLLEAGUES).map(|number| format!("p{number}@{DOMAIN},p{number}@home.test\n"));
     save_private_addresses(&admin, &(baits("prize") + &String::from_iter(colleagues)));
     // In a pause, people can ask for links as in an outage.
     sandbox.must("n1", &["domain", "pause", DOMAIN, "--for", "1h"]);

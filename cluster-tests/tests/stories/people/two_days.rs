@@ -1,18 +1,23 @@
-//! A company of 400 works from its inboxes for two days, on phones.
+//! A company of 400 works from its inboxes for two days, on phones. Its people come from its directory, and its
+//! administrator sleeps through the first night.
 
-use std::fmt::Write as _;
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Sandbox, wait_for, wait_for_many};
-use holdfast_cluster_tests::story::{Browser, Mailbox, Page, Received, Zone, pass};
+use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for, wait_for_many};
+use holdfast_cluster_tests::story::{
+    Browser, Directory, Mailbox, Page, Received, Zone, need_programs, pass,
+};
 use serde_json::json;
 
 use super::inbox::{link_in, post, web};
-use crate::customer::portal::{Api, PHONE};
-use crate::{DOMAIN, add_account, apart, portal, sign_in};
+use crate::customer::portal::{Api, LAPTOP, PHONE};
+use crate::{DOMAIN, add_account, portal, sign_in};
 
 const PEOPLE: usize = 400;
 const SALES: &str = "sales@example.test";
+const MISTYPED: &str = "tpyo@home.test";
+const LINK: &str = "Your inbox for when your mail server is down";
+const BACK: &str = "Your mail server is back";
 const BUYER: &str = "vera@buyer.test";
 
 /// Wider than a phone, with white letters on a picture that is not loaded, and with an invitation.
@@ -25,28 +30,72 @@ const ENQUIRY: &str = "From: Vera Lind <vera@buyer.test>\nTo: sales@example.test
     --b\nContent-Type: message/rfc822\n\nFrom: Ole <ole@buyer.test>\nSubject: Prices of last year\n\n\
     See https://buyer.test/prices for more.\n--b--";
 
-/// As Active Directory exports it. The first two people are in sales.
-fn directory() -> String {
-    let mut text = String::new();
-    for number in 1..=PEOPLE {
-        let entry = format!(
-            "dn: CN=Person {number},DC=example,DC=test\nmail: p{number}@{DOMAIN}\n\
-             proxyAddresses: smtp:person.{number}@{DOMAIN}\notherMailbox: p{number}@home.test\n"
-        );
-        writeln!(text, "{entry}").expect("room");
-    }
+fn entry(mailbox: &str, name: &str, more: &str) -> String {
     format!(
-        "{text}dn: CN=Sales,DC=example,DC=test\nmail: {SALES}\n\
-         member: CN=Person 1,DC=example,DC=test\nmember: CN=Person 2,DC=example,DC=test\n"
+        "dn: cn={mailbox},dc=example,dc=test\nobjectClass: inetOrgPerson\nobjectClass: extensibleObject\n\
+         cn: {mailbox}\nsn: {mailbox}\ndisplayName: {name}\nmail: {mailbox}@{DOMAIN}\n{more}\n"
     )
 }
 
-/// Takes the page as a picture, dark and light, and reads it as a customer.
+/// All entries but those of the people who have left. The first two people are in sales.
+fn entries(left: &[&str]) -> String {
+    let mut people = Vec::from_iter((1..=PEOPLE).map(|number| {
+        let more = format!(
+            "proxyAddresses: smtp:person.{number}@{DOMAIN}\notherMailbox: p{number}@home.test\n"
+        );
+        entry(&format!("p{number}"), &format!("Person {number}"), &more)
+    }));
+    people.extend([
+        entry("ben", "Ben Berg", "otherMailbox: ben@home.test\n"),
+        entry(
+            "dora",
+            "Dora Dahl",
+            "otherMailbox: dora@home.test\nuserAccountControl: 514\n",
+        ),
+        entry("nora", "Nora Nagel", ""),
+        entry("tom", "Tom Thiel", &format!("otherMailbox: {MISTYPED}\n")),
+    ]);
+    for mailbox in left {
+        people.retain(|entry| !entry.starts_with(&format!("dn: cn={mailbox},")));
+    }
+    format!(
+        "{}dn: cn=sales,dc=example,dc=test\nobjectClass: groupOfNames\nobjectClass: extensibleObject\ncn: sales\n\
+         mail: {SALES}\nmember: cn=p1,dc=example,dc=test\nmember: cn=p2,dc=example,dc=test\n",
+        people.concat()
+    )
+}
+
+fn set_source(sandbox: &Sandbox, directory: &Directory) {
+    let (login, secret) = Directory::LOGIN;
+    let file = sandbox.folder().expect("a folder").join("secret");
+    std::fs::write(&file, secret).expect("a file");
+    let source = ["domain", "source", DOMAIN, &directory.url("ldaps")];
+    let trust = ["--private", "--pin", &directory.pin()];
+    let login = [
+        "--login",
+        login,
+        "--secret-file",
+        file.to_str().expect("a path"),
+    ];
+    sandbox.must("n1", &[&source[..], &trust, &login].concat());
+}
+
+fn wait_for_server(sandbox: &Sandbox, state: &str) {
+    wait_for(&format!("a server that is {state}"), || {
+        let says = sandbox.must("n1", &["domain", "show", DOMAIN])["says"].to_string();
+        says.contains(&format!("has been {state} for"))
+            .then_some(())
+    });
+}
+
+/// Takes the page as a picture on a laptop and a phone, dark and light, and reads it as a customer.
 fn look(page: &Page<'_>, name: &str) {
-    for (light, is_dark) in [("dark", true), ("light", false)] {
-        page.imitate(PHONE, is_dark);
-        page.whole_picture(&format!("days-{name}-{light}"));
-        assert_eq!(page.barriers(), [""; 0], "{name}, {light}");
+    for (device, size) in [("laptop", LAPTOP), ("phone", PHONE)] {
+        for (light, is_dark) in [("dark", true), ("light", false)] {
+            page.imitate(size, is_dark);
+            page.whole_picture(&format!("days-{name}-{device}-{light}"));
+            assert_eq!(page.barriers(), [""; 0], "{name} on a {device}, {light}");
+        }
     }
     let text = page.text().to_lowercase();
     for word in ["node", "quorum", "os error"] {
@@ -63,11 +112,15 @@ fn reload_until(page: &Page<'_>, url: &str, text: &str) {
     });
 }
 
+fn mail_for(world: &Mailbox, person: &str, subject: &str) -> Vec<Received> {
+    let mut all = world.received();
+    all.retain(|it| it.to == [format!("{person}@home.test")] && it.subject() == subject);
+    all
+}
+
 fn links_for(world: &Mailbox, person: &str) -> Vec<String> {
-    let is_theirs = |it: &&Received| it.to == [format!("{person}@home.test")];
-    let all = world.received();
+    let all = mail_for(world, person, LINK);
     all.iter()
-        .filter(is_theirs)
         .map(|it| link_in(it, "Open your inbox"))
         .collect()
 }
@@ -90,11 +143,15 @@ fn typed(page: &Page<'_>, name: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_company_of_400_works_from_its_inboxes_for_two_days() {
-    apart(|| {
+    in_its_own_world(|| {
+        need_programs(&["slapd"]);
+        let mut directory = Directory::start(&entries(&[]));
         let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());
         primary.come_up();
         world.come_up();
+        world.lacks(MISTYPED);
         let zone = Zone::new(Duration::from_secs(1));
         zone.says("example.test. TXT v=spf1 ip4:192.0.2.1 -all");
         let (relay, dns) = (world.address().to_string(), zone.address().to_string());
@@ -112,14 +169,44 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             browser.open(PHONE, true),
             browser.open(PHONE, true),
         );
-        sandbox.must("n1", &["domain", "set", DOMAIN, "--notify-after", "2s"]);
+        set_source(&sandbox, &directory);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--probe", "10s"]);
         Api::of(&sandbox).post("/targets", &json!({"address": "ann@home.test"}));
         admin.go(&link_in(&world.wait_for(1)[0], "To confirm"));
         admin.press("Yes, send notices");
         admin.expect("ann@home.test is told");
         sign_in(&admin, &n1);
 
-        // The outage. Its notice leads to the inboxes.
+        // The first run prepares the inboxes.
+        let table = format!("{n1}/d/{DOMAIN}/inboxes");
+        admin.follow("Prepare your people's inboxes");
+        admin.expect("we keep a copy of delivered mail for three days");
+        admin.press("Turn on inboxes");
+        admin.follow("Import people");
+        admin.expect("Take people from the directory");
+        look(&admin, "01-source");
+        admin.press("Take people from the directory");
+        wait_for("the consent", || admin.url().contains('?').then_some(()));
+        reload_until(&admin, &table, "404 people");
+        admin.click("select[name=after] option[value='30']");
+        admin.run("document.querySelector('[name=back]').checked = true");
+        admin.press("Save choice");
+        admin.expect("Your choice is saved");
+        admin.follow("Groups");
+        admin.follow(SALES);
+        admin.click("[name=may_answer]");
+        look(&admin, "01-group");
+        admin.press("Save");
+        admin.expect("Saved");
+
+        // Ben leaves, and only the directory is told.
+        directory.replace(&entries(&["ben"]));
+        pass(&sandbox, "61m");
+        reload_until(&admin, &table, "403 people");
+        wait_for_server(&sandbox, "up");
+        assert_eq!(links_for(&world, "p1"), [""; 0]);
+
+        // The outage begins at night. The links go out while the administrator's notice lies unread.
         primary.go_away();
         post(&sandbox, &[SALES], ENQUIRY);
         post(
@@ -127,6 +214,8 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             &["person.1@example.test"],
             "From: Mia <mia@far.test>\nSubject: Lunch?\n\nAt the harbour.",
         );
+        wait_for_server(&sandbox, "down");
+        pass(&sandbox, "31m");
         let is_down = |it: &Received| it.subject() == "The mail server of example.test is down";
         let notice = wait_for("the notice", || world.received().into_iter().find(is_down));
         let inboxes = link_in(&notice, "\r\n\r\n");
@@ -135,36 +224,22 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             "{}",
             notice.text
         );
-        admin.go(&format!("{n1}/d/{DOMAIN}/inboxes"));
-        admin.expect("we keep a copy of delivered mail for three days");
-        admin.press("Turn on inboxes");
-        admin.follow("Add private addresses");
-        let file = sandbox.folder().expect("a folder").join("people.ldif");
-        std::fs::write(&file, directory()).expect("a file");
-        admin.fill("input[type=file]", file.to_str().expect("a path"));
-        admin.press("Read the file");
-        admin.expect("private addresses 400, aliases 400, groups 1");
-        admin.run("const box = document.querySelector('[name=aliases]'); box.value = box.value.replace('p1, p2', '$& (may answer)')");
-        look(&admin, "01-people");
-        admin.press("Save");
-        admin.expect("Private addresses: 400");
-        look(&admin, "02-inboxes");
-        admin.press("Mail 400 links");
-        admin.expect("400 links are on the way");
-        let is_link = |it: &&Received| it.subject().starts_with("Your inbox for");
+        let is_link = |it: &&Received| it.subject() == LINK;
         wait_for_many(PEOPLE, "links", || {
             world.received().iter().filter(is_link).count()
         });
+        pass(&sandbox, "8h");
+        sandbox.settle();
         assert_eq!(world.received().iter().filter(is_link).count(), PEOPLE);
 
         // One person, on two devices. The second one also has a colleague's inbox.
         open(&first, &n2, &links_for(&world, "p1")[0]);
         first.expect("Lunch?");
         look(&first, "03-list");
-        for address in ["nobody@example.test", "p1@example.test"] {
+        for name in ["unknown", "ben", "dora", "person.1"] {
             second.go(&format!("{n1}/inbox/enter"));
             second.expect("Open your inbox");
-            second.fill("form[action$=link] input", address);
+            second.fill("form[action$=link] input", &format!("{name}@{DOMAIN}"));
             second.press("Mail me a link");
             second.expect("a link is on its way there");
         }
@@ -178,6 +253,35 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         assert!(!second.text().contains("Lunch?"));
         second.follow("p1@example.test");
         second.expect("Lunch?");
+
+        // In the morning the administrator sees who lacks a link, and corrects an address.
+        sign_in(&admin, &n1);
+        reload_until(&admin, &format!("{table}?state=bounced"), "Tom Thiel");
+        reload_until(&admin, &table, "Nora Nagel");
+        let count = |state| admin.read(&format!("a[data-state={state}] strong"));
+        let states = ["in-use", "mailed", "bounced", "no-address", "blocked"];
+        assert_eq!(states.map(count), ["2", "398", "1", "1", "1"]);
+        look(&admin, "02-people");
+        let [all, rows] = ["body", "tbody"].map(|part| admin.read(part).split_whitespace().count());
+        assert!(all - rows < 300, "{} words beside the rows", all - rows);
+        admin.click("a[data-state=bounced]");
+        admin.follow("Tom Thiel");
+        admin.expect("no such user");
+        look(&admin, "02-person");
+        admin.fill("input[name=private]", "tom@home.test");
+        admin.press("Save");
+        admin.expect("Saved");
+        admin.go(&table);
+        admin.press("Mail 1 link");
+        wait_for("Tom's link", || links_for(&world, "tom").pop());
+
+        // A person with an open inbox leaves.
+        open(&second, &n1, &links_for(&world, "p10")[0]);
+        directory.replace(&entries(&["ben", "p10"]));
+        pass(&sandbox, "61m");
+        reload_until(&admin, &table, "402 people");
+        second.go(&format!("{n1}/inbox?as=p10@example.test"));
+        second.expect("Mail me a link");
 
         // The group's mail is found by a word of its text, and answered.
         first.fill("input[name=q]", "birch\n");
@@ -207,6 +311,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         first.follow("Reply");
         first.expect("Your answer");
         assert_eq!(typed(&first, "from"), SALES);
+        assert_eq!(typed(&first, "name"), "Person 1");
         first.fill("textarea[name=text]", "Yes, on Thursday.");
         first.fill("input[name=to]", "vera@buyer\n");
         first.go(&first.url());
@@ -254,6 +359,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         primary.come_up();
         crate::wait_until_queued(&sandbox, "n1", 0);
         primary.go_away();
+        wait_for_server(&sandbox, "down");
         sandbox.kill("n2");
         pass(&sandbox, "1d");
         reload_until(&first, &format!("{n1}/inbox/sent"), "Late");
@@ -289,9 +395,18 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
                 "{subject}"
             );
         }
-        assert_eq!(links_for(&world, "nobody"), [""; 0]);
+        wait_for_server(&sandbox, "up");
+        pass(&sandbox, "11m");
+        for person in ["p1", "p100"] {
+            wait_for("the good news", || mail_for(&world, person, BACK).pop());
+        }
+        assert_eq!(links_for(&world, "p100").len(), 1);
+        assert_eq!(mail_for(&world, "p10", BACK), []);
+        for address in ["ben@home.test", "dora@home.test"] {
+            assert_eq!(world.times_asked(address), 0, "{address}");
+        }
         sign_in(&admin, &n1);
-        admin.go(&format!("{n1}/d/{DOMAIN}/inboxes"));
+        admin.go(&table);
         admin.press("Turn off inboxes…");
         admin.expect("links");
         look(&admin, "11-turn-off");
