@@ -1,4 +1,4 @@
-//! The limits (rate, body size, memory) for each kind of route. `web/cost.rs` defines and enforces them.
+//! The limits (rate, body size, memory) for each kind of route. `web/cost/` defines and enforces them.
 
 use std::time::Duration;
 
@@ -20,8 +20,8 @@ const CHANGES: Rate = Rate {
     customer: 300,
 };
 
-/// How long an authenticated client may take to send a body. The longest list fits over a slow line.
-const BODY_TIME_MAX: Duration = Duration::from_secs(60);
+/// How long an authenticated client may take for each piece of a body.
+pub(crate) const BODY_TIME_MAX: Duration = Duration::from_secs(60);
 
 /// The usual limits for a body of up to `octets`.
 const fn body(octets: usize) -> Size {
@@ -152,7 +152,7 @@ pub(crate) const RECIPIENTS_FORM: Cost = Cost {
 /// A page or file for a client that is not signed in. The rate is high, since a whole company may share one IP address.
 pub(crate) const PUBLIC: Cost = Cost {
     payer: Payer::Anyone,
-    rate: Rate::per_person("public", 6_000),
+    rate: Rate::per_person("public", 30_000),
     memory: 0,
     answer: 1 << 20,
     ..PAGE
@@ -164,9 +164,9 @@ pub(crate) const LOGO: Cost = Cost {
     ..PUBLIC
 };
 
-/// A sign-in form, or another one of that size.
+/// A sign-in form, or another one of that size. An office of 400 sends 800 to ask for links and open them.
 pub(crate) const PUBLIC_FORM: Cost = Cost {
-    rate: Rate::per_person("public forms", 1_200),
+    rate: Rate::per_person("public forms", 8_000),
     input: Input::Form(
         Size {
             octets: 8 << 10,

@@ -32,6 +32,7 @@ mod sandbox;
 mod search;
 mod web;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -45,7 +46,6 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use holdfast_context::Cluster;
 use holdfast_inbound as inbound;
-use holdfast_ledger::customers::allowance::mailing::{Mailbox, Purpose};
 use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_net::listen::Listener;
@@ -61,7 +61,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::web::cost::Meter;
-use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, with_headers};
+use crate::web::{CONNECTIONS_MAX, Client, Problem, Routes, Site, Spool, with_headers};
 use api::failure;
 use costs::{LOGO, PUBLIC};
 use customer::account::sign_in;
@@ -104,9 +104,9 @@ struct Portal {
     checks: Mutex<RateLimit<Domain>>,
     /// Test messages to a domain's primary.
     tests: Mutex<RateLimit<Domain>>,
-    /// Links that this node has mailed while the ledger does not count them by address.
-    mailed_links: Mutex<RateLimit<(Domain, Purpose, Mailbox)>>,
     dmarc: replies::DmarcCache,
+    previews: reading::preview::Previews,
+    colleagues: Cache<Domain, Arc<[holdfast_message::Mailbox]>>,
     index: Arc<index::Index>,
     /// Lets one domain at a time be indexed in the background.
     preparing: Arc<Semaphore>,
@@ -117,6 +117,8 @@ struct Portal {
 /// What a node needs to serve the portal.
 pub struct Options {
     pub listener: Listener,
+    /// The folder for temporary files.
+    pub data_dir: PathBuf,
     /// Changes when the configuration is read again.
     pub inbound: Arc<ArcSwap<inbound::Options>>,
     /// Changes when the certificate is renewed.
@@ -153,11 +155,14 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         uses: Mutex::default(),
         checks: Mutex::default(),
         tests: Mutex::default(),
-        mailed_links: Mutex::default(),
         dmarc: replies::DmarcCache::default(),
+        previews: reading::preview::Previews::default(),
+        colleagues: Cache::new(),
     });
+    let cluster = portal.cluster.clone();
+    let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
     let site = Site {
-        router: router(portal),
+        router: router(portal, spool),
         requests: &REQUESTS,
         refusal: page::of_problem,
     };
@@ -227,18 +232,19 @@ fn routes() -> Routes<Arc<Portal>> {
         .route("/live.js", get(page::script), PUBLIC)
 }
 
-fn router(portal: Arc<Portal>) -> Router {
+fn router(portal: Arc<Portal>, spool: Spool) -> Router {
     let known = portal.clone();
     routes()
         .into_router()
         .fallback(page::not_found)
-        .layer(Meter::layer(move |payer, parts| {
+        .layer(Meter::layer(spool, move |payer, parts| {
             session::party(&known, payer, parts)
         }))
         .layer(from_fn_with_state(portal.clone(), refuse_if_unavailable))
+        // The API takes its errors first. An error that has become a page has lost its reason.
+        .layer(from_fn(failure::as_json))
         .layer(from_fn(page::show_problem))
         .layer(from_fn(sign_in::remember_page))
-        .layer(from_fn(failure::as_json))
         .layer(from_fn_with_state(portal.clone(), brand::with_brand))
         // Each route's `Cost` limits its body.
         .layer(DefaultBodyLimit::disable())

@@ -43,7 +43,7 @@ use crate::rpc::requests::Requests;
 use crate::status::incidents::Incidents;
 use crate::status::lag::Lag;
 use crate::upkeep::comparison::Comparison;
-use crate::upkeep::disk_space::DiskSpace;
+use crate::upkeep::disk_space::{self, DiskSpace};
 use crate::upkeep::state_hash::StateHash;
 use crate::{Fatal, acceptor, links};
 
@@ -348,6 +348,13 @@ impl Replica {
     #[must_use]
     pub fn disk_low(&self) -> bool {
         self.0.disk_space.is_low() || self.0.faults.disk_is_full()
+    }
+
+    /// The bytes of this node's disk that mail does not need. `None`: existing temporary files must go too.
+    #[must_use]
+    pub fn disk_spare(&self) -> Option<u64> {
+        let free_min = self.0.disk.free_min.load(Ordering::Relaxed);
+        disk_space::spare(self.0.disk.free(), free_min)
     }
 
     /// Whether new mail can be accepted: this node and a quorum have disk space for it.

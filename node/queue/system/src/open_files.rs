@@ -61,6 +61,12 @@ pub fn have_room_for(connections: u32) -> Result<(), TooMany> {
     }
 }
 
+/// The descriptors for the clients of all services together.
+#[must_use]
+pub fn for_clients() -> usize {
+    usize::try_from(limit().saturating_sub(OWN)).unwrap_or(usize::MAX)
+}
+
 /// Whether this new connection leaves enough descriptors for the databases. The kernel gives the lowest free
 /// number, so a high number shows how many are in use.
 pub fn leave_room(connection: &impl AsFd) -> bool {

@@ -1,17 +1,18 @@
 //! Errors of the API: `{"error": "…", "code": "…"}`, a sentence for people and a fixed word for programs.
 
 use axum::Json;
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
 use holdfast_operations::accounts::TokenError;
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use crate::page::{Problem, with_retry};
 
-/// The longest error text of axum that is passed on.
+/// An error text of axum can quote the request. It is cut at this length.
 const TEXT_OCTETS_MAX: usize = 4096;
 
 #[derive(Debug)]
@@ -131,8 +132,10 @@ pub(crate) async fn as_json(request: Request<Body>, next: Next) -> Response {
         StatusCode::BAD_REQUEST if has_query => StatusCode::UNPROCESSABLE_ENTITY,
         status => status,
     };
-    let text = match to_bytes(body, TEXT_OCTETS_MAX).await {
-        Ok(text) if is_sentence && !text.is_empty() => String::from_utf8_lossy(&text).into_owned(),
+    let text = match body.into_data_stream().next().await {
+        Some(Ok(text)) if is_sentence && !text.is_empty() => {
+            String::from_utf8_lossy(&text[..text.len().min(TEXT_OCTETS_MAX)]).into_owned()
+        }
         _ if status == StatusCode::METHOD_NOT_ALLOWED => {
             "This address does not support the method. The header Allow has the methods that it supports."
                 .to_owned()
@@ -152,6 +155,7 @@ pub(crate) async fn as_json(request: Request<Body>, next: Next) -> Response {
 #[cfg(test)]
 mod tests {
     use axum::Router;
+    use axum::body::to_bytes;
     use axum::extract::Query;
     use axum::middleware::from_fn;
     use axum::routing::get;
@@ -171,8 +175,8 @@ mod tests {
             .route("/api/v1/list", get(async |_: Query<Asked>| "all"))
             .route("/api/v1/busy", get(async || Problem::TooOften))
             .route("/page", get(async || Problem::NotFound))
-            .layer(from_fn(crate::page::show_problem))
-            .layer(from_fn(as_json));
+            .layer(from_fn(as_json))
+            .layer(from_fn(crate::page::show_problem));
         for (method, path, status, word) in [
             ("GET", "/api/v1/list?limit=abc", 422, "invalid"),
             ("POST", "/api/v1/list", 405, "method_not_allowed"),
@@ -192,6 +196,7 @@ mod tests {
             let body = to_bytes(answer.into_body(), TEXT_OCTETS_MAX).await.unwrap();
             let body: serde_json::Value = serde_json::from_slice(&body).unwrap();
             assert_eq!(body["code"], word, "{path}");
+            assert_eq!(body["error"] == Problem::TooOften.text(), status == 429);
             assert!(
                 body["error"].as_str().is_some_and(|text| text.len() > 10),
                 "{body}"

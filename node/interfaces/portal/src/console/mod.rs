@@ -19,6 +19,7 @@ mod session;
 mod trace;
 mod traffic;
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
@@ -37,7 +38,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::costs::{self, PUBLIC, PUBLIC_FORM};
 use crate::web::cost::{Cost, Meter, Revocations};
-use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, with_headers};
+use crate::web::{self, CONNECTIONS_MAX, Problem, Routes, Site, Spool, with_headers};
 use findings::Finder;
 use page::{Answer, Refusal};
 use traffic::Traffic;
@@ -57,6 +58,8 @@ struct Console {
 /// What a node needs to serve the console.
 pub struct Options {
     pub listener: Listener,
+    /// The folder for temporary files.
+    pub data_dir: PathBuf,
     /// Changes when the certificate is renewed.
     pub tls: Arc<ArcSwap<WebServer>>,
     pub authenticator: Arc<Authenticator>,
@@ -74,8 +77,10 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         traffic: Traffic::default(),
         sandbox_key: options.sandbox_key,
     });
+    let cluster = console.cluster.clone();
+    let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
     let site = Site {
-        router: router(console.clone()),
+        router: router(console.clone(), spool),
         requests: &REQUESTS,
         refusal: |problem| Refusal::from(problem).into_response(),
     };
@@ -101,7 +106,7 @@ const REVOCATION: Cost = Cost {
     ..FORM
 };
 
-fn router(console: Arc<Console>) -> Router {
+fn router(console: Arc<Console>, spool: Spool) -> Router {
     let pages = Routes::new()
         .route("/", get(overview::show), PAGE)
         .route("/problems", get(findings::show), PAGE)
@@ -127,7 +132,9 @@ fn router(console: Arc<Console>) -> Router {
         .fallback(page::not_found)
         .layer(from_fn_with_state(console.clone(), refuse_while_behind))
         .merge(files.into_router())
-        .layer(Meter::layer(move |_, parts| session::party(&known, parts)))
+        .layer(Meter::layer(spool, move |_, parts| {
+            session::party(&known, parts)
+        }))
         .layer(map_response(show_problem))
         .layer(map_response(with_headers))
         .with_state(console)

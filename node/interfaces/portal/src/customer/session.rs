@@ -6,7 +6,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use holdfast_cluster::now;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Command, Reply};
+use holdfast_ledger::{Command, KvError, KvRead, Reply};
 use holdfast_mail::Domain;
 use holdfast_operations::Person;
 use holdfast_operations::accounts::{Session, SessionKey};
@@ -85,8 +85,19 @@ pub(crate) fn party(portal: &Portal, payer: Payer, parts: &Parts) -> Option<Part
         }
         Payer::Anyone => return None,
     };
-    let customer = query::customer(&portal.cluster.view(), &account).ok()??;
+    let customer = customer_of(&portal.cluster.view(), &account).ok()??;
     Some(Party { customer, person })
+}
+
+/// A customer is named after its first domain, so that several accounts of one domain share their limits.
+fn customer_of(view: &dyn KvRead, account: &str) -> Result<Option<String>, KvError> {
+    let Some(sponsor) = query::customer(view, account)? else {
+        return Ok(None);
+    };
+    let first = query::account(view, &sponsor)?.and_then(|it| it.domains.into_iter().min());
+    Ok(Some(
+        first.map_or(sponsor, |domain| format!("owner of {domain}")),
+    ))
 }
 
 impl SignedIn {

@@ -1,51 +1,74 @@
-//! Limits the memory of a site's requests until their responses are sent. No customer can take all of it.
+//! Limits the memory of requests while the node works on them. What waits for a client's line is in `spool.rs`.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::Problem;
+use super::cost::Party;
+use super::shares::{Limits, Share, Shares};
 
-const OCTETS_MAX: u64 = 256 << 20;
+/// Work with more memory than this is large.
+const SMALL_OCTETS_MAX: u64 = 8 << 20;
 
-/// The usual limit for all requests of one customer.
-const SHARE_OCTETS: u64 = 64 << 20;
-
-/// A request of up to `SMALL_OCTETS` may raise its customer's total to `WITH_SMALL_OCTETS`, so that pages still load
-/// beside large downloads.
-const SMALL_OCTETS: u64 = 8 << 20;
-const WITH_SMALL_OCTETS: u64 = 96 << 20;
-
-/// One request at a time may raise its customer's total to this. Otherwise growing requests could deadlock.
-const WITH_LARGEST_OCTETS: u64 = 176 << 20;
-
-/// All clients that are not signed in count as one customer with this name.
-pub(crate) const ANONYMOUS: &str = "";
-const ANONYMOUS_OCTETS: u64 = 16 << 20;
-
-const WAIT_MAX: Duration = Duration::from_secs(10);
-
-#[derive(Clone, Default)]
-pub(super) struct Budget(Arc<Shared>);
-
-#[derive(Default)]
-struct Shared {
-    taken: Mutex<HashMap<String, Taken>>,
-    freed: Notify,
-    next_number: AtomicU64,
+/// A request takes its shares in the order of these fields, and one of each at most. So requests cannot deadlock.
+pub(super) struct Budget {
+    /// Large bodies of requests, with their copies.
+    inputs: Shares,
+    /// A person has one job in the customer's queue for a decoder.
+    decoding: Shares,
+    /// Pages and usual messages. No upload and no large message takes from this.
+    small: Shares,
+    large: Shares,
+    /// Results of a decoder, as far as they are larger than expected.
+    results: Shares,
 }
 
-#[derive(Clone, Copy, Default)]
-struct Taken {
-    octets: u64,
-    /// The number of the one reservation that may exceed the share.
-    largest: Option<u64>,
+impl Budget {
+    pub(super) fn new() -> Arc<Self> {
+        let mebibytes = |person: u32, customer: u32, all: u32| {
+            Shares::new(Limits {
+                person: person << 20,
+                customer: customer << 20,
+                all: all << 20,
+            })
+        };
+        Arc::new(Self {
+            inputs: mebibytes(16, 40, 80),
+            decoding: Shares::new(Limits {
+                person: 1,
+                customer: u32::MAX,
+                all: u32::MAX,
+            }),
+            small: mebibytes(12, 24, 64),
+            large: mebibytes(16, 48, 96),
+            results: mebibytes(8, 8, 16),
+        })
+    }
+
+    pub(super) async fn for_input(&self, party: &Party, octets: u64) -> Result<Share, Problem> {
+        self.inputs.take(party, octets).await
+    }
+
+    /// Waits for the memory that a route declares.
+    pub(super) async fn reserve(
+        self: &Arc<Self>,
+        party: Party,
+        declared: u64,
+    ) -> Result<Reservation, Problem> {
+        let reservation = Reservation(Arc::new(Reserved {
+            budget: self.clone(),
+            party,
+            declared,
+            held: Mutex::default(),
+        }));
+        if declared > 0 {
+            reservation.hold(declared).await?;
+        }
+        Ok(reservation)
+    }
 }
 
 /// The memory reserved for one request. It is released when the last clone is dropped.
@@ -53,111 +76,66 @@ struct Taken {
 pub(crate) struct Reservation(Arc<Reserved>);
 
 struct Reserved {
-    budget: Budget,
-    customer: String,
-    number: u64,
-    /// Changes only under the lock of the budget.
-    octets: AtomicU64,
+    budget: Arc<Budget>,
+    party: Party,
+    declared: u64,
+    held: Mutex<Held>,
 }
 
-impl Budget {
-    /// An empty reservation.
-    pub(super) fn reservation(&self, customer: &str) -> Reservation {
-        Reservation(Arc::new(Reserved {
-            budget: self.clone(),
-            customer: customer.to_owned(),
-            number: self.0.next_number.fetch_add(1, Ordering::Relaxed),
-            octets: AtomicU64::new(0),
-        }))
-    }
+#[derive(Default)]
+struct Held {
+    octets: u64,
+    shares: Vec<Share>,
+}
+
+/// A person's turn to decode one message.
+pub(crate) struct Decoding<'a> {
+    reserved: &'a Reserved,
+    _turn: Share,
 }
 
 impl Reservation {
     /// Who is charged for the request.
     pub(crate) fn customer(&self) -> &str {
-        &self.0.customer
+        &self.0.party.customer
     }
 
-    /// Reserves `octets` more, and waits at most [`WAIT_MAX`] for them.
-    pub(crate) async fn grow(&self, octets: u64) -> Result<(), Problem> {
-        let wait = async {
-            loop {
-                let freed = self.0.budget.0.freed.notified();
-                if octets == 0 || self.0.try_grow(octets) {
-                    return;
-                }
-                freed.await;
-            }
-        };
-        let busy =
-            |_| Problem::Unable("many large requests are being answered at the moment".to_owned());
-        tokio::time::timeout(WAIT_MAX, wait).await.map_err(busy)
+    /// Waits for the person's turn, and for `octets` beside the declared memory. They replace those of the request's
+    /// previous message. A request that waits here has no share, so it holds up no page.
+    pub(crate) async fn for_decoding(&self, octets: u64) -> Result<Decoding<'_>, Problem> {
+        let reserved = &*self.0;
+        *reserved.held.lock() = Held::default();
+        let turn = reserved.budget.decoding.take(&reserved.party, 1).await?;
+        self.hold(reserved.declared + octets).await?;
+        Ok(Decoding {
+            reserved,
+            _turn: turn,
+        })
     }
 
-    /// A separate reservation for the same customer, for memory that only one step of the request needs.
-    pub(crate) fn separate(&self) -> Self {
-        self.0.budget.reservation(&self.0.customer)
-    }
-
-    pub(crate) fn release(&self, octets: u64) {
-        self.0.set(self.0.octets().saturating_sub(octets));
-    }
-
-    /// Sets the reservation to the size of the response. No limit applies, since the response is in memory already.
-    pub(super) fn keep_for_answer(&self, octets: u64) {
-        self.0.set(octets);
-    }
-}
-
-impl Reserved {
-    fn octets(&self) -> u64 {
-        self.octets.load(Ordering::Relaxed)
-    }
-
-    fn try_grow(&self, octets: u64) -> bool {
-        let mut all = self.budget.0.taken.lock();
-        let mut own = all.get(&self.customer).copied().unwrap_or_default();
-        own.octets += octets;
-        let share = if self.octets() + octets <= SMALL_OCTETS {
-            WITH_SMALL_OCTETS
+    async fn hold(&self, octets: u64) -> Result<(), Problem> {
+        let memory = if octets <= SMALL_OCTETS_MAX {
+            &self.0.budget.small
         } else {
-            SHARE_OCTETS
+            &self.0.budget.large
         };
-        let most = match own.largest {
-            _ if self.customer == ANONYMOUS => ANONYMOUS_OCTETS,
-            Some(largest) if largest != self.number => share,
-            _ if own.octets <= share => share,
-            _ => {
-                own.largest = Some(self.number);
-                WITH_LARGEST_OCTETS
-            }
-        };
-        let fits = own.octets <= most
-            && all.values().map(|it| it.octets).sum::<u64>() + octets <= OCTETS_MAX;
-        if fits {
-            all.insert(self.customer.clone(), own);
-            self.octets.fetch_add(octets, Ordering::Relaxed);
-        }
-        fits
-    }
-
-    fn set(&self, octets: u64) {
-        let mut all = self.budget.0.taken.lock();
-        let own = all.entry(self.customer.clone()).or_default();
-        own.octets = own.octets - self.octets.swap(octets, Ordering::Relaxed) + octets;
-        if octets == 0 && own.largest == Some(self.number) || own.octets <= SHARE_OCTETS {
-            own.largest = None;
-        }
-        if own.octets == 0 {
-            all.remove(&self.customer);
-        }
-        self.budget.0.freed.notify_waiters();
+        let shares = vec![memory.take(&self.0.party, octets).await?];
+        *self.0.held.lock() = Held { octets, shares };
+        Ok(())
     }
 }
 
-impl Drop for Reserved {
-    fn drop(&mut self) {
-        self.set(0);
+impl Decoding<'_> {
+    /// Ends the turn, and makes sure that the request has `octets` for the result.
+    pub(crate) async fn finish(self, octets: u64) -> Result<(), Problem> {
+        let reserved = self.reserved;
+        let missing = octets.saturating_sub(reserved.held.lock().octets);
+        if missing > 0 {
+            let results = &reserved.budget.results;
+            let share = results.take(&reserved.party, missing).await?;
+            reserved.held.lock().shares.push(share);
+        }
+        Ok(())
     }
 }
 
@@ -172,55 +150,47 @@ impl<S: Sync> FromRequestParts<S> for Reservation {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
+    use futures::future::join_all;
+    use tokio::time::{Instant, sleep};
+
     use super::*;
 
-    #[tokio::test(start_paused = true)]
-    async fn a_customer_who_reads_much_waits_for_itself_and_holds_up_no_other() {
-        let budget = Budget::default();
-        let [large, second, small, other] = ["a", "a", "a", "b"].map(|it| budget.reservation(it));
-        large.grow(SHARE_OCTETS).await.unwrap();
-        large.grow(SHARE_OCTETS / 4).await.unwrap();
-        assert!(second.grow(SMALL_OCTETS + 1).await.is_err());
-        small.grow(SMALL_OCTETS).await.unwrap();
-        assert!(
-            large
-                .grow(WITH_LARGEST_OCTETS - SHARE_OCTETS)
-                .await
-                .is_err()
-        );
-        other.grow(SHARE_OCTETS).await.unwrap();
-        let (grown, ()) = tokio::join!(second.grow(SMALL_OCTETS + 1), async {
-            large.keep_for_answer(100)
-        });
-        grown.unwrap();
-        drop((large, second, small, other));
-        assert!(budget.0.taken.lock().is_empty());
+    const WORK: Duration = Duration::from_millis(200);
+
+    /// Returns how long the request has waited.
+    async fn read(budget: &Arc<Budget>, person: String, octets: u64) -> Duration {
+        let begun = Instant::now();
+        let memory = budget.reserve(Party::named(&person), 1 << 20).await;
+        let memory = memory.unwrap();
+        let decoding = memory.for_decoding(octets).await.unwrap();
+        let waited = begun.elapsed();
+        sleep(WORK).await;
+        decoding.finish(octets + (2 << 20)).await.unwrap();
+        waited
     }
 
     #[tokio::test(start_paused = true)]
-    async fn uploads_that_grow_side_by_side_all_come_to_an_end() {
-        let budget = Budget::default();
-        let upload = async |_| {
-            let memory = budget.reservation("a");
-            for _ in 0..18 {
-                memory.grow(1 << 20).await?;
-                tokio::time::sleep(Duration::from_millis(10)).await;
-            }
-            memory.grow(54 << 20).await
+    async fn a_company_opens_a_large_message_in_turns_and_holds_up_no_small_one() {
+        let budget = Budget::new();
+        let company = join_all((0..400).map(|n| read(&budget, format!("a{n}"), 54 << 20)));
+        let others = async {
+            sleep(WORK / 2).await;
+            tokio::join!(
+                read(&budget, "ann".to_owned(), 100_000),
+                read(&budget, "bob".to_owned(), 54 << 20)
+            )
         };
-        let ends = futures::future::join_all((0..20).map(upload)).await;
-        assert!(ends.iter().all(Result::is_ok));
+        let (company, (colleague, other_customer)) = tokio::join!(company, others);
+        assert_eq!(company.into_iter().max(), Some(400 * WORK));
+        assert_eq!((colleague, other_customer), (Duration::ZERO, WORK / 2));
     }
 
     #[tokio::test(start_paused = true)]
-    async fn slow_readers_and_strangers_together_leave_room_for_another_customer() {
-        let budget = Budget::default();
-        let mut slow = Vec::new();
-        for (customer, octets) in [("a", 30 << 20), ("a", 1 << 20), (ANONYMOUS, 1 << 20)] {
-            for memory in (0..200).map(|_| budget.reservation(customer)) {
-                slow.extend(memory.grow(octets).await.ok().map(|()| memory));
-            }
-        }
-        budget.reservation("b").grow(SHARE_OCTETS).await.unwrap();
+    async fn a_person_decodes_one_message_at_a_time() {
+        let budget = Budget::new();
+        let waits = join_all((0..60).map(|_| read(&budget, "ann".to_owned(), 1_000))).await;
+        assert_eq!(waits.into_iter().max(), Some(59 * WORK));
     }
 }

@@ -1,4 +1,4 @@
-//! Parses the forms that `cost.rs` has received.
+//! Parses the forms that `cost/` has received.
 
 use std::sync::Arc;
 

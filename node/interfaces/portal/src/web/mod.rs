@@ -2,20 +2,27 @@
 
 mod budget;
 mod client;
+mod connections;
 pub(crate) mod cost;
 mod form;
 mod problem;
 mod routes;
 mod server;
+mod shares;
+mod silence;
+mod spool;
 pub(crate) mod text;
+mod transfer;
 mod unread;
 
-pub(crate) use budget::{ANONYMOUS, Reservation};
+pub(crate) use budget::Reservation;
 pub(crate) use client::{Client, cookie};
+pub(crate) use cost::ANONYMOUS;
 pub(crate) use form::{Fields, TruncatedFields};
 pub(crate) use problem::{Problem, render, with_retry};
 pub(crate) use routes::{ApiRoutes, Routes};
 pub(crate) use server::{CONNECTIONS_MAX, Site, WAIT_MAX, serve, with_headers};
+pub(crate) use spool::Spool;
 
 /// `Cache-Control` for files whose URL changes with their content.
 pub(crate) const FOR_EVER: &str = "public, max-age=31536000, immutable";

@@ -127,6 +127,10 @@ impl Problem {
         Self::Wrong("the form is incomplete or damaged".to_owned())
     }
 
+    pub(super) fn busy() -> Self {
+        Self::Unable("many large requests are being answered at the moment".to_owned())
+    }
+
     pub(crate) fn unable(error: impl std::fmt::Display) -> Self {
         Self::Unable(error.to_string())
     }

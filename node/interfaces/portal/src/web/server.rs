@@ -13,9 +13,10 @@ use axum::response::{IntoResponse, Response};
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
 use holdfast_net::connection_limits::{ConnectionCounter, ConnectionLimits, ConnectionSlot};
-use holdfast_net::listen::{Listener, end_when_silent};
+use holdfast_net::listen::Listener;
 use holdfast_net::tls::WebServer;
 use holdfast_system::compute::Pool;
+use holdfast_system::open_files;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
@@ -23,22 +24,25 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 use tower::ServiceExt;
 
+use super::connections::{Connection, Connections};
+use super::silence::SilenceLimit;
+use super::transfer::keep_until_sent;
 use super::unread::Unread;
 use super::{Client, Problem};
 
-/// Connections at a time, of all browsers and programs. An open page keeps one.
-pub(crate) const CONNECTIONS_MAX: usize = 1_000;
+/// Connections at a time, of all browsers and programs. One address can have half of them.
+const OPEN_MAX: usize = 2_000;
 
-/// Connections at a time of one client, so that no client takes all of them. This is enough for an office behind one
-/// address. Each browser opens six at most.
-const CONNECTIONS_PER_CLIENT_MAX: usize = 64;
+/// Evicted connections that are not closed yet. One address can have half of them.
+const CLOSING_MAX: usize = 400;
+
+pub(crate) const CONNECTIONS_MAX: usize = OPEN_MAX + CLOSING_MAX;
+
+/// How long an evicted connection may take to send the end of its last response.
+const CLOSING_TIME_MAX: Duration = Duration::from_secs(2);
 
 /// The timeout for a TLS handshake, and for the head of a request. A slower client would block a connection slot.
 pub(crate) const WAIT_MAX: Duration = Duration::from_secs(10);
-
-/// How long TCP waits for an acknowledgement. A receive session (`customer/receive.rs`) must end soon after its machine
-/// is gone. On a slow line, this is enough for three attempts.
-const SILENCE_MAX: Duration = Duration::from_secs(8);
 
 /// Octets of a request's head, with its cookies. The node keeps them in memory for any client.
 const HEAD_OCTETS_MAX: usize = 32 * 1024;
@@ -81,11 +85,20 @@ pub(crate) async fn serve(
     site: Site,
     stop: CancellationToken,
 ) {
+    // Each connection can have a temporary file. Half of the descriptors stay for mail.
+    let open_max = OPEN_MAX.min(open_files::for_clients() / 4);
+    if open_max < OPEN_MAX {
+        tracing::info!(
+            "the limit of open files allows only {open_max} connections of browsers; raise it (ulimit -Hn)"
+        );
+    }
     let port = Port {
         tls,
         site,
         stop: stop.clone(),
-        connections: ConnectionCounter::default(),
+        sockets: ConnectionCounter::default(),
+        socket_limits: limits(open_max + CLOSING_MAX),
+        connections: Connections::new(limits(open_max)),
     };
     let open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
     // The open connections watch `stop` too, and close after their current request.
@@ -94,39 +107,54 @@ pub(crate) async fn serve(
     }
 }
 
+fn limits(all_max: usize) -> ConnectionLimits {
+    let each_max = all_max / 2;
+    ConnectionLimits { all_max, each_max }
+}
+
 /// The listener, and what its connections need.
 struct Port {
     tls: Arc<ArcSwap<WebServer>>,
     site: Site,
     stop: CancellationToken,
-    connections: ConnectionCounter,
+    /// Counts the evicted connections too.
+    sockets: ConnectionCounter,
+    socket_limits: ConnectionLimits,
+    connections: Connections,
 }
 
 impl ConnectionHandler for Port {
     const SERVED_MAX: usize = CONNECTIONS_MAX;
 
     fn admit(&self, client: IpAddr) -> Result<ConnectionSlot, Vec<u8>> {
-        let limits = ConnectionLimits {
-            all_max: CONNECTIONS_MAX,
-            each_max: CONNECTIONS_PER_CLIENT_MAX,
-        };
-        self.connections.enter(client, limits).map_err(|why| {
-            tracing::debug!(%client, "a browser's connection was refused: {why}");
-            Vec::new()
-        })
+        self.sockets
+            .enter(client, self.socket_limits)
+            .map_err(|why| {
+                tracing::debug!(%client, "a browser's connection was refused: {why}");
+                Vec::new()
+            })
     }
 
     async fn serve(&self, stream: TcpStream, client: SocketAddr) {
         let client = client.ip();
-        if let Err(error) = end_when_silent(&stream, SILENCE_MAX) {
-            tracing::debug!("cannot set TCP keepalive for a browser: {error}");
-        }
+        let Some(connection) = self.connections.enter(client) else {
+            return tracing::debug!(%client, "a browser's connection was refused: all others are busy");
+        };
         let tls = self.tls.load_full();
-        match tokio::time::timeout(WAIT_MAX, tls.accept(stream)).await {
+        let handshake = tokio::select! {
+            handshake = tokio::time::timeout(WAIT_MAX, tls.accept(stream)) => handshake,
+            () = connection.evicted.cancelled() => return,
+        };
+        match handshake {
             Ok(Ok(stream)) => {
-                let site = self.site.clone();
-                let stop = self.stop.clone();
-                serve_http(TokioIo::new(stream), site, client, stop).await;
+                let silence = SilenceLimit::default();
+                let stream = TokioIo::new(silence.apply_to(stream, |tls| tls.get_ref().0));
+                let browser = Browser {
+                    client,
+                    connection,
+                    silence,
+                };
+                serve_http(stream, self.site.clone(), browser, self.stop.clone()).await;
             }
             Ok(Err(error)) => tracing::debug!(%client, "no TLS: {error}"),
             Err(_) => tracing::debug!(%client, "a TLS handshake took too long"),
@@ -134,14 +162,34 @@ impl ConnectionHandler for Port {
     }
 }
 
-async fn serve_http<S>(stream: S, site: Site, client: IpAddr, stop: CancellationToken)
+/// The client of one connection.
+struct Browser {
+    client: IpAddr,
+    connection: Arc<Connection>,
+    silence: SilenceLimit,
+}
+
+async fn serve_http<S>(stream: S, site: Site, browser: Browser, stop: CancellationToken)
 where
     S: hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static,
 {
+    let Browser {
+        client,
+        connection,
+        silence,
+    } = browser;
+    let evicted = connection.evicted.clone();
     let service = tower::service_fn(move |request: Request<hyper::body::Incoming>| {
         let mut request = request.map(Body::new);
         request.extensions_mut().insert(Client(client));
-        answer(site.clone(), request)
+        let in_use = connection.begin_request();
+        let answering = answer(site.clone(), request);
+        let silence = silence.clone();
+        async move {
+            let Ok(response) = answering.await;
+            silence.choose_for(&response);
+            Ok::<_, Infallible>(keep_until_sent(response, in_use))
+        }
     });
     let connection = http1::Builder::new()
         .timer(TokioTimer::new())
@@ -154,6 +202,10 @@ where
         () = stop.cancelled() => {
             connection.as_mut().graceful_shutdown();
             connection.await
+        }
+        () = evicted.cancelled() => {
+            connection.as_mut().graceful_shutdown();
+            tokio::time::timeout(CLOSING_TIME_MAX, connection).await.unwrap_or(Ok(()))
         }
     };
     if let Err(error) = ended {
@@ -190,12 +242,18 @@ pub(crate) async fn with_headers(response: Response) -> Response {
 mod tests {
 
     use axum::routing::get;
-    use holdfast_net::connect;
-    use holdfast_net::tls::{Identity, web_server};
     use parking_lot::Mutex;
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
+
+    fn browser() -> Browser {
+        Browser {
+            client: [127, 0, 0, 1].into(),
+            connection: Arc::default(),
+            silence: SilenceLimit::default(),
+        }
+    }
 
     fn site(router: Router) -> Site {
         static REQUESTS: Pool = Pool::new(4, CONNECTIONS_MAX);
@@ -232,9 +290,8 @@ mod tests {
     /// `later`.
     async fn answers(length: usize, later: &str) -> String {
         let (mut client, server) = tokio::io::duplex(HEAD_OCTETS_MAX);
-        let address = IpAddr::from([127, 0, 0, 1]);
         let stop = CancellationToken::new();
-        let server = serve_http(TokioIo::new(server), site(Router::new()), address, stop);
+        let server = serve_http(TokioIo::new(server), site(Router::new()), browser(), stop);
         let client = async {
             let head = format!("POST / HTTP/1.1\r\nContent-Length: {length}\r\n\r\n");
             client.write_all(head.as_bytes()).await.unwrap();
@@ -263,27 +320,43 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_client_does_not_take_all_connection_slots() {
-        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = listener.address().unwrap();
-        let identity = Identity::self_signed("mx.holdfast.example").unwrap();
-        let tls = Arc::new(ArcSwap::from_pointee(web_server(identity).unwrap()));
-        tokio::spawn(serve(
-            listener,
-            tls,
-            site(Router::new()),
+    async fn a_connection_is_evicted_only_after_its_response() {
+        let connections = Connections::new(limits(2));
+        let address = browser().client;
+        let browser = Browser {
+            connection: connections.enter(address).unwrap(),
+            ..browser()
+        };
+        let pieces = || {
+            futures::stream::iter(
+                [Ok::<_, Infallible>("x".repeat(1_000))]
+                    .into_iter()
+                    .cycle()
+                    .take(100),
+            )
+        };
+        let site =
+            site(Router::new().route("/", get(move || async move { Body::from_stream(pieces()) })));
+        let (mut client, server) = tokio::io::duplex(1_000);
+        let server = serve_http(
+            TokioIo::new(server),
+            site,
+            browser,
             CancellationToken::new(),
-        ));
-        let connect = async || connect::tcp(address, WAIT_MAX).await.unwrap();
-        let mut mine = Vec::new();
-        for _ in 0..CONNECTIONS_PER_CLIENT_MAX {
-            mine.push(connect().await);
-        }
-        let mut octet = [0];
-        // The connection is closed without a response, because TLS has not begun.
-        assert_eq!(connect().await.read(&mut octet).await.unwrap_or(0), 0);
-        let last = mine.last_mut().unwrap();
-        let heard = tokio::time::timeout(Duration::from_millis(50), last.read(&mut octet));
-        assert!(heard.await.is_err(), "the others are still served");
+        );
+        let client = async {
+            let request = b"GET / HTTP/1.1\r\n\r\n";
+            client.write_all(request).await.unwrap();
+            let mut answer = vec![client.read_u8().await.unwrap()];
+            assert!(connections.enter(address).is_none());
+            while !answer.ends_with(b"\r\n0\r\n\r\n") {
+                assert_ne!(client.read_buf(&mut answer).await.unwrap(), 0);
+            }
+            assert!(connections.enter(address).is_some());
+            tokio::time::pause();
+            let end = tokio::time::timeout(CLOSING_TIME_MAX, client.read_buf(&mut answer));
+            assert_eq!(end.await.unwrap().unwrap(), 0);
+        };
+        tokio::join!(server, client);
     }
 }

@@ -79,6 +79,13 @@ fn share(room: u64, margin: u64, stored: Option<Stored>) -> Option<u64> {
     Some(of_largest.map_or(room, |it| it.min(room)))
 }
 
+/// The bytes that temporary files may take: what is free above twice the limit. `None`: the node will soon be tight, so
+/// the existing files must go too.
+pub(crate) fn spare(free: u64, free_min: u64) -> Option<u64> {
+    let kept = free_min.saturating_mul(2);
+    (free >= kept - free_min / 4).then(|| free.saturating_sub(kept))
+}
+
 #[derive(Default)]
 struct Reports {
     /// What each node has said, and when.
@@ -294,6 +301,15 @@ mod tests {
         assert_eq!(space.share(), None, "the leader says no more");
         space.record(2, tight(100));
         assert_eq!(space.check_room(), Some(100));
+    }
+
+    #[test]
+    fn temporary_files_go_before_the_node_is_tight() {
+        let found = [2_500, 1_750, 1_749].map(|free| spare(free, 1_000));
+        assert_eq!(found, [Some(500), Some(0), None]);
+        let space = space(1);
+        space.update(1_749, 1_000);
+        assert!(!space.is_tight());
     }
 
     #[test]

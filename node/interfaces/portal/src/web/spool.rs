@@ -1,0 +1,302 @@
+//! Stores large bodies while they cross a client's line.
+//!
+//! A body is in a file without a name, so nothing stays after a crash. Files use only the disk space that mail does not
+//! need, and are closed when mail needs it. A little memory replaces them on such a disk, so that people can still read.
+
+use std::collections::HashMap;
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use arc_swap::ArcSwapOption;
+use axum::body::Bytes;
+use holdfast_system::{blocking, open_files};
+use parking_lot::Mutex;
+use tokio_util::task::AbortOnDropHandle;
+
+use super::Problem;
+use super::cost::Party;
+use super::shares::{Limits, Share, Shares};
+
+const DISK_OCTETS_MAX: u64 = 16 << 30;
+
+/// In millionths of the spare disk space, because that space changes.
+const DISK: Limits = Limits {
+    person: 30_000,
+    customer: 500_000,
+    all: 1_000_000,
+};
+
+/// Octets of memory for files that do not fit on the disk.
+const MEMORY_FOR_FILES: Limits = Limits {
+    person: 16 << 20,
+    customer: 40 << 20,
+    all: 64 << 20,
+};
+
+/// The same for bodies of up to [`PAGE_OCTETS_MAX`], so that files cannot take their room.
+const MEMORY_FOR_PAGES: Limits = Limits {
+    person: 2 << 20,
+    customer: 8 << 20,
+    all: 24 << 20,
+};
+const PAGE_OCTETS_MAX: usize = 1 << 20;
+
+const CHECK_DISK_EVERY: Duration = Duration::from_secs(1);
+
+/// The octets that new files may take. `None`: mail needs the space of the existing files too.
+type Spare = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
+
+pub(crate) struct Spool {
+    folder: PathBuf,
+    spare: Spare,
+    disk: Shares,
+    memory_for_files: Shares,
+    memory_for_pages: Shares,
+    /// The responses on their way, by customer and content. Colleagues who download one file share one copy.
+    responses: Mutex<HashMap<(String, blake3::Hash), Weak<Spooled>>>,
+}
+
+/// One body. Dropping it frees its room.
+pub(super) struct Spooled {
+    content: Content,
+    octets: usize,
+    _room: Share,
+}
+
+enum Content {
+    Disk(TemporaryFile),
+    Memory(Vec<u8>),
+}
+
+struct TemporaryFile {
+    /// `None`: mail has needed the space.
+    file: Arc<ArcSwapOption<File>>,
+    _watching: AbortOnDropHandle<()>,
+}
+
+impl Spool {
+    pub(crate) fn new(
+        folder: PathBuf,
+        spare: impl Fn() -> Option<u64> + Send + Sync + 'static,
+    ) -> Self {
+        Self {
+            folder,
+            spare: Arc::new(spare),
+            disk: Shares::new(DISK),
+            memory_for_files: Shares::new(MEMORY_FOR_FILES),
+            memory_for_pages: Shares::new(MEMORY_FOR_PAGES),
+            responses: Mutex::default(),
+        }
+    }
+
+    /// Waits for room for a whole upload, so that an upload that has begun can end.
+    pub(super) async fn for_upload(
+        &self,
+        party: &Party,
+        octets: usize,
+    ) -> Result<Spooled, Problem> {
+        if let Some(part) = self.part_of_disk(octets) {
+            let room = self.disk.take(party, part).await?;
+            return self.file(room).await;
+        }
+        let room = self.memory(octets).take(party, octets as u64).await?;
+        Ok(Spooled::in_memory(octets, room))
+    }
+
+    /// Stores a response. This does not wait for room, because the response would stay in memory meanwhile.
+    pub(super) async fn store(
+        &self,
+        party: &Party,
+        content: Bytes,
+    ) -> Result<Arc<Spooled>, Problem> {
+        let key = (party.customer.clone(), blake3::hash(&content));
+        let known = self.responses.lock().get(&key).and_then(Weak::upgrade);
+        if let Some(known) = known.filter(|known| known.is_readable()) {
+            return Ok(known);
+        }
+        let octets = content.len();
+        let part = self.part_of_disk(octets);
+        let mut spooled = match part.and_then(|part| self.disk.try_take(party, part)) {
+            Some(room) => self.file(room).await?,
+            None => {
+                let room = self.memory(octets).try_take(party, octets as u64);
+                Spooled::in_memory(octets, room.ok_or_else(Problem::busy)?)
+            }
+        };
+        spooled.append(content).await?;
+        let spooled = Arc::new(spooled);
+        let mut responses = self.responses.lock();
+        responses.retain(|_, response| response.strong_count() > 0);
+        responses.insert(key, Arc::downgrade(&spooled));
+        Ok(spooled)
+    }
+
+    /// `octets` in the unit of [`DISK`]. `None`: they are more than a customer may take.
+    fn part_of_disk(&self, octets: usize) -> Option<u64> {
+        let spare = (self.spare)()?.min(DISK_OCTETS_MAX);
+        let part = (octets as u64 * u64::from(DISK.all)).checked_div(spare)? + 1;
+        (part <= u64::from(DISK.customer)).then_some(part)
+    }
+
+    fn memory(&self, octets: usize) -> &Shares {
+        if octets <= PAGE_OCTETS_MAX {
+            &self.memory_for_pages
+        } else {
+            &self.memory_for_files
+        }
+    }
+
+    async fn file(&self, room: Share) -> Result<Spooled, Problem> {
+        let file = TemporaryFile::create(self.folder.clone(), self.spare.clone()).await;
+        Ok(Spooled {
+            content: Content::Disk(file.map_err(failed)?),
+            octets: 0,
+            _room: room,
+        })
+    }
+}
+
+impl Spooled {
+    fn in_memory(capacity: usize, room: Share) -> Self {
+        Self {
+            content: Content::Memory(Vec::with_capacity(capacity)),
+            octets: 0,
+            _room: room,
+        }
+    }
+
+    pub(super) fn octets(&self) -> usize {
+        self.octets
+    }
+
+    fn is_readable(&self) -> bool {
+        match &self.content {
+            Content::Disk(temporary) => temporary.file.load().is_some(),
+            Content::Memory(_) => true,
+        }
+    }
+
+    pub(super) async fn append(&mut self, piece: Bytes) -> Result<(), Problem> {
+        self.octets += piece.len();
+        match &mut self.content {
+            Content::Disk(file) => file.with(move |mut file| file.write_all(&piece)).await?,
+            Content::Memory(all) => all.extend_from_slice(&piece),
+        }
+        Ok(())
+    }
+
+    /// Reads up to `most` octets. The result is empty at the end.
+    pub(super) async fn read(&self, from: usize, most: usize) -> Result<Bytes, Problem> {
+        let from = from.min(self.octets);
+        let octets = most.min(self.octets - from);
+        match &self.content {
+            Content::Disk(file) => {
+                let read = move |file: &File| {
+                    let mut piece = vec![0; octets];
+                    file.read_exact_at(&mut piece, from as u64)?;
+                    Ok(Bytes::from(piece))
+                };
+                file.with(read).await
+            }
+            Content::Memory(all) => Ok(Bytes::copy_from_slice(&all[from..from + octets])),
+        }
+    }
+}
+
+impl TemporaryFile {
+    async fn create(folder: PathBuf, spare: Spare) -> io::Result<Self> {
+        let file = blocking(move || tempfile::tempfile_in(folder)).await??;
+        if !open_files::leave_room(&file) {
+            return Err(io::Error::other("this process has too many open files"));
+        }
+        let file = Arc::new(ArcSwapOption::from_pointee(file));
+        let watched = file.clone();
+        // A task closes the file, because a stalled client causes no read or write that could notice the disk.
+        let watching = tokio::spawn(async move {
+            while spare().is_some() {
+                tokio::time::sleep(CHECK_DISK_EVERY).await;
+            }
+            watched.store(None);
+        });
+        Ok(Self {
+            file,
+            _watching: AbortOnDropHandle::new(watching),
+        })
+    }
+
+    async fn with<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&File) -> io::Result<T> + Send + 'static,
+    ) -> Result<T, Problem> {
+        let closed = || failed(io::Error::other("mail needs the disk space"));
+        let file = self.file.load_full().ok_or_else(closed)?;
+        let done = blocking(move || work(&file)).await;
+        done.map_err(failed)?.map_err(failed)
+    }
+}
+
+fn failed(error: io::Error) -> Problem {
+    tracing::warn!("an upload or download cannot use a temporary file in data_dir: {error}");
+    Problem::Unable("there is no room for large files at the moment".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn ten_times_the_uploads_of_an_office_fit_and_leave_no_name_on_the_disk() {
+        let folder = tempfile::tempdir().unwrap();
+        let spool = Spool::new(folder.path().to_owned(), || Some(u64::MAX));
+        let mut uploads = Vec::new();
+        for number in 0..200 {
+            let party = Party::named(&format!("a{number}"));
+            uploads.push(spool.for_upload(&party, 15_000_000).await.unwrap());
+        }
+        assert!(
+            uploads
+                .iter()
+                .all(|it| matches!(it.content, Content::Disk(_)))
+        );
+        assert_eq!(folder.path().read_dir().unwrap().count(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_colleagues_share_a_copy() {
+        let spool = Spool::new(std::env::temp_dir(), || Some(u64::MAX));
+        let mut copies = Vec::new();
+        for name in ["ann", "al", "bob"] {
+            copies.push(
+                spool
+                    .store(&Party::named(name), "plan".into())
+                    .await
+                    .unwrap(),
+            );
+        }
+        assert!(Arc::ptr_eq(&copies[0], &copies[1]));
+        assert!(!Arc::ptr_eq(&copies[0], &copies[2]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn mail_gets_the_disk_back_and_people_still_read() {
+        let spare = Arc::new(Mutex::new(Some(1_000)));
+        let seen = spare.clone();
+        let spool = Spool::new(std::env::temp_dir(), move || *seen.lock());
+        let ann = Party::named("ann");
+        assert_eq!(spool.part_of_disk(501), None);
+        let before = spool.store(&ann, "plan".into()).await.unwrap();
+        assert_eq!(before.read(1, 10).await.unwrap(), "lan");
+
+        *spare.lock() = None;
+        tokio::time::sleep(2 * CHECK_DISK_EVERY).await;
+        assert!(before.read(1, 10).await.is_err());
+        let _upload = spool.for_upload(&ann, 20 << 20).await.unwrap();
+        assert!(spool.store(&ann, vec![0; 2 << 20].into()).await.is_err());
+        let after = spool.store(&ann, "plan".into()).await.unwrap();
+        assert_eq!(after.read(1, 10).await.unwrap(), "lan");
+    }
+}
