@@ -1,5 +1,6 @@
-//! The questions about pauses, changes of a server, and colleagues.
+//! The questions about pauses, changes of a server, colleagues, and automatic links.
 
+use holdfast_ledger::customers::outage_mail::Step;
 use holdfast_ledger::customers::{colleague, server_change};
 use holdfast_ledger::query;
 
@@ -53,6 +54,30 @@ impl Stage {
                         it.by,
                         since(it.expires_at)
                     ));
+                }
+            }
+            ["automatic-links", name] => {
+                let choice = query::automatic_links(kv, &domain(name)).unwrap();
+                lines.extend(choice.after.map(|after| format!("after {after:?}")));
+                lines.extend(choice.is_lapsed.then(|| "lapsed".to_owned()));
+                lines.extend(choice.is_declined.then(|| "declined".to_owned()));
+                lines.extend(
+                    choice
+                        .last_run
+                        .map(|at| format!("last run at {}", since(at))),
+                );
+                let outages = query::outages(kv, &domain(name)).unwrap();
+                let times = outages.iter().filter_map(|it| it.links_mailed_at);
+                lines.extend(times.map(|at| format!("first links of an outage at {}", since(at))));
+            }
+            ["outage-step", name] => {
+                if let Some(step) = Step::next(kv, &domain(name), self.clock).unwrap() {
+                    let due = query::domains_with_outage_mail(kv, self.clock).unwrap();
+                    assert!(due.contains(&domain(name)), "the search finds each step");
+                    let begins = if step.is_first { "begins, " } else { "" };
+                    let kind = if step.tells_return { "return" } else { "links" };
+                    let names = Vec::from_iter(step.to.into_iter().map(|(name, _)| name));
+                    lines.push(format!("{begins}{kind} for [{}]", names.join(" ")));
                 }
             }
             _ => return None,

@@ -7,7 +7,7 @@ use crate::customers::inbox;
 use crate::customers::notice::{EventKind, announce};
 use crate::customers::usage::apply::Movement;
 use crate::{
-    Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, query, row, tables,
+    Kv, KvError, OUTAGES_KEPT, Outage, Policy, REPEAT_FACTOR, Seq, Tx, level, query, row, tables,
 };
 
 /// Octets of a reason. One row has all outages of a domain.
@@ -132,6 +132,20 @@ pub(crate) fn mark_announced(
             outage.set_announced(kind);
         }
         outage.id == id
+    })
+}
+
+/// Keeps the time of the first links that are mailed in the running outage.
+pub(crate) fn mark_links_mailed(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError> {
+    if query::level(tx.kv)? < level::OUTAGE_MAILS {
+        return Ok(());
+    }
+    change(tx.kv, domain, |outage| {
+        let is_first = outage.until_ms == 0 && outage.links_mailed_ms == 0;
+        if is_first {
+            outage.links_mailed_ms = tx.now.0;
+        }
+        is_first
     })
 }
 

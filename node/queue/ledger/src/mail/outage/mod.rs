@@ -45,6 +45,8 @@ pub struct Outage {
     pub dropped: u64,
     /// The last event that was announced about this.
     pub announced: EventKind,
+    /// When links to inboxes were first mailed, by an administrator or automatically.
+    pub links_mailed_at: Option<Timestamp>,
 }
 
 impl Outage {
@@ -95,6 +97,7 @@ impl From<&proto::Outage> for Outage {
             bounced: row.bounced,
             dropped: row.dropped,
             announced: row.announced(),
+            links_mailed_at: time(row.links_mailed_ms),
         }
     }
 }

@@ -4,7 +4,7 @@ use holdfast_mail::{Domain, NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::apply;
-use crate::level::{EVENTS, OUTAGES_COUNT};
+use crate::level::{EVENTS, OUTAGE_MAILS, OUTAGES_COUNT};
 use crate::mail::probation::health;
 use crate::mail::queue::message_rows::shortened;
 use crate::mail::round;
@@ -61,6 +61,7 @@ pub(crate) fn observe(
         if up && old.as_ref().is_some_and(|old| !old.up) {
             health::came_back(tx, domain)?;
         }
+        let was_up = old.as_ref().is_some_and(|old| old.up || old.was_up);
         let same = old.filter(|old| old.up == up);
         let has_changed = same.is_none();
         // The primary may come back without its users, so earlier accepted mail proves nothing.
@@ -72,6 +73,7 @@ pub(crate) fn observe(
             since_ms: same.map_or(tx.now.0, |same| same.since_ms),
             at_ms: tx.now.0,
             node: node.0,
+            was_up: was_up && !up && level >= OUTAGE_MAILS,
             why: shortened(down.as_deref().unwrap_or_default()),
         };
         row::put(tx.kv, &key, &new);
