@@ -154,6 +154,9 @@ impl Node {
         services.start(Stage::Cluster, "recipients", Off, |stop| {
             holdfast_operations::domains::recipient_source::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "outage mails", Off, |stop| {
+            holdfast_operations::inbox_links::run(cluster.clone(), config.portal_url(), stop)
+        });
         services.start(Stage::Cluster, "drill", Off, |stop| {
             drill::run(cluster.clone(), dns.clone(), stop)
         });

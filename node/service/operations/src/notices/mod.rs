@@ -2,11 +2,9 @@
 //!
 //! `watch/` decides what is an event. The ledger queues a *notice* of it for each confirmed *target*, and
 //! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every interface (`targets.rs`), the
-//! words of an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`). `link.rs`
-//! mails the link to an inbox.
+//! words of an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`).
 
 pub(crate) mod branding;
-pub mod link;
 pub mod message;
 pub mod targets;
 pub mod text;

@@ -1,0 +1,243 @@
+//! Mails inbox links to people's *private addresses*, which are outside the domain and so work during an outage.
+//!
+//! `ledger/src/customers/allowance/mailing.rs` has the limits. Links beyond them are skipped, and the others are sent.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use holdfast_context::Cluster;
+use holdfast_ledger::customers::allowance::mailing::{
+    MAILS_PER_ADDRESS, Mailbox, Mailing, Purpose,
+};
+use holdfast_ledger::customers::inbox::{Inbox, LinkState, NEW_KEYS_MAX, USUAL_END};
+use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
+use holdfast_mail::{Address, Domain, Timestamp};
+use holdfast_net::rate_limit::RateLimit;
+use parking_lot::Mutex;
+
+use super::LinkLifetime;
+use super::message::{Mailer, Occasion, Prepared};
+use crate::{Error, Person};
+
+const DAY: Duration = Duration::from_secs(24 * 3600);
+
+/// Below `level::MAILING_LIMITS`, each node counts the mails to an address itself.
+#[derive(Default)]
+struct MailedHere(Mutex<RateLimit<(Domain, Purpose, Mailbox)>>);
+
+/// Who gets a link from an administrator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Whom {
+    /// The people without a valid link by mail. An address that has bounced is left out.
+    NotMailed,
+    /// Also the people who have not used their link.
+    NotInUse,
+    /// The person with this mailbox, even if a link has bounced or is in use.
+    Only(String),
+}
+
+/// The result of [`mail`].
+#[derive(Default)]
+pub struct Mailed {
+    pub sent: u64,
+    /// The mailboxes that got no link, grouped by the reason.
+    pub left_out: BTreeMap<String, Vec<String>>,
+}
+
+impl Mailed {
+    fn leave_out(&mut self, name: &str, why: &str) {
+        let names = self.left_out.entry(why.to_owned()).or_default();
+        names.push(name.to_owned());
+    }
+}
+
+/// Mails links in the name of the account `person`. The work continues if the caller stops waiting.
+pub async fn mail(
+    cluster: &Cluster,
+    portal_url: &str,
+    person: &Person,
+    domain: &Domain,
+    whom: Whom,
+    lifetime: LinkLifetime,
+) -> Result<Mailed, Error> {
+    let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
+    let (person, domain) = (person.clone(), domain.clone());
+    let mailing = tokio::spawn(async move {
+        let mailer = Mailer {
+            cluster: &cluster,
+            portal_url: &portal_url,
+            domain: &domain,
+            account: &person.who,
+            person: &person,
+            occasion: Occasion::Administrator,
+        };
+        mail_in_parts(&mailer, whom, lifetime).await
+    });
+    mailing.await.map_err(Error::broken)?
+}
+
+async fn mail_in_parts(
+    mailer: &Mailer<'_>,
+    whom: Whom,
+    lifetime: LinkLifetime,
+) -> Result<Mailed, Error> {
+    let (cluster, domain) = (mailer.cluster.clone(), mailer.domain.clone());
+    let selecting = mailer
+        .cluster
+        .read_long(move |view| select(&cluster, view, &domain, &whom));
+    let (allowed, mut mailed) = selecting.await?;
+    for (at, part) in allowed.chunks(NEW_KEYS_MAX).enumerate() {
+        let command = |prepared| {
+            let command = add_keys(mailer, mailer.account, prepared, lifetime.expires_at());
+            mailer.person.gives(command)
+        };
+        let results = match mailer.send(part, command).await {
+            Ok(results) => results,
+            Err(error) if at == 0 => return Err(error),
+            Err(error) => {
+                for (name, _) in &allowed[at * NEW_KEYS_MAX..] {
+                    mailed.leave_out(name, error.brief());
+                }
+                break;
+            }
+        };
+        for ((name, _), result) in part.iter().zip(results) {
+            match result {
+                Ok(()) => mailed.sent += 1,
+                Err(error) => mailed.leave_out(name, error.brief()),
+            }
+        }
+    }
+    Ok(mailed)
+}
+
+/// The people whose links may be mailed, and those who are left out.
+fn select(
+    cluster: &Cluster,
+    view: &dyn KvRead,
+    domain: &Domain,
+    whom: &Whom,
+) -> Result<(Vec<(String, Address)>, Mailed), KvError> {
+    let now = cluster.time();
+    let mut limits = Mailing::new(view, domain, Purpose::Link, now)?;
+    let mut allowed = Vec::new();
+    let mut mailed = Mailed::default();
+    for name in mailboxes(view, domain, whom, now)? {
+        match check(cluster, view, domain, &name, Purpose::Link, &mut limits)? {
+            Ok(address) => allowed.push((name, address)),
+            Err(refusal) => mailed.leave_out(&name, refusal.what()),
+        }
+    }
+    Ok((allowed, mailed))
+}
+
+/// The people who have waited longest come first, so that a daily limit does not always leave out the same ones.
+fn mailboxes(
+    view: &dyn KvRead,
+    domain: &Domain,
+    whom: &Whom,
+    now: Timestamp,
+) -> Result<Vec<String>, KvError> {
+    let states: &[LinkState] = match whom {
+        Whom::NotMailed => &[LinkState::NotMailed],
+        Whom::NotInUse => &[LinkState::NotMailed, LinkState::Mailed],
+        Whom::Only(name) => return Ok(vec![name.clone()]),
+    };
+    let mut found = Vec::new();
+    for inbox in query::each_inbox(view, domain) {
+        let inbox = inbox?;
+        if states.contains(&query::link_state(view, domain, &inbox, now)?) {
+            found.push((inbox.keys.last().map(|key| key.made_at), inbox.name));
+        }
+    }
+    found.sort();
+    Ok(found.into_iter().map(|(_, name)| name).collect())
+}
+
+/// Counts a link for the mailbox `name`, and returns the private address, or why no link may be mailed.
+fn check(
+    cluster: &Cluster,
+    view: &dyn KvRead,
+    domain: &Domain,
+    name: &str,
+    purpose: Purpose,
+    limits: &mut Mailing,
+) -> Result<Result<Address, Refusal>, KvError> {
+    let private = match query::inbox(view, domain, name)? {
+        Some(inbox) if query::link_sender(view, domain, &inbox)?.is_some() => inbox.private,
+        _ => None,
+    };
+    let Some(address) = private.and_then(|it| Address::from_stored(&it.address).ok()) else {
+        return Ok(Err(Refusal::NoLinkByMail));
+    };
+    let mailbox = Mailbox::of(&address);
+    if let Err(refusal) = limits.add(view, mailbox)? {
+        return Ok(Err(refusal));
+    }
+    let key = (domain.clone(), purpose, mailbox);
+    let is_within = query::level(view)? >= level::MAILING_LIMITS
+        || RateLimit::within(
+            &cluster.cache::<MailedHere>().0,
+            key,
+            DAY,
+            MAILS_PER_ADDRESS,
+        );
+    Ok(is_within
+        .then_some(address)
+        .ok_or(Refusal::TooMuchForAddress))
+}
+
+fn add_keys(
+    mailer: &Mailer<'_>,
+    account: &str,
+    mut prepared: Prepared,
+    expires_at: Timestamp,
+) -> Command {
+    if mailer.cluster.level() < level::PEOPLE_LIST {
+        prepared.messages.clear();
+        prepared.addresses.clear();
+    }
+    Command::AddMailedKeys {
+        domain: mailer.domain.clone(),
+        account: account.to_owned(),
+        names: prepared.names,
+        hashes: prepared.hashes,
+        expires_at,
+        messages: prepared.messages,
+        addresses: prepared.addresses,
+    }
+}
+
+/// Mails the link that a person has asked for at the inbox sign-in. `account` has given the private address.
+pub async fn mail_on_request(
+    cluster: &Cluster,
+    portal_url: &str,
+    domain: &Domain,
+    inbox: &Inbox,
+    account: &str,
+    client: IpAddr,
+) -> Result<(), Error> {
+    let address = {
+        let (view, purpose) = (cluster.view(), Purpose::RequestedLink);
+        let mut limits = Mailing::new(&view, domain, purpose, cluster.time())?;
+        check(cluster, &view, domain, &inbox.name, purpose, &mut limits)??
+    };
+    let person = Person {
+        // The node's history stores this name, so it stays as it was released.
+        who: "somebody at the entrance".to_owned(),
+        from: client.to_string(),
+    };
+    let mailer = Mailer {
+        cluster,
+        portal_url,
+        domain,
+        account,
+        person: &person,
+        occasion: Occasion::Request,
+    };
+    let to = [(inbox.name.clone(), address)];
+    let command = |prepared| add_keys(&mailer, "", prepared, USUAL_END);
+    let results = mailer.send(&to, command).await?;
+    results.into_iter().collect()
+}

@@ -1,0 +1,104 @@
+//! Links with which people open their inboxes. The ledger stores only hashes, so a link cannot be shown a second time.
+//!
+//! | file | |
+//! |---|---|
+//! | `code.rs` | the secret in a link |
+//! | `mailing.rs` | links by mail, from an administrator or on a person's request |
+//! | `automatic.rs` | mail at the beginning and the end of an outage, without an administrator |
+//! | `message.rs` | the words of all these mails, and their submission |
+
+mod automatic;
+pub mod code;
+mod mailing;
+mod message;
+
+use std::time::Duration;
+
+use holdfast_cluster_proto::TraceEvent;
+use holdfast_context::Cluster;
+use holdfast_context::history::trace_event;
+use holdfast_ledger::customers::inbox::{KEY_TIME_MAX, KEY_TIME_USUAL, USUAL_END};
+use holdfast_ledger::level;
+use holdfast_mail::{Domain, Timestamp};
+
+use crate::{Error, Person};
+pub use automatic::{choose_automatic, decline, run};
+pub use mailing::{Mailed, Whom, mail, mail_on_request};
+
+pub struct Link {
+    pub address: String,
+    pub code: String,
+    pub url: String,
+}
+
+impl Link {
+    /// The link works once the ledger has its [`Self::hash`].
+    pub fn new(portal_url: &str, domain: &Domain, name: &str) -> Result<Self, Error> {
+        let address = format!("{name}@{}", domain.to_unicode());
+        let code = code::new()?;
+        let url = format!("{}&code={code}", sign_in_url_for(portal_url, &address));
+        Ok(Self { address, code, url })
+    }
+
+    #[must_use]
+    pub fn hash(&self) -> [u8; 32] {
+        code::hash(&self.code)
+    }
+}
+
+/// How long new links last.
+#[derive(Clone, Copy)]
+pub struct LinkLifetime {
+    /// The links expire at this time, unless they are prolonged.
+    pub until: Timestamp,
+    /// The links stay valid beyond `until` while the primary is down or delivery is paused.
+    pub is_prolonged: bool,
+}
+
+impl LinkLifetime {
+    /// A lifetime of exactly `hours`. Zero selects the default, which an outage prolongs.
+    pub async fn of(cluster: &Cluster, hours: u64) -> Result<Self, Error> {
+        let time = if hours == 0 {
+            KEY_TIME_USUAL
+        } else {
+            Duration::from_secs(hours.saturating_mul(3600))
+        };
+        let now = cluster.time_for_tokens().await?;
+        Ok(Self {
+            until: now.plus(time.min(KEY_TIME_MAX)),
+            is_prolonged: hours == 0 && cluster.level() >= level::PEOPLE,
+        })
+    }
+
+    /// The value for a command that adds keys.
+    #[must_use]
+    pub fn expires_at(self) -> Timestamp {
+        if self.is_prolonged {
+            USUAL_END
+        } else {
+            self.until
+        }
+    }
+}
+
+#[must_use]
+pub fn sign_in_url(portal_url: &str) -> String {
+    format!("{}/inbox/enter", portal_url.trim_end_matches('/'))
+}
+
+/// The inbox sign-in, with the address filled in.
+fn sign_in_url_for(portal_url: &str, address: &str) -> String {
+    let address = String::from_iter(url::form_urlencoded::byte_serialize(address.as_bytes()));
+    format!("{}?address={address}", sign_in_url(portal_url))
+}
+
+/// Records in the node's history what a person did with a link to the inbox `name`.
+pub fn note_link(cluster: &Cluster, kind: &str, domain: &Domain, name: &str, person: &Person) {
+    cluster.note(TraceEvent {
+        domain: domain.to_string(),
+        to: vec![format!("{name}@{domain}")],
+        by: person.who.clone(),
+        client: person.from.clone(),
+        ..trace_event(kind)
+    });
+}
