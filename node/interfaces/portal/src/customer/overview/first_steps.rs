@@ -1,8 +1,12 @@
 //! The steps from a new account to a protected domain. Each is derived from the state, so nothing is ticked by hand.
 
-use holdfast_ledger::{KvError, level, query};
+use std::collections::HashMap;
+
+use holdfast_ledger::customers::inbox::Reading;
+use holdfast_ledger::{KvError, KvRead, level, query};
 use holdfast_mail::Domain;
 use holdfast_operations::domains::state::Kind;
+use parking_lot::Mutex;
 
 use crate::Portal;
 use crate::domain_status::DomainStatus;
@@ -14,7 +18,14 @@ pub(crate) struct Step {
     pub(crate) path: &'static str,
     pub(crate) is_needed: bool,
     pub(crate) is_done: bool,
+    /// The words of a button that declines the step.
+    pub(crate) decline: Option<&'static str>,
 }
+
+/// The domains in which no person has a private address, each with the version of its people. An open overview asks
+/// again and again, and the answer takes a pass over all people.
+#[derive(Default)]
+struct WithoutPrivateAddresses(Mutex<HashMap<Domain, u64>>);
 
 #[derive(Clone, Copy)]
 struct Progress {
@@ -23,6 +34,8 @@ struct Progress {
     is_in_outage: bool,
     is_protected: bool,
     has_target: bool,
+    /// Whether people can get links by mail. `None`: inboxes are not offered, or the customer has declined them.
+    has_inboxes: Option<bool>,
     knows_recipients: bool,
     /// Whether mail written in an inbox passes DMARC. `None`: not known yet.
     replies: Option<Replies>,
@@ -52,11 +65,18 @@ pub(crate) fn steps(
     // Use the stored result: a node that has just started has not checked the zone, and must not show the steps again.
     let was_protected = query::zone(view, domain)?.is_some_and(|it| it.was_protected);
     let targets = query::targets(view, Some(domain))?;
+    let wants_inboxes = status.offers_reading()
+        && query::level(view)? >= level::OUTAGE_MAILS
+        && !query::automatic_links(view, domain)?.is_declined;
+    let has_inboxes = wants_inboxes
+        && policy.reading == Reading::On
+        && has_private_address(portal, view, domain)?;
     let progress = Progress {
         is_reached: (!is_fetched).then_some(is_up),
         is_in_outage: status.is_in_outage(),
         is_protected: was_protected && !state.has(|it| matches!(it, Kind::Unprotected { .. })),
         has_target: targets.iter().any(|it| it.confirmed),
+        has_inboxes: wants_inboxes.then_some(has_inboxes),
         knows_recipients: policy.verify || status.has_list,
         replies: portal
             .dmarc
@@ -68,6 +88,25 @@ pub(crate) fn steps(
             }),
     };
     Ok(progress.steps())
+}
+
+fn has_private_address(
+    portal: &Portal,
+    view: &dyn KvRead,
+    domain: &Domain,
+) -> Result<bool, KvError> {
+    let version = query::people_version(view, domain)?;
+    let without = portal.cluster.cache::<WithoutPrivateAddresses>();
+    if without.0.lock().get(domain) == Some(&version) {
+        return Ok(false);
+    }
+    for inbox in query::each_inbox(view, domain) {
+        if inbox?.private.is_some() {
+            return Ok(true);
+        }
+    }
+    without.0.lock().insert(domain.clone(), version);
+    Ok(false)
 }
 
 impl Progress {
@@ -89,14 +128,16 @@ impl Progress {
             path: "setup",
             is_needed: true,
             is_done,
+            decline: None,
         });
-        let others = [
+        let protection = [
             Step {
                 title: "Add our MX records to your DNS",
                 why: "They tell senders to come here when your server is down.",
                 path: "dns",
                 is_needed: true,
                 is_done: self.is_protected,
+                decline: None,
             },
             Step {
                 title: "Choose who is told of an outage",
@@ -104,13 +145,25 @@ impl Progress {
                 path: "notices",
                 is_needed: true,
                 is_done: self.has_target,
+                decline: None,
             },
+        ];
+        let inboxes = self.has_inboxes.map(|is_done| Step {
+title: "Prepare your people's inboxes",
+why: "Turn them on and add private addresses now. In an outage, your directory may be down too.",
+path: "inboxes",
+is_needed: true,
+is_done,
+decline: (!is_done).then_some("We need no inboxes"),
+});
+        let others = [
             Step {
                 title: "Name your recipients",
                 why: "Mail for addresses that do not exist is then rejected.",
                 path: "recipients",
                 is_needed: false,
                 is_done: self.knows_recipients,
+                decline: None,
             },
             Step {
                 title: "Let your replies pass",
@@ -121,9 +174,15 @@ impl Progress {
                 path: "signing",
                 is_needed: self.replies.is_some_and(|it| it.are_rejected),
                 is_done: self.replies.is_some_and(|it| it.pass),
+                decline: None,
             },
         ];
-        server.into_iter().chain(others).collect()
+        server
+            .into_iter()
+            .chain(protection)
+            .chain(inboxes)
+            .chain(others)
+            .collect()
     }
 }
 
@@ -136,6 +195,7 @@ mod tests {
         is_in_outage: true,
         is_protected: false,
         has_target: false,
+        has_inboxes: None,
         knows_recipients: false,
         replies: None,
     };
@@ -164,6 +224,24 @@ mod tests {
         assert_eq!(left(Progress { replies, ..now }), ["recipients", "signing"]);
         (now.is_reached, now.is_in_outage) = (Some(false), true);
         assert!(now.steps().is_empty());
+    }
+
+    #[test]
+    fn the_list_stays_until_the_inboxes_are_prepared_or_declined() {
+        let with = |has_inboxes| Progress {
+            is_reached: Some(true),
+            is_in_outage: false,
+            is_protected: true,
+            has_target: true,
+            has_inboxes,
+            ..NEW
+        };
+        assert_eq!(
+            left(with(Some(false))),
+            ["inboxes", "recipients", "signing"]
+        );
+        assert!(with(Some(true)).steps().is_empty());
+        assert!(with(None).steps().is_empty());
     }
 
     #[test]

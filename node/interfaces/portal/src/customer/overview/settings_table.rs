@@ -47,7 +47,7 @@ pub(crate) fn of(status: &DomainStatus) -> [SettingRow; 5] {
     };
     let reading = match policy.reading {
         Reading::On => "On",
-        Reading::Off => "Off. You can turn it on at any time",
+        Reading::Off => "Off. Best prepared before an outage",
         Reading::Forbidden => "Not in your plan",
     };
     [
