@@ -217,6 +217,7 @@ impl Node {
         }
         if let Some(listener) = listeners.portal {
             let options = holdfast_portal::Options {
+                data_dir: config.data_dir.clone(),
                 listener,
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
@@ -231,6 +232,7 @@ impl Node {
         }
         if let Some(listener) = listeners.console {
             let options = console::Options {
+                data_dir: config.data_dir.clone(),
                 listener,
                 tls: settings.portal_tls.clone(),
                 authenticator: self.authenticator.clone(),
