@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::{KvError, KvRead, level, query};
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::Kind;
 use parking_lot::Mutex;
 
@@ -25,7 +25,7 @@ pub(crate) struct Step {
 /// The domains in which no person has a private address, each with the version of its people. An open overview asks
 /// again and again, and the answer takes a pass over all people.
 #[derive(Default)]
-struct WithoutPrivateAddresses(Mutex<HashMap<Domain, u64>>);
+struct WithoutPrivateAddresses(Mutex<HashMap<Domain, (Option<Timestamp>, u64)>>);
 
 #[derive(Clone, Copy)]
 struct Progress {
@@ -95,7 +95,9 @@ fn has_private_address(
     view: &dyn KvRead,
     domain: &Domain,
 ) -> Result<bool, KvError> {
-    let version = query::people_version(view, domain)?;
+    // The versions begin again when a name is added a second time.
+    let created_at = query::domain(view, domain)?.map(|record| record.created_at);
+    let version = (created_at, query::people_version(view, domain)?);
     let without = portal.cluster.cache::<WithoutPrivateAddresses>();
     if without.0.lock().get(domain) == Some(&version) {
         return Ok(false);
