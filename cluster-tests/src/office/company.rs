@@ -26,8 +26,8 @@ const LIST_EVERY: Duration = Duration::from_secs(20);
 const TRANSFERS: usize = 20;
 const DOWNLOAD_OCTETS: usize = 20_000_000;
 const UPLOAD_OCTETS: usize = 15_000_000;
-/// The time for a piece of 16 KiB on a line with 0.5 Mbit/s.
-const SLOW_PIECE: Duration = Duration::from_millis(250);
+/// The time for a piece of 16 KiB on a line with 130 kbit/s.
+const SLOW_PIECE: Duration = Duration::from_secs(1);
 
 pub struct Company {
     node: Node,
@@ -54,6 +54,15 @@ impl Lines {
                 sleep(SLOW_PIECE);
             }
         }
+    }
+}
+
+/// Sets a flag for the threads beside a story, also if the story fails.
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
     }
 }
 
@@ -136,6 +145,7 @@ impl Company {
         let lines = Lines::default();
         let mut colleague = self.people[PEOPLE - 1].another();
         let result = thread::scope(|scope| {
+            let _fast_afterwards = SetOnDrop(&lines.are_fast);
             for person in &self.people[..TRANSFERS] {
                 scope.spawn(|| download(person, &message, &file, &lines));
             }
@@ -154,7 +164,6 @@ impl Company {
             wait_for_many(PEOPLE, "lists", || {
                 self.lists_shown.load(Ordering::Relaxed) - lists_before
             });
-            lines.are_fast.store(true, Ordering::Relaxed);
             result
         });
         let list = served(colleague.get("/inbox"), 200).body;

@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-pub use company::Company;
+pub use company::{Company, SetOnDrop};
 use customer::Customer;
 pub use deeds::{Deed, round};
 pub use desk::Desk;

@@ -128,7 +128,7 @@ impl Neighbour {
         web(node).with_cookie(entered.cookie().expect("a session"))
     }
 
-    /// The person announces forms that never come, opens these messages, and writes with long fields.
+    /// The person begins forms that never end, opens these messages, and writes with long fields.
     pub fn misuse_link(link: &Web, messages: &[String]) {
         let _idle = [(); 16].map(|()| link.announce("/inbox/write", 8 << 20));
         for id in messages {

@@ -59,6 +59,9 @@ impl Staff {
             };
             let entered = self.enter(&web, BEN, of_ben)?;
             let session = entered.cookie().ok_or("the code was refused")?;
+            if get(&web.with_cookie(session), "/inbox")?.code != 200 {
+                return Err("the session does not work".to_owned());
+            }
             Ok((session.to_owned(), of_carla.to_owned()))
         });
         for people in [&[ANNA, MOVED_CARLA][..], &IN_THE_END] {

@@ -189,11 +189,11 @@ impl Web {
         OpenPage { client, said }
     }
 
-    /// Announces a form of this length, and sends nothing of it.
+    /// Announces a form of this length, and sends only its first 100 kB.
     pub(crate) fn announce(&self, path: &str, octets: usize) -> OpenPage {
         let head = self.request("POST", path, FORM, "");
-        let (client, _) =
-            self.ask(&head.replace("Content-Length: 0", &format!("Content-Length: {octets}")));
+        let head = head.replace("Content-Length: 0", &format!("Content-Length: {octets}"));
+        let (client, _) = self.ask(&(head + &"a".repeat(100_000)));
         OpenPage {
             client,
             said: Arc::default(),

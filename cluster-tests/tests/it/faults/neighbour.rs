@@ -8,7 +8,7 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{
     Behaviour, Node, Run, Session, Size, in_its_own_world, node_binary, wait_for,
 };
-use holdfast_cluster_tests::office::{Company, Desk, NOISY, Neighbour, Office, PASSING};
+use holdfast_cluster_tests::office::{Company, Desk, NOISY, Neighbour, Office, PASSING, SetOnDrop};
 
 const SIZE: Size = Size {
     disk_bytes: 1_800 << 20,
@@ -19,15 +19,6 @@ const ROOM_BYTES: u64 = 270 << 20;
 /// The rest of a machine's memory is for the decoders.
 const NODE_BYTES_MAX: u64 = 600_000_000;
 const MESSAGE_OCTETS: usize = 2_000_000;
-
-/// Ends the threads that run beside the story, also if the story fails.
-struct End<'a>(&'a AtomicBool);
-
-impl Drop for End<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
 
 #[test]
 #[ignore = "needs root; needs a control group for memory"]
@@ -61,7 +52,7 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
         let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
 
         let (changes, rounds) = thread::scope(|scope| {
-            let end = End(&is_over);
+            let end = SetOnDrop(&is_over);
             let honest = scope.spawn(|| {
                 let rounds = (0..).take_while(goes_on).map(|turn: usize| {
                     let node = &nodes[turn % 3];
