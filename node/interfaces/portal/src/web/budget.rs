@@ -15,8 +15,9 @@ const SMALL_OCTETS_MAX: u64 = 8 << 20;
 
 /// A request takes its shares in the order of these fields, and one of each at most. So requests cannot deadlock.
 pub(super) struct Budget {
-    /// Large bodies of requests, with their copies.
-    inputs: Shares,
+    /// Bodies that come from the spool, with their copies.
+    small_inputs: Shares,
+    large_inputs: Shares,
     /// A person has one job in the customer's queue for a decoder.
     decoding: Shares,
     /// Pages and usual messages. No upload and no large message takes from this.
@@ -36,7 +37,8 @@ impl Budget {
             })
         };
         Arc::new(Self {
-            inputs: mebibytes(16, 40, 80),
+            small_inputs: mebibytes(4, 8, 16),
+            large_inputs: mebibytes(16, 32, 64),
             decoding: Shares::new(Limits {
                 person: 1,
                 customer: u32::MAX,
@@ -49,7 +51,12 @@ impl Budget {
     }
 
     pub(super) async fn for_input(&self, party: &Party, octets: u64) -> Result<Share, Problem> {
-        self.inputs.take(party, octets).await
+        let memory = if octets <= SMALL_OCTETS_MAX {
+            &self.small_inputs
+        } else {
+            &self.large_inputs
+        };
+        memory.take(party, octets).await
     }
 
     /// Waits for the memory that a route declares.

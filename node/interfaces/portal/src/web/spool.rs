@@ -23,11 +23,18 @@ use super::shares::{Limits, Share, Shares};
 
 const DISK_OCTETS_MAX: u64 = 16 << 30;
 
-/// In millionths of the spare disk space, because that space changes.
-const DISK: Limits = Limits {
-    person: 30_000,
-    customer: 500_000,
-    all: 1_000_000,
+/// The limits of the disk count in millionths of its spare space, because that space changes. Each direction has its
+/// own part, so that waiting uploads stop no download.
+const WHOLE_DISK: u64 = 1_000_000;
+const DISK_FOR_UPLOADS: Limits = Limits {
+    person: 20_000,
+    customer: 400_000,
+    all: 600_000,
+};
+const DISK_FOR_RESPONSES: Limits = Limits {
+    person: 20_000,
+    customer: 250_000,
+    all: 400_000,
 };
 
 /// Octets of memory for files that do not fit on the disk.
@@ -37,7 +44,7 @@ const MEMORY_FOR_FILES: Limits = Limits {
     all: 64 << 20,
 };
 
-/// The same for bodies of up to [`PAGE_OCTETS_MAX`], so that files cannot take their room.
+/// The same for responses of up to [`PAGE_OCTETS_MAX`], so that files cannot take their room.
 const MEMORY_FOR_PAGES: Limits = Limits {
     person: 2 << 20,
     customer: 8 << 20,
@@ -53,7 +60,8 @@ type Spare = Arc<dyn Fn() -> Option<u64> + Send + Sync>;
 pub(crate) struct Spool {
     folder: PathBuf,
     spare: Spare,
-    disk: Shares,
+    disk_for_uploads: Shares,
+    disk_for_responses: Shares,
     memory_for_files: Shares,
     memory_for_pages: Shares,
     /// The responses on their way, by customer and content. Colleagues who download one file share one copy.
@@ -86,7 +94,8 @@ impl Spool {
         Self {
             folder,
             spare: Arc::new(spare),
-            disk: Shares::new(DISK),
+            disk_for_uploads: Shares::new(DISK_FOR_UPLOADS),
+            disk_for_responses: Shares::new(DISK_FOR_RESPONSES),
             memory_for_files: Shares::new(MEMORY_FOR_FILES),
             memory_for_pages: Shares::new(MEMORY_FOR_PAGES),
             responses: Mutex::default(),
@@ -99,11 +108,11 @@ impl Spool {
         party: &Party,
         octets: usize,
     ) -> Result<Spooled, Problem> {
-        if let Some(part) = self.part_of_disk(octets) {
-            let room = self.disk.take(party, part).await?;
+        if let Some(part) = self.part_of_disk(octets, DISK_FOR_UPLOADS) {
+            let room = self.disk_for_uploads.take(party, part).await?;
             return self.file(room).await;
         }
-        let room = self.memory(octets).take(party, octets as u64).await?;
+        let room = self.memory_for_files.take(party, octets as u64).await?;
         Ok(Spooled::in_memory(octets, room))
     }
 
@@ -119,8 +128,9 @@ impl Spool {
             return Ok(known);
         }
         let octets = content.len();
-        let part = self.part_of_disk(octets);
-        let mut spooled = match part.and_then(|part| self.disk.try_take(party, part)) {
+        let part = self.part_of_disk(octets, DISK_FOR_RESPONSES);
+        let mut spooled = match part.and_then(|part| self.disk_for_responses.try_take(party, part))
+        {
             Some(room) => self.file(room).await?,
             None => {
                 let room = self.memory(octets).try_take(party, octets as u64);
@@ -135,11 +145,11 @@ impl Spool {
         Ok(spooled)
     }
 
-    /// `octets` in the unit of [`DISK`]. `None`: they are more than a customer may take.
-    fn part_of_disk(&self, octets: usize) -> Option<u64> {
+    /// `octets` as a part of [`WHOLE_DISK`]. `None`: they are more than a customer may take.
+    fn part_of_disk(&self, octets: usize, limits: Limits) -> Option<u64> {
         let spare = (self.spare)()?.min(DISK_OCTETS_MAX);
-        let part = (octets as u64 * u64::from(DISK.all)).checked_div(spare)? + 1;
-        (part <= u64::from(DISK.customer)).then_some(part)
+        let part = (octets as u64 * WHOLE_DISK).checked_div(spare)? + 1;
+        (part <= u64::from(limits.customer)).then_some(part)
     }
 
     fn memory(&self, octets: usize) -> &Shares {
@@ -287,7 +297,7 @@ mod tests {
         let seen = spare.clone();
         let spool = Spool::new(std::env::temp_dir(), move || *seen.lock());
         let ann = Party::named("ann");
-        assert_eq!(spool.part_of_disk(501), None);
+        assert_eq!(spool.part_of_disk(401, DISK_FOR_UPLOADS), None);
         let before = spool.store(&ann, "plan".into()).await.unwrap();
         assert_eq!(before.read(1, 10).await.unwrap(), "lan");
 

@@ -18,7 +18,7 @@ use super::spool::{Spool, Spooled};
 use super::{Problem, WAIT_MAX};
 
 /// A shorter body stays in memory. The limit on connections bounds their total.
-const PIECE_OCTETS: usize = 64 << 10;
+pub(super) const PIECE_OCTETS: usize = 64 << 10;
 
 /// How much of a rejected body is read: 128 MiB.
 const DISCARDED_PIECES_MAX: usize = 2_048;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use axum::Extension;
 use axum::body::{Body, Bytes, HttpBody};
 use axum::extract::{Request, State};
+use axum::http::header;
 use axum::http::request::Parts;
 use axum::middleware::Next;
 use axum::response::Response;
@@ -19,7 +20,7 @@ use parking_lot::Mutex;
 
 use super::budget::Budget;
 use super::shares::{Limits, Share, Shares};
-use super::transfer::{Received, keep_until_sent, receive, spool_response};
+use super::transfer::{PIECE_OCTETS, Received, keep_until_sent, receive, spool_response};
 use super::{Client, Fields, Problem, Spool};
 
 /// All clients that are not signed in count as one customer with this name.
@@ -32,6 +33,13 @@ const OPEN_REQUESTS: Limits = Limits {
     person: 64,
     customer: 900,
     all: 1_500,
+};
+
+/// Originals on their way. They are streamed from the body store, and each keeps one of its chunks in memory.
+const STREAMED_FILES: Limits = Limits {
+    person: 64,
+    customer: 200,
+    all: 300,
 };
 
 /// The rate of [`Revocations`]. It counts by person and IP address, so a thief of the account cannot use it up.
@@ -148,6 +156,7 @@ type Identify = dyn Fn(Payer, &Parts) -> Option<Party> + Send + Sync;
 pub(crate) struct Meter {
     identify: Box<Identify>,
     open_requests: Shares,
+    streamed_files: Shares,
     budget: Arc<Budget>,
     spool: Spool,
     /// Keyed by the rate's name, and by whether it counts customers or people. The tables are separate, so that a flood
@@ -175,6 +184,7 @@ impl Meter {
         Extension(Arc::new(Self {
             identify: Box::new(identify),
             open_requests: Shares::new(OPEN_REQUESTS),
+            streamed_files: Shares::new(STREAMED_FILES),
             budget: Budget::new(),
             spool,
             counts: Mutex::default(),
@@ -189,6 +199,15 @@ impl Meter {
         }
         let open = self.open_requests.try_take(party, 1);
         open.map(Some).ok_or(Problem::TooOften)
+    }
+
+    fn admit_stream(&self, response: &Response, party: &Party) -> Result<Option<Share>, Problem> {
+        let is_file = response.headers().contains_key(header::CONTENT_DISPOSITION);
+        if !is_file || response.body().size_hint().exact().is_some() {
+            return Ok(None);
+        }
+        let share = self.streamed_files.try_take(party, 1);
+        share.map(Some).ok_or_else(Problem::busy)
     }
 
     /// Receives a request's body. A large one comes into memory when it is complete, and has its share.
@@ -265,10 +284,12 @@ pub(super) async fn charge(
             ),
         },
     };
-    // Only the body shows whether a form is a revocation, which needs no admission.
-    let admitted = match cost.revocations {
-        Revocations::None => Some(meter.admit(&cost, &party)?),
-        Revocations::All | Revocations::Forms(_) => None,
+    // Only the body shows whether a form is a revocation, which is small and needs no admission.
+    let is_large = body.size_hint().lower() >= PIECE_OCTETS as u64;
+    let admitted = if is_large || matches!(cost.revocations, Revocations::None) {
+        Some(meter.admit(&cost, &party)?)
+    } else {
+        None
     };
     let (mut input, input_memory) = meter.input(body, cost.input, &party).await?;
     if let Input::Form(_, sizes) = cost.input {
@@ -300,11 +321,12 @@ pub(super) async fn charge(
     let request = Request::from_parts(parts, Body::from(input));
     let mut response = next.run(request).await;
     check_length(&response, &cost)?;
+    let streamed = meter.admit_stream(&response, &party)?;
     if cost.memory > 0 {
         spool_response(&mut response, &meter.spool, &party).await?;
     }
     drop((memory, input_memory));
-    Ok(keep_until_sent(response, open))
+    Ok(keep_until_sent(response, (open, streamed)))
 }
 
 fn check_length(response: &Response, cost: &Cost) -> Result<(), Problem> {
