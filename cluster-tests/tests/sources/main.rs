@@ -126,6 +126,7 @@ const PURE: &[(&str, &[&str])] = &[
             "encoding_rs",
             "html5ever",
             "icalendar",
+            "icu_normalizer",
             "linkify",
             "mail-parser",
             "memchr",

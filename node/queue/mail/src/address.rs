@@ -233,7 +233,8 @@ impl Domain {
 #[must_use]
 pub fn to_unicode(text: &str) -> Cow<'_, str> {
     let (before, name) = text.split_at(text.rfind('@').map_or(0, |at| at + 1));
-    if !name.contains("xn--") {
+    // The conversion needs quadratic time, and a longer text is no domain.
+    if name.len() > DOMAIN_OCTETS_MAX || !name.contains("xn--") {
         return Cow::Borrowed(text);
     }
     let (written, valid) =

@@ -36,6 +36,16 @@ pub struct Envelope {
     pub summary: Option<Box<Summary>>,
     /// The cluster's `DKIM-Signature` field, with its line end. It is known only after the content is stored.
     pub signature: Option<String>,
+    /// `None`: the message was not written in an inbox, or was accepted below feature level 8.
+    pub writer: Option<Box<Writer>>,
+}
+
+/// The inbox in which a message was written. The sender does not tell that, because people share addresses.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Writer {
+    pub inbox: Address,
+    /// So many of the first recipients are in To or Cc. The others are blind copies.
+    pub disclosed: u32,
 }
 
 impl Envelope {
@@ -59,6 +69,7 @@ impl Envelope {
             authentication: None,
             summary: None,
             signature: None,
+            writer: None,
         }
     }
 

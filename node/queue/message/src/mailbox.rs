@@ -1,6 +1,7 @@
 //! Parses address lists, as programs write them (RFC 5322 section 3.4) and as people type them.
 
 use std::fmt;
+use std::ops::Range;
 
 use holdfast_mail::Address;
 
@@ -60,12 +61,7 @@ pub enum BadRecipients {
 /// Reads what a person has typed or pasted. Each address is valid, and its domain is in A-labels.
 pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
     let mut all = Vec::new();
-    // Outlook writes `Lee, Ann <…>; Roe, Bob <…>`. Elsewhere the word may be a recipient whose address is missing.
-    let has_semicolons = typed.contains(';');
-    let is_surname = |word: &str, address: &str| {
-        has_semicolons || address.to_lowercase().contains(&word.to_lowercase())
-    };
-    for entry in entries(typed, is_surname) {
+    for entry in typed_entries(typed) {
         let wrong = || {
             BadRecipients::NotAnAddress(line::cut(&shown(entry.text), QUOTE_OCTETS_MAX).to_owned())
         };
@@ -95,6 +91,28 @@ pub fn mailboxes(typed: &str) -> Result<Vec<Mailbox>, BadRecipients> {
         }
     }
     Ok(all)
+}
+
+/// Where `typed` has a recipient without an address, such as `Ben Berg`. Entries beyond [`RECIPIENTS_MAX`] are ignored.
+#[must_use]
+pub fn bare_names(typed: &str) -> Vec<Range<usize>> {
+    typed_entries(typed)
+        .take(RECIPIENTS_MAX)
+        .filter(|entry| !entry.text.contains(['@', '<']))
+        .map(|entry| {
+            let name = entry.text.trim();
+            let start = name.as_ptr().addr() - typed.as_ptr().addr();
+            start..start + name.len()
+        })
+        .collect()
+}
+
+fn typed_entries(typed: &str) -> impl Iterator<Item = Entry<'_>> {
+    // Outlook writes `Lee, Ann <…>; Roe, Bob <…>`. Elsewhere the word may be a recipient whose address is missing.
+    let has_semicolons = typed.contains(';');
+    entries(typed, move |word, address| {
+        has_semicolons || address.to_lowercase().contains(&word.to_lowercase())
+    })
 }
 
 /// The address as a header can have it. An international local part stays as it is (RFC 6532).

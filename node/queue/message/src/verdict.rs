@@ -1,9 +1,9 @@
 //! Tells a person whether a message comes from the domain in its From field.
 
 use holdfast_mail::auth::dmarc::registered;
-use holdfast_mail::{Domain, Envelope, Proof, ReversePath};
+use holdfast_mail::{Domain, Envelope, Proof, ReversePath, Summary};
 
-use crate::Header;
+use crate::{Header, Mailbox};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Level {
@@ -19,13 +19,22 @@ pub struct Verdict {
     pub text: String,
 }
 
+/// The verdict in short, for a list.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Trust {
+    Proven,
+    Unproven,
+    Forged,
+    Spam,
+}
+
 const CARE: &str =
     "Be careful with its links and attachments, and with requests for money or passwords.";
 
 /// Trusts only the results in the envelope: an Authentication-Results field in the message can be forged.
 #[must_use]
 pub fn verdict(envelope: &Envelope, header: &Header) -> Verdict {
-    let (level, text) = judge(envelope, header);
+    let (level, text) = judge(envelope, &header.from);
     let text = match level {
         Level::Warning => format!("{text} {CARE}"),
         _ => text,
@@ -33,11 +42,37 @@ pub fn verdict(envelope: &Envelope, header: &Header) -> Verdict {
     Verdict { level, text }
 }
 
-/// Domains are named in A-labels, in which a look-alike stands out.
-fn judge(envelope: &Envelope, header: &Header) -> (Level, String) {
+/// Judges the first address in From, which is the one that a summary has. See also [`has_one_author`].
+#[must_use]
+pub fn trust(envelope: &Envelope, summary: &Summary) -> Trust {
+    let from = Mailbox {
+        name: String::new(),
+        address: summary.from_address.clone(),
+    };
+    match judge(envelope, &[from]).0 {
+        Level::Good => Trust::Proven,
+        Level::Unknown => Trust::Unproven,
+        Level::Warning if is_spam(envelope) => Trust::Spam,
+        Level::Warning => Trust::Forged,
+    }
+}
+
+/// Whether From names exactly one domain. Otherwise the verdict is a warning.
+#[must_use]
+pub fn has_one_author(header: &Header) -> bool {
+    author(&header.from).is_ok()
+}
+
+fn is_spam(envelope: &Envelope) -> bool {
     let checked = envelope.authentication.as_ref();
-    let spam_status = checked.and_then(|it| it.spam_status.as_deref());
-    if spam_status.is_some_and(|it| it.starts_with("Yes")) {
+    let status = checked.and_then(|it| it.spam_status.as_deref());
+    status.is_some_and(|it| it.starts_with("Yes"))
+}
+
+/// Domains are named in A-labels, in which a look-alike stands out.
+fn judge(envelope: &Envelope, from: &[Mailbox]) -> (Level, String) {
+    let checked = envelope.authentication.as_ref();
+    if is_spam(envelope) {
         return (Level::Warning, "This message looks like spam.".into());
     }
     if envelope.is_from_a_node() {
@@ -47,7 +82,7 @@ fn judge(envelope: &Envelope, header: &Header) -> (Level, String) {
         );
     }
     let results = Results(checked.map_or("", |it| &it.results));
-    let author = match author(header) {
+    let author = match author(from) {
         Ok(author) => author,
         Err(text) => return (Level::Warning, text.into()),
     };
@@ -74,14 +109,13 @@ fn judge(envelope: &Envelope, header: &Header) -> (Level, String) {
 }
 
 /// The one domain in From.
-fn author(header: &Header) -> Result<Domain, &'static str> {
-    let addresses = header.from.iter().filter(|it| !it.address.is_empty());
+fn author(from: &[Mailbox]) -> Result<Domain, &'static str> {
+    let addresses = from.iter().filter(|it| !it.address.is_empty());
     let mut domains = addresses.map(|it| Domain::parse(it.address.rsplit_once('@')?.1).ok());
     let first = domains.next().flatten();
     let first = first.ok_or("This message has no valid address of its sender.")?;
     // A list shows the first entry, so that must be the one that is judged.
-    let is_one =
-        !header.from[0].address.is_empty() && domains.all(|it| it.as_ref() == Some(&first));
+    let is_one = !from[0].address.is_empty() && domains.all(|it| it.as_ref() == Some(&first));
     is_one
         .then_some(first)
         .ok_or("This message names several senders.")

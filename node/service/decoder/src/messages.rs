@@ -4,8 +4,8 @@ use std::borrow::Cow;
 
 use holdfast_mail::Timestamp;
 use holdfast_message::{
-    Answer, Draft, Header, Invitation, Link, Mailbox, Message, Prefill, Sealed, answer, links,
-    mailboxes,
+    Answer, Draft, Header, Invitation, Link, Mailbox, Message, Prefill, Sealed, answer, first_line,
+    has_one_author, links, mailboxes, search,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -176,18 +176,41 @@ impl Take for Attachment {
     }
 }
 
-/// The text and the names of the files, for a search.
+/// Whether each of these normalised words is in the text, or in the name of a file.
 #[derive(Serialize, Deserialize)]
-pub struct Searched;
+pub struct Searched(pub Vec<String>);
 
 impl Take for Searched {
-    type Taken = String;
+    type Taken = bool;
     const NAME: &'static str = "searched";
 
-    fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> String {
-        message
-            .file_names()
-            .fold(message.text(), |text, name| text + "\n" + name)
+    fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> bool {
+        let text = message.text();
+        let all = search::lines(message.file_names().chain([text.as_str()]));
+        self.0.iter().all(|word| all.contains(word.as_str()))
+    }
+}
+
+/// Extracts what a list shows beside the summary. The beginning of the message is enough as input.
+#[derive(Serialize, Deserialize)]
+pub struct Skim;
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct Preview {
+    pub first_line: String,
+    /// From names several domains, or none.
+    pub has_unclear_author: bool,
+}
+
+impl Take for Skim {
+    type Taken = Preview;
+    const NAME: &'static str = "skim";
+
+    fn take(self, Decoded(message): &Decoded<'_, '_>, _: &mut Vec<u8>) -> Preview {
+        Preview {
+            first_line: first_line(&message.text()),
+            has_unclear_author: !has_one_author(message.header()),
+        }
     }
 }
 
@@ -276,8 +299,15 @@ pub struct Compose {
     pub along: Forwarded,
 }
 
+#[derive(Serialize, Deserialize)]
+pub struct Recipients {
+    /// The addresses in To and Cc.
+    pub disclosed: Vec<String>,
+    pub blind: Vec<String>,
+}
+
 impl Work for Compose {
-    type Answer = Result<Vec<String>, String>;
+    type Answer = Result<Recipients, String>;
     const NAME: &'static str = "compose";
 
     fn pool() -> &'static Pool {
@@ -294,15 +324,13 @@ impl Work for Compose {
 }
 
 impl Compose {
-    fn write(self, mut contents: &[u8], output: &mut Vec<u8>) -> Result<Vec<String>, String> {
+    fn write(self, mut contents: &[u8], output: &mut Vec<u8>) -> Result<Recipients, String> {
         let read = |typed: &str| mailboxes(typed).map_err(|why| why.to_string());
         let (to, cc, bcc) = (read(&self.to)?, read(&self.cc)?, read(&self.bcc)?);
-        let recipients = to
-            .iter()
-            .chain(&cc)
-            .chain(&bcc)
-            .map(|it| it.address.clone())
-            .collect();
+        let recipients = Recipients {
+            disclosed: to.iter().chain(&cc).map(|it| it.address.clone()).collect(),
+            blind: bcc.into_iter().map(|it| it.address).collect(),
+        };
         let attachment = |file: File| holdfast_message::Attachment {
             content: Cow::Borrowed(contents.split_off(..file.octets).unwrap_or_default()),
             name: file.name,

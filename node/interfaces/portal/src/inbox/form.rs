@@ -41,6 +41,7 @@ pub(super) struct About {
 struct Page {
     frame: Frame,
     action: String,
+    address_book: String,
     form: Form,
     senders: Vec<String>,
     problem: String,
@@ -103,6 +104,9 @@ pub(super) async fn show(
         None => of_mailto(&about.mailto),
     };
     form.nonce = code::nonce()?;
+    if !visitor.inbox.display_name.is_empty() {
+        form.name.clone_from(&visitor.inbox.display_name);
+    }
     page(&portal, &visitor, form, String::new()).await
 }
 
@@ -218,6 +222,7 @@ pub(super) async fn page(
         frame: visitor.frame(),
         // Always name the inbox: the browser's default inbox may change before the form is posted.
         action: with_parameter("/inbox/write", "as", &visitor.name()),
+        address_book: with_parameter("/inbox/addresses", "as", &visitor.name()),
         form,
         senders: visitor
             .senders()

@@ -10,6 +10,7 @@ use axum::response::Response;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, Seq, query};
 use holdfast_mail::Summary;
+use holdfast_message::{Trust, trust};
 use tokio::time::Instant;
 
 use super::sent::{self, Sent};
@@ -20,7 +21,7 @@ use crate::page::{Frame, Problem, count, render, with_parameter};
 use crate::reading::Reader;
 use crate::search::newest::Search;
 use crate::search::rows::{Found, Row};
-use crate::search::words::{Text, Words};
+use crate::search::words::Words;
 use crate::web::Reservation;
 
 /// A search that takes longer ends early, and the person can continue it.
@@ -54,6 +55,7 @@ struct Page {
     about: &'static str,
     /// A warning about sent messages that are still queued. Empty: none is late.
     late: String,
+    has_failed_blind_copy: bool,
     link_ends: String,
 }
 
@@ -65,6 +67,18 @@ struct Entry {
     /// The alias to which the message was sent. Empty: the mailbox itself.
     alias: String,
     sent: Option<Sent>,
+    first_line: String,
+    trust: Trust,
+}
+
+impl Entry {
+    fn warning(&self) -> Option<&'static str> {
+        match self.trust {
+            Trust::Proven | Trust::Unproven => None,
+            Trust::Forged => Some("May be forged"),
+            Trust::Spam => Some("May be spam"),
+        }
+    }
 }
 
 impl Page {
@@ -92,22 +106,25 @@ pub(super) async fn sent(
 }
 
 async fn show(
-    portal: &Portal,
+    portal: &Arc<Portal>,
     visitor: &Visitor,
     memory: &Reservation,
     mut asked: Asked,
     folder: Folder,
 ) -> Result<Response, Problem> {
     asked.q = search_text(&asked.q);
-    let list = List {
+    let mut list = List {
         portal,
         visitor,
         memory,
         folder,
         typed: &asked.q,
         words: Words::of(&asked.q),
+        has_failed_blind_copy: false,
     };
-    let (entries, next) = list.page(asked.before.map(Seq)).await?;
+    let (mut entries, next) = list.page(asked.before.map(Seq)).await?;
+    list.add_previews(&mut entries).await?;
+    let has_failed_blind_copy = list.has_failed_blind_copy;
     let view = portal.cluster.view();
     let is_down = query::reach(&view, &visitor.domain)?.is_some_and(|it| it.down.is_some());
     let about = if is_down {
@@ -136,23 +153,29 @@ async fn show(
                 count(late, "message")
             ),
         },
+        has_failed_blind_copy,
         link_ends: format!("Your link lasts {lasts}until {}.", end.minute()),
         asked,
     })
 }
 
 struct List<'a> {
-    portal: &'a Portal,
+    portal: &'a Arc<Portal>,
     visitor: &'a Visitor,
     memory: &'a Reservation,
     folder: Folder,
     typed: &'a str,
     words: Words,
+    /// No bounce may come for a blind copy, so the list of received mail reports its failure.
+    has_failed_blind_copy: bool,
 }
 
 impl List<'_> {
     /// The entries before a position, and the position of the next page.
-    async fn page(&self, mut before: Option<Seq>) -> Result<(Vec<Entry>, Option<Seq>), Problem> {
+    async fn page(
+        &mut self,
+        mut before: Option<Seq>,
+    ) -> Result<(Vec<Entry>, Option<Seq>), Problem> {
         let until = Instant::now() + TIME_MAX;
         let mut entries = Vec::new();
         let reader = Reader::of_visitor(self.visitor);
@@ -167,23 +190,23 @@ impl List<'_> {
             &self.visitor.inbox.name,
         )?;
         loop {
-            let found = self.rows(before).await?;
+            let found = newest(self.portal, self.visitor, before, PAGE).await?;
             for (row, summary) in &found.mail {
                 let sent = Sent::of(&self.portal.cluster.view(), self.visitor, row, now())?;
+                self.has_failed_blind_copy |=
+                    sent.as_ref().is_some_and(Sent::has_failed_blind_copy);
                 let mut is_wanted = match self.folder {
                     Folder::Received => sent.as_ref().is_none_or(|it| it.is_received),
                     Folder::Sent => sent.is_some(),
                 };
-                if let Some(search) = search
-                    .as_ref()
-                    .filter(|_| is_wanted && !self.matches(summary, ""))
-                {
-                    is_wanted = self.matches(summary, &search.text(self.memory, row.id()).await?);
+                if is_wanted && let Some(search) = &search {
+                    let missing = self.words.missing_in(summary);
+                    is_wanted = search.finds(self.memory, row.id(), missing).await?;
                 }
                 if is_wanted {
                     let is_read = marks.is_read(row.seq());
                     let is_answered = marks.is_answered(row.seq());
-                    entries.push(self.entry(row, summary, sent, is_read, is_answered));
+                    entries.push(self.entry(row, summary, sent, is_read, is_answered)?);
                 }
                 if entries.len() == PAGE || Instant::now() >= until {
                     let is_last = found.next.is_none()
@@ -201,31 +224,18 @@ impl List<'_> {
         }
     }
 
-    /// The next messages from all domains of the inbox, the newest first.
-    async fn rows(&self, before: Option<Seq>) -> Result<Found, KvError> {
-        let mut all = Found::default();
-        for (domain, inbox) in self.visitor.domains() {
-            let search = Search {
-                domain,
-                states: &STATES,
-                only_missed: false,
-                words: Words::default(),
-                inbox: Some(inbox),
-            };
-            let found = search.page(self.portal, before, PAGE).await?;
-            all.mail.extend(found.mail);
-            all.next = all.next.max(found.next);
+    async fn add_previews(&self, entries: &mut [Entry]) -> Result<(), Problem> {
+        let ids = Vec::from_iter(entries.iter().map(|entry| entry.line.id));
+        let previews = Reader::of_visitor(self.visitor)
+            .previews(self.portal, self.memory.customer(), &ids)
+            .await?;
+        for (entry, preview) in entries.iter_mut().zip(previews) {
+            entry.first_line = preview.first_line;
+            if preview.has_unclear_author {
+                entry.trust = Trust::Forged;
+            }
         }
-        // Older rows wait for the next page, because some domain has not been searched that far.
-        all.mail.retain(|(row, _)| Some(row.seq()) >= all.next);
-        all.mail.sort_by_key(|(row, _)| Reverse(row.seq()));
-        all.mail.dedup_by_key(|(row, _)| row.id());
-        Ok(all)
-    }
-
-    fn matches(&self, summary: &Summary, content: &str) -> bool {
-        self.words
-            .are_in(&Text::with_content(summary, content), false)
+        Ok(())
     }
 
     fn entry(
@@ -235,7 +245,8 @@ impl List<'_> {
         sent: Option<Sent>,
         is_read: bool,
         is_answered: bool,
-    ) -> Entry {
+    ) -> Result<Entry, KvError> {
+        let envelope = query::envelope(&self.portal.cluster.view(), row.id())?;
         let sent = sent.filter(|_| self.folder == Folder::Sent);
         let to = Vec::from_iter(
             row.recipients()
@@ -249,7 +260,7 @@ impl List<'_> {
         });
         let alias = to.iter().find(|it| !is_direct && self.visitor.is_named(it));
         let link = with_parameter(&format!("/inbox/mail/{}", row.id()), "q", self.typed);
-        Entry {
+        Ok(Entry {
             line: Line::personal(row, summary, now()),
             link: self.visitor.frame().link(link),
             is_unread: !is_read
@@ -260,6 +271,35 @@ impl List<'_> {
                 .map(|it| format!("{}@", it.local().to_lowercase()))
                 .unwrap_or_default(),
             sent,
-        }
+            first_line: String::new(),
+            trust: envelope.map_or(Trust::Unproven, |it| trust(&it, summary)),
+        })
     }
+}
+
+/// The messages before a position from all domains of the inbox, the newest first. Each domain adds about `limit`.
+pub(super) async fn newest(
+    portal: &Portal,
+    visitor: &Visitor,
+    before: Option<Seq>,
+    limit: usize,
+) -> Result<Found, KvError> {
+    let mut all = Found::default();
+    for (domain, inbox) in visitor.domains() {
+        let search = Search {
+            domain,
+            states: &STATES,
+            only_missed: false,
+            words: Words::default(),
+            inbox: Some(inbox),
+        };
+        let found = search.page(portal, before, limit).await?;
+        all.mail.extend(found.mail);
+        all.next = all.next.max(found.next);
+    }
+    // Older rows wait for the next page, because some domain has not been searched that far.
+    all.mail.retain(|(row, _)| Some(row.seq()) >= all.next);
+    all.mail.sort_by_key(|(row, _)| Reverse(row.seq()));
+    all.mail.dedup_by_key(|(row, _)| row.id());
+    Ok(all)
 }

@@ -121,6 +121,88 @@ for (const form of document.querySelectorAll("form[data-writer]")) {
   for (const event of ["input", "submit"]) form.addEventListener(event, save);
 }
 
+// Suggests colleagues and proven senders for the last recipient in To, Cc and Bcc.
+const SUGGESTIONS_MAX = 6;
+const wordsOf = (text) => text.toLowerCase().normalize("NFD").replace(/[\u0300-\u036f]/g, "").match(/[\p{L}\p{M}\p{N}]+/gu) ?? [];
+
+async function fetchContacts(url) {
+  const { colleagues, senders } = await (await fetch(url)).json();
+  const contact = (note) => (text) => ({ text, note, words: wordsOf(text) });
+  return [...colleagues.map(contact("Your company")), ...senders.map(contact("Has written to you"))];
+}
+
+// Where the last recipient begins. A comma in a quoted name separates nothing.
+function startOfLast(typed) {
+  const separator = [...typed.matchAll(/"(?:\\.|[^"\\])*"?|[,;]/g)].findLast(([token]) => !token.startsWith('"'));
+  return separator ? separator.index + 1 : 0;
+}
+
+function element(name, attributes, ...children) {
+  const made = document.createElement(name);
+  for (const pair of Object.entries(attributes)) made.setAttribute(...pair);
+  made.append(...children);
+  return made;
+}
+
+function suggestAddresses(input, contacts) {
+  const list = element("ul", { id: `${input.name}-suggestions`, class: "suggestions", role: "listbox", "aria-label": "Addresses" });
+  const [label, box] = [input.closest("label"), element("div", { class: "suggesting" })];
+  label.replaceWith(box);
+  box.append(label, list);
+  for (const pair of Object.entries({ role: "combobox", "aria-autocomplete": "list", "aria-controls": list.id })) input.setAttribute(...pair);
+  let [found, active] = [[], -1];
+  const choose = (contact) => {
+    input.value = `${input.value.slice(0, startOfLast(input.value))} ${contact.text}, `.trimStart();
+    input.scrollLeft = input.scrollWidth;
+    input.dispatchEvent(new Event("input", { bubbles: true }));
+  };
+  const option = (contact, index) => {
+    const item = element("li", { id: `${list.id}-${index}`, role: "option", "aria-selected": index === active }, element("bdi", {}, contact.text), element("small", {}, contact.note));
+    item.addEventListener("click", () => choose(contact));
+    return item;
+  };
+  const show = (matches, index = -1) => {
+    [found, active] = [matches, index];
+    list.replaceChildren(...found.map(option));
+    list.hidden = found.length === 0;
+    input.setAttribute("aria-expanded", !list.hidden);
+    if (found[active]) input.setAttribute("aria-activedescendant", list.children[active].id);
+    else input.removeAttribute("aria-activedescendant");
+  };
+  show([]);
+  input.addEventListener("input", async () => {
+    const all = await contacts();
+    const typed = input.value.slice(startOfLast(input.value));
+    const wanted = wordsOf(typed);
+    const fits = ({ words }) => wanted.every((start) => words.some((word) => word.startsWith(start)));
+    const isTyping = document.activeElement === input && wanted.length > 0 && !typed.includes(">");
+    // Enter takes the first suggestion for a name. It never replaces an address with a similar one.
+    show(isTyping ? all.filter(fits).slice(0, SUGGESTIONS_MAX) : [], typed.includes("@") ? -1 : 0);
+  });
+  input.addEventListener("keydown", (event) => {
+    if (list.hidden || event.isComposing) return;
+    if (event.key === "ArrowDown") show(found, (active + 1) % found.length);
+    else if (event.key === "ArrowUp") show(found, (active > 0 ? active : found.length) - 1);
+    else if (event.key === "Enter" && found[active]) choose(found[active]);
+    else if (event.key === "Escape" || event.key === "Enter") show([]);
+    else return;
+    event.preventDefault();
+  });
+  input.addEventListener("blur", () => show([]));
+  // The field keeps the focus while a suggestion is pressed.
+  list.addEventListener("mousedown", (event) => event.preventDefault());
+}
+
+for (const form of document.querySelectorAll("form[data-addresses]")) {
+  let book;
+  // Without the book, the server still completes names when the form is sent.
+  const contacts = () => (book ??= fetchContacts(form.dataset.addresses).catch(() => {
+    setTimeout(() => { book = undefined; }, 10000);
+    return [];
+  }));
+  for (const name of ["to", "cc", "bcc"]) suggestAddresses(form.elements[name], contacts);
+}
+
 for (const place of document.querySelectorAll("[data-drafts]")) {
   const [writer, sent] = [place.dataset.drafts, document.querySelector("[data-sent]")?.dataset.sent];
   const discard = (origin) => drafts.change(writer, (all) => delete all[origin]);

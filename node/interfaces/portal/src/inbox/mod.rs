@@ -4,21 +4,26 @@
 //! | file | |
 //! |---|---|
 //! | `sign_in.rs` | signing in and out |
-//! | `code.rs` | the secret code in a link |
+//! | `alias.rs` | finds the mailbox for an alias that is typed at the sign-in |
+//! | `code.rs` | the random ids of forms |
 //! | `visitor.rs` | which inbox a request means, and which addresses are its own |
 //! | `list.rs` | the lists, and the search |
 //! | `sent.rs` | what has become of a message that the person has sent |
 //! | `write.rs`, `form.rs` | replies, forwards and new messages |
+//! | `address_book.rs` | the colleagues and senders whose names stand for addresses |
 //! | `submission.rs` | submits a written message to the cluster |
 //!
 //! The customer's account makes the links, in `customer/inbox_admin/`.
 
+mod address_book;
+mod alias;
 pub(crate) mod code;
 mod form;
 mod list;
 pub(crate) mod sent;
 pub(crate) mod sign_in;
 mod submission;
+pub(crate) mod turns;
 mod visitor;
 mod write;
 
@@ -55,6 +60,11 @@ pub(crate) fn routes() -> Routes<Arc<Portal>> {
             "/inbox/leave",
             post(sign_in::leave),
             REVOCATION.by(Payer::Link),
+        )
+        .route(
+            "/inbox/addresses",
+            get(address_book::show),
+            address_book::COST,
         )
         .route("/inbox/write", get(form::show), READING.by(Payer::Link))
         .route("/inbox/write", post(write::send), write::COST)

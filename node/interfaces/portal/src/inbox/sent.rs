@@ -1,4 +1,6 @@
 //! The delivery status of a message that was sent from one of an inbox's addresses.
+//!
+//! All who share the address see the message. Only the inbox that wrote it sees its blind copies.
 
 use holdfast_ledger::query::{self, Progress, SENT_LATE_AFTER};
 use holdfast_ledger::{KvError, KvRead};
@@ -13,13 +15,17 @@ use crate::search::rows::Row;
 const WAITING_MAX: usize = 500;
 
 pub(crate) struct Sent {
+    /// The recipients that this inbox may see.
     pub(crate) recipients: Vec<Recipient>,
+    /// The colleague who wrote the message. Empty: this inbox did, or the writer is not known.
+    pub(crate) written_by: String,
     /// The message was also addressed to this inbox, apart from the sender's copy.
     pub(crate) is_received: bool,
 }
 
 pub(crate) struct Recipient {
     pub(crate) address: String,
+    pub(crate) is_blind: bool,
     pub(crate) state: State,
     pub(crate) says: String,
     /// The last reply of the recipient's server. May be empty.
@@ -59,6 +65,30 @@ fn own_sender<'e>(visitor: &Visitor, envelope: &'e Envelope) -> Option<&'e Addre
     (envelope.account.is_some() && has_copy && visitor.is_named(sender)).then_some(sender)
 }
 
+/// If the envelope names no writer, the sender's own mailbox counts as the writer. It gets the bounces anyway.
+fn is_writer(inbox: &Address, joined_at: Option<Timestamp>, envelope: &Envelope) -> bool {
+    // Earlier mail is from another person who had the same name.
+    if joined_at > Some(envelope.received_at) {
+        return false;
+    }
+    let writer = envelope.writer.as_ref();
+    writer
+        .map_or(envelope.reverse_path.as_str(), |it| it.inbox.as_str())
+        .eq_ignore_ascii_case(inbox.as_str())
+}
+
+/// Whether the recipient with this index is known to be in To or Cc.
+fn is_disclosed(envelope: &Envelope, index: usize) -> bool {
+    match (&envelope.writer, &envelope.summary) {
+        (Some(writer), _) => index < writer.disclosed as usize,
+        (None, Some(summary)) => summary
+            .to
+            .split([' ', ',', '<', '>'])
+            .any(|word| word.eq_ignore_ascii_case(envelope.recipients[index].address.as_str())),
+        (None, None) => false,
+    }
+}
+
 impl Sent {
     /// `None`: the inbox has only received the message.
     pub(crate) fn of(
@@ -77,41 +107,53 @@ impl Sent {
         else {
             return Ok(None);
         };
+        let is_own = is_writer(&visitor.address, visitor.inbox.joined_at, envelope);
+        let colleague = envelope.writer.as_ref().filter(|_| !is_own);
         let mut sent = Self {
             recipients: Vec::new(),
+            written_by: colleague.map_or_else(String::new, |it| shown(&it.inbox.to_unicode())),
             is_received: false,
         };
-        for (to, progress) in envelope
-            .recipients
-            .iter()
-            .zip(query::progress(view, envelope.id)?)
-        {
-            if to.address != *sender || to.notify != Some(Notify::default()) {
-                let is_colleague = visitor
-                    .domains()
-                    .any(|(domain, _)| to.address.domain() == Some(domain));
-                sent.is_received |= visitor.gets(view, &to.address)?;
-                sent.recipients.push(Recipient::of(
-                    &to.address,
-                    progress,
-                    is_colleague,
-                    envelope.received_at,
-                    now,
-                ));
+        let progress = query::progress(view, envelope.id)?;
+        for (index, (to, progress)) in envelope.recipients.iter().zip(progress).enumerate() {
+            let is_senders_copy = to.address == *sender && to.notify == Some(Notify::default());
+            if is_senders_copy {
+                continue;
             }
+            sent.is_received |= visitor.gets(view, &to.address)?;
+            if !is_own && !is_disclosed(envelope, index) {
+                continue;
+            }
+            let is_colleague = visitor
+                .domains()
+                .any(|(domain, _)| to.address.domain() == Some(domain));
+            let sent_at = envelope.received_at;
+            let mut recipient = Recipient::of(&to.address, progress, is_colleague, sent_at, now);
+            recipient.is_blind = envelope.writer.is_some() && !is_disclosed(envelope, index);
+            // A server's reply can name any of its recipients.
+            if !is_own {
+                recipient.answer.clear();
+            }
+            sent.recipients.push(recipient);
         }
         Ok(Some(sent))
     }
 
-    pub(crate) fn state(&self) -> State {
+    /// `None`: this inbox sees no recipient.
+    pub(crate) fn state(&self) -> Option<State> {
+        self.recipients.iter().map(|it| it.state).max()
+    }
+
+    pub(super) fn has_failed_blind_copy(&self) -> bool {
         self.recipients
             .iter()
-            .map(|it| it.state)
-            .max()
-            .unwrap_or(State::Delivered)
+            .any(|it| it.is_blind && it.state == State::Failed)
     }
 
     pub(crate) fn to(&self) -> String {
+        if self.recipients.is_empty() {
+            return "undisclosed recipients".to_owned();
+        }
         Vec::from_iter(self.recipients.iter().map(|it| it.address.as_str())).join(", ")
     }
 }
@@ -146,6 +188,7 @@ impl Recipient {
         };
         Self {
             address: shown(&address.to_unicode()),
+            is_blind: false,
             state,
             says,
             answer: for_customers(&shown(&answer)),
@@ -157,15 +200,70 @@ impl Recipient {
 pub(super) fn late(view: &dyn KvRead, visitor: &Visitor, now: Timestamp) -> Result<u64, KvError> {
     let mut ids = Vec::new();
     for (domain, _) in visitor.domains() {
-        let waiting = query::waiting_outside(view, domain, WAITING_MAX)?
-            .into_iter()
-            .map(|it| it.envelope);
-        let late = waiting.take_while(|it| now.since(it.received_at) >= SENT_LATE_AFTER);
-        ids.extend(
-            late.filter(|it| own_sender(visitor, it).is_some())
-                .map(|it| it.id),
-        );
+        for waiting in query::waiting_outside(view, domain, WAITING_MAX)? {
+            let envelope = &waiting.envelope;
+            if now.since(envelope.received_at) < SENT_LATE_AFTER {
+                break;
+            }
+            let is_own = is_writer(&visitor.address, visitor.inbox.joined_at, envelope);
+            let is_shown = |index: usize| {
+                envelope.recipients[index].address.domain() == Some(&waiting.to)
+                    && (is_own || is_disclosed(envelope, index))
+            };
+            if own_sender(visitor, envelope).is_some()
+                && (0..envelope.recipients.len()).any(is_shown)
+            {
+                ids.push(envelope.id);
+            }
+        }
     }
     ids.dedup();
     Ok(ids.len() as u64)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_mail::{BodyRef, MessageId, Summary, Writer};
+
+    use super::*;
+
+    #[test]
+    fn only_the_writer_sees_a_blind_copy_also_in_mail_that_names_no_writer() {
+        let address = |name: &str| Address::parse(&format!("{name}@a.test"), false).unwrap();
+        let body = BodyRef {
+            id: MessageId(1),
+            len: 0,
+            digest: [0; 32],
+        };
+        let recipients = ["joann", "ann"].map(|name| holdfast_mail::Recipient::new(address(name)));
+        for (sender, writer, reader, sees_blind_copy) in [
+            ("sales", Some("ben"), "ben", true),
+            ("sales", Some("ben"), "kim", false),
+            ("kim", Some("ben"), "kim", false),
+            ("sales", None, "ben", false),
+            ("kim", None, "kim", true),
+        ] {
+            let envelope = Envelope {
+                reverse_path: ReversePath::Mailbox(address(sender)),
+                summary: Some(Box::new(Summary {
+                    to: "Jo <joann@a.test>".to_owned(),
+                    ..Summary::default()
+                })),
+                writer: writer.map(|name| {
+                    Box::new(Writer {
+                        inbox: address(name),
+                        disclosed: 1,
+                    })
+                }),
+                ..Envelope::new(body, recipients.to_vec())
+            };
+            assert!(is_disclosed(&envelope, 0) && !is_disclosed(&envelope, 1));
+            assert!(!is_writer(&address(reader), Some(Timestamp(9)), &envelope));
+            assert_eq!(
+                is_writer(&address(reader), None, &envelope),
+                sees_blind_copy,
+                "{sender} {writer:?} {reader}"
+            );
+        }
+    }
 }

@@ -10,11 +10,11 @@ use axum::http::request::Parts;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_context::history;
 use holdfast_ledger::{Command, Refusal, level, query};
+use holdfast_operations::inbox_links::{self, note_link};
 
 use super::visitor::inbox_of;
-use super::{Visitor, code};
+use super::{Visitor, alias, code};
 use crate::Portal;
-use crate::customer::inbox_admin::{mailing, note_link};
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::web::Client;
@@ -66,7 +66,7 @@ pub(super) async fn ask(
     // People open a used link again to return to their inbox.
     let is_meant = |visitor: &&Visitor| match link.code.as_str() {
         "" => link.address.is_empty() && !link.ended,
-        code => visitor.key.hash == code::hash(code),
+        code => visitor.key.hash == inbox_links::code::hash(code),
     };
     if let Some(visitor) = open_inboxes.iter().find(is_meant) {
         return Ok(Redirect::to(&visitor.frame().link("/inbox")).into_response());
@@ -122,9 +122,12 @@ pub(crate) async fn use_code(
     code: &str,
     browser: &str,
 ) -> Result<Option<Response>, Problem> {
-    let hash = code::hash(code);
+    let hash = inbox_links::code::hash(code);
     let browser = code::read_nonce(browser)?.to_be_bytes();
-    let Some(visitor) = Visitor::with_key(portal, address, &hash, client)? else {
+    let Some(mailbox) = alias::mailbox_of(portal, client, address).await? else {
+        return Ok(None);
+    };
+    let Some(visitor) = Visitor::with_key(portal, &mailbox, &hash, client)? else {
         return Ok(None);
     };
     portal.count_use(&visitor.person().who)?;
@@ -164,9 +167,12 @@ pub(super) async fn request_link(
 }
 
 async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<(), Problem> {
+    let Some(mailbox) = alias::mailbox_of(portal, client, typed).await? else {
+        return Ok(());
+    };
     let found = {
         let view = portal.cluster.view();
-        match inbox_of(&view, typed)?.filter(|_| portal.cluster.level() >= level::PEOPLE) {
+        match inbox_of(&view, &mailbox)?.filter(|_| portal.cluster.level() >= level::PEOPLE) {
             Some((_, domain, inbox)) => {
                 query::link_sender_on_request(&view, &domain, &inbox, portal.cluster.time())?
                     .map(|account| (domain, inbox, account))
@@ -179,7 +185,16 @@ async fn mail_link(portal: &Arc<Portal>, typed: &str, client: Client) -> Result<
     };
     // Concurrent requests all pass the check above, so they need a rate limit too.
     portal.count_use(&format!("link for {}@{domain}", inbox.name))?;
-    mailing::mail_on_request(portal, &domain, &inbox, &account.name, client).await
+    inbox_links::mail_on_request(
+        &portal.cluster,
+        &portal.url,
+        &domain,
+        &inbox,
+        &account.name,
+        client.0,
+    )
+    .await?;
+    Ok(())
 }
 
 #[derive(Template)]
@@ -213,7 +228,7 @@ pub(super) async fn leave(
 
 fn note(portal: &Portal, visitor: &Visitor, kind: &str) {
     note_link(
-        portal,
+        &portal.cluster,
         kind,
         &visitor.domain,
         &visitor.inbox.name,

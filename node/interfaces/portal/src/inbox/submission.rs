@@ -11,9 +11,11 @@ use holdfast_inbound::submission::{self, Authorized, HEADER_BYTES_MAX, Rejected,
 use holdfast_inbound::{Options, is_invalid, names_another_host};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::{KvError, RecipientStatus, query};
+use holdfast_ledger::{KvError, RecipientStatus, level, query};
 use holdfast_mail::content::trace::{Arrival, received};
-use holdfast_mail::{Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath};
+use holdfast_mail::{
+    Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath, Writer,
+};
 use holdfast_message::Summarizer;
 
 /// The size of the pieces in which the content is stored, as a client would send it.
@@ -22,9 +24,14 @@ const PIECE_OCTETS: usize = 64 << 10;
 pub(super) struct Written {
     /// The message counts for this account's limits.
     pub(super) account: Account,
-    /// The writer, who gets a copy.
+    pub(super) inbox: Address,
+    /// The sender, who gets a copy.
     pub(super) from: Address,
-    pub(super) to: Vec<Address>,
+    /// Other inboxes read the mail for `from`.
+    pub(super) is_from_shared: bool,
+    /// The addresses in To and Cc.
+    pub(super) disclosed: Vec<Address>,
+    pub(super) blind: Vec<Address>,
     /// The message has only 7-bit lines, apart from international addresses and attached messages.
     pub(super) content: Bytes,
     /// The idempotency key: a form that is posted again has the same hash, and its message is accepted only once.
@@ -67,6 +74,14 @@ pub(super) async fn submit(
     let sender = ReversePath::Mailbox(written.from.clone());
     let authorized = Authorized::new(cluster, &written.account, &sender, Some(size))?;
     let recipients = recipients(cluster, &authorized, &written).await?;
+    authorized.fits_in_an_hour(cluster, &recipients)?;
+    let disclosed = recipients
+        .iter()
+        .take_while(|to| written.disclosed.contains(&to.address));
+    let writer = Writer {
+        inbox: written.inbox.clone(),
+        disclosed: disclosed.count() as u32,
+    };
     let Written {
         account,
         from,
@@ -123,7 +138,7 @@ pub(super) async fn submit(
         to: recipients.iter().map(|to| to.address.to_string()).collect(),
         client: client.clone(),
         bytes: content.len() as u64,
-        text: "written in the portal".to_owned(),
+        text: format!("written in the portal, in the inbox of {}", writer.inbox),
         ..history::about("accepted", id)
     };
     let has_eight_bits = !content.is_ascii();
@@ -145,6 +160,7 @@ pub(super) async fn submit(
         authentication: Some(Authentication::by_login()),
         summary: Some(Box::new(summarizer.finish())),
         signature,
+        writer: Some(Box::new(writer)),
         ..Envelope::new(body, recipients)
     };
     let sender = Sender {
@@ -172,7 +188,7 @@ pub(super) async fn submit(
         .map_err(|error| NotSent::Unknown(error.to_string()))?
 }
 
-/// Each address once, and the writer's own for the copy.
+/// Each address once: To and Cc, then Bcc, and then the sender for the copy.
 async fn recipients(
     cluster: &Cluster,
     authorized: &Authorized,
@@ -182,8 +198,16 @@ async fn recipients(
         notify: Some(Notify::default()),
         ..Recipient::new(written.from.clone())
     };
+    // A bounce would name a blind copy to all who share the sender's address. The writer's lists show the failure.
+    let wants_no_bounce = written.is_from_shared && cluster.level() >= level::WRITERS;
+    let mut wanted = Vec::from_iter(written.disclosed.iter().cloned().map(Recipient::new));
+    wanted.extend(written.blind.iter().map(|to| Recipient {
+        notify: (wants_no_bounce && *to != written.from).then(Notify::default),
+        ..Recipient::new(to.clone())
+    }));
+    wanted.push(copy);
     let mut all: Vec<Recipient> = Vec::new();
-    for to in written.to.iter().cloned().map(Recipient::new).chain([copy]) {
+    for to in wanted {
         if let Some(why) = rejection(
             cluster,
             authorized,

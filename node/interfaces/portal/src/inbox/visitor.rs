@@ -270,6 +270,13 @@ impl Visitor {
             .is_some_and(|(_, inbox)| inbox.names().any(|it| it == name))
     }
 
+    /// Whether another inbox reads the mail for one of this inbox's addresses.
+    pub(super) fn shares(&self, view: &dyn KvRead, address: &Address) -> Result<bool, KvError> {
+        self.domain_of(address).map_or(Ok(true), |(domain, _)| {
+            query::has_other_readers(view, domain, address.local(), &self.inbox)
+        })
+    }
+
     /// The addresses that the person is allowed to send from, each with its alias. The mailbox is first.
     pub(super) fn senders(&self) -> Vec<(Address, &str)> {
         let of = |alias: &str| {
@@ -375,15 +382,26 @@ impl Visitor {
     }
 }
 
-/// Finds the inbox of an address that a person has typed.
+/// Finds the inbox whose mailbox has this address. An alias can move to another person, so no session names one.
 pub(super) fn inbox_of(
     view: &dyn KvRead,
     typed: &str,
 ) -> Result<Option<(Address, Domain, Inbox)>, KvError> {
+    let Some((address, domain)) = typed_address(view, typed)? else {
+        return Ok(None);
+    };
+    let inbox = query::inbox(view, &domain, address.local())?;
+    Ok(inbox.map(|inbox| (address, domain, inbox)))
+}
+
+/// The address that a person has typed, and its domain as the ledger stores it.
+pub(super) fn typed_address(
+    view: &dyn KvRead,
+    typed: &str,
+) -> Result<Option<(Address, Domain)>, KvError> {
     let address = Address::parse(&typed.to_lowercase(), true).ok();
     let Some((address, domain)) = address.as_ref().and_then(|it| Some((it, it.domain()?))) else {
         return Ok(None);
     };
-    let domain = names::stored(view, domain)?;
-    Ok(query::inbox(view, &domain, address.local())?.map(|inbox| (address.clone(), domain, inbox)))
+    Ok(Some((address.clone(), names::stored(view, domain)?)))
 }

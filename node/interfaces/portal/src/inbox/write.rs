@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_cluster::acceptor::NotAccepted;
 use holdfast_decoder::Done;
-use holdfast_decoder::messages::{Compose, File, Forward, Forwarded};
+use holdfast_decoder::messages::{Compose, File, Forward, Forwarded, Recipients};
 use holdfast_inbound::submission::Rejected;
 use holdfast_ledger::customers::inbox::NEW_KEYS_MAX;
 use holdfast_ledger::{Refusal, query};
@@ -19,7 +19,7 @@ use tokio::task::JoinHandle;
 
 use super::form::{self, Form, LINE_CHARACTERS_MAX};
 use super::submission::{self, NotSent, Written};
-use super::{Visitor, code};
+use super::{Visitor, address_book, code};
 use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
@@ -44,8 +44,7 @@ pub(super) const COST: Cost = Cost {
     input: Input::Form(
         Size {
             octets: FILES_OCTETS_MAX + TEXT_OCTETS_MAX,
-            // An upload from a phone can take minutes.
-            time: Duration::from_secs(300),
+            time: crate::costs::BODY_TIME_MAX,
             // The fields, and the encoded message.
             copies: 3,
             too_large: "its attachments are larger than 18 MB. Go back, and choose smaller ones",
@@ -159,6 +158,10 @@ async fn submit(
     memory: &Reservation,
 ) -> Result<(), Problem> {
     code::read_nonce(&form.nonce)?;
+    address_book::complete(portal, visitor, form).await?;
+    if form.name.is_empty() {
+        form.name.clone_from(&visitor.inbox.display_name);
+    }
     let senders = visitor.senders();
     let chosen = senders
         .iter()
@@ -221,10 +224,15 @@ async fn submit(
         along,
     };
     let composed = holdfast_decoder::run(memory.customer(), draft, &contents).await?;
+    let (disclosed, blind) = recipients(&composed.answer.map_err(Problem::Wrong)?)?;
+    let is_from_shared = !blind.is_empty() && visitor.shares(&portal.cluster.view(), from)?;
     let written = Written {
         account: visitor.maker.clone(),
         from: from.clone(),
-        to: recipients(&composed.answer.map_err(Problem::Wrong)?)?,
+        inbox: visitor.address.clone(),
+        is_from_shared,
+        disclosed,
+        blind,
         content: composed.output.into(),
         form_hash,
         client: visitor.client.0,
@@ -258,15 +266,21 @@ fn mark_answered(
         .seq();
     let mut names = vec![visitor.inbox.name.clone()];
     if alias != visitor.inbox.name {
-        let sharing = query::inboxes(&view, &visitor.domain)?.into_iter();
-        let sharing =
-            sharing.filter(|it| it.name == alias || it.aliases.iter().any(|it| it == alias));
-        names.extend(sharing.map(|it| it.name).take(NEW_KEYS_MAX - 1));
+        for person in query::each_inbox(&view, &visitor.domain) {
+            let person = person?;
+            if person.name == alias || person.aliases.iter().any(|it| it == alias) {
+                names.push(person.name);
+            }
+            if names.len() == NEW_KEYS_MAX {
+                break;
+            }
+        }
     }
     Ok(Some(visitor.mark(portal, names, position, true)))
 }
 
-fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
+/// The addresses in To and Cc, and those in Bcc.
+fn recipients(all: &Recipients) -> Result<(Vec<Address>, Vec<Address>), Problem> {
     let address = |typed: &String| {
         // `vera@example` is a typing mistake, which would otherwise bounce later.
         let has_dot = |address: &Address| {
@@ -277,10 +291,11 @@ fn recipients(all: &[String]) -> Result<Vec<Address>, Problem> {
         let address = Address::parse(typed, true).ok().filter(has_dot);
         address.ok_or_else(|| Problem::Wrong(format!("{typed} is not a whole address")))
     };
-    let all = all.iter().map(address).collect::<Result<Vec<_>, _>>()?;
-    match all.len() {
+    let parse = |list: &[String]| list.iter().map(address).collect::<Result<Vec<_>, _>>();
+    let (disclosed, blind) = (parse(&all.disclosed)?, parse(&all.blind)?);
+    match disclosed.len() + blind.len() {
         0 => Err(Problem::Wrong("it has no recipient".to_owned())),
-        1..=RECIPIENTS_MAX => Ok(all),
+        1..=RECIPIENTS_MAX => Ok((disclosed, blind)),
         _ => Err(Problem::Wrong(BadRecipients::TooMany.to_string())),
     }
 }

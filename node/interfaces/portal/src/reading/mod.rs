@@ -1,10 +1,11 @@
 //! Reading one message, for an account, a person in an inbox, or a program. Reading changes nothing in the queue.
 //!
 //! [`Reader::open`] decides who may read a message, and every access to content begins there. `page.rs` shows the
-//! message, and `files.rs` sends its parts. A decoder process parses it.
+//! message, and `files.rs` sends its parts. `preview.rs` has its first line, for a list. A decoder process parses it.
 
 pub(crate) mod files;
 mod page;
+pub(crate) mod preview;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use holdfast_context::history;
 use holdfast_decoder::messages::{Read, Searched, Take, TooComplex};
 use holdfast_decoder::{Done, Failed};
 use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::customers::inbox::Inbox;
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::{Domain, Envelope, MessageId};
 use holdfast_operations::Person;
@@ -64,13 +66,15 @@ pub(crate) struct Reader {
 /// A message that the reader may read.
 pub(crate) struct Opened {
     pub(crate) envelope: Envelope,
+    /// The domains whose mail is read. With an alias, that need not be the reader's own.
+    owners: Vec<Domain>,
     /// The reader is an inbox, and must not see Bcc recipients.
     hides_bcc: bool,
     /// Leads to an attached message: an attachment's index for each step. Empty: the message itself is meant.
     inside: Vec<usize>,
 }
 
-/// A search through the content of a reader's messages. The history has one entry for it.
+/// A search through the content of a reader's messages. Each domain's history has one entry for it.
 pub(crate) struct ContentSearch<'a> {
     reader: &'a Reader,
     portal: &'a Portal,
@@ -113,16 +117,34 @@ impl Reader {
 
     /// The rows of the message that the reader may see. Any other message gives [`Problem::NotFound`].
     pub(crate) fn rows(&self, view: &dyn KvRead, id: MessageId) -> Result<Vec<Row>, Problem> {
-        let mut found = Vec::new();
+        let found = self.rows_with_domains(view, id)?;
+        Ok(found.into_iter().map(|(_, row)| row).collect())
+    }
+
+    /// The domains in which the reader has mail, each with an inbox's names there. An account reads all names.
+    fn domains(&self) -> Vec<(&Domain, Option<&Inbox>)> {
         match &self.visitor {
-            None => found = search::rows::rows(view, &self.domain, &[id])?,
-            Some(visitor) => {
-                for (domain, inbox) in visitor.domains() {
-                    let mut rows = search::rows::rows(view, domain, &[id])?;
-                    rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
-                    found.extend(search::rows::in_inbox(view, domain, inbox, rows)?);
-                }
+            None => vec![(&self.domain, None)],
+            Some(visitor) => visitor
+                .domains()
+                .map(|(domain, inbox)| (domain, Some(inbox)))
+                .collect(),
+        }
+    }
+
+    fn rows_with_domains(
+        &self,
+        view: &dyn KvRead,
+        id: MessageId,
+    ) -> Result<Vec<(&Domain, Row)>, Problem> {
+        let mut found = Vec::new();
+        for (domain, inbox) in self.domains() {
+            let mut rows = search::rows::rows(view, domain, &[id])?;
+            if let Some(inbox) = inbox {
+                rows.retain(|row| crate::inbox::STATES.contains(&row.state()));
+                rows = Vec::from_iter(search::rows::in_inbox(view, domain, inbox, rows)?);
             }
+            found.extend(rows.into_iter().map(|row| (domain, row)));
         }
         if found.is_empty() {
             Err(Problem::NotFound)
@@ -139,17 +161,18 @@ impl Reader {
         what: &str,
     ) -> Result<Opened, Problem> {
         let opened = self.open_unrecorded(portal, id)?;
-        self.note(portal, what, history::about(history::READ, id));
+        for domain in &opened.owners {
+            self.note(portal, domain, what, history::about(history::READ, id));
+        }
         Ok(opened)
     }
 
     pub(crate) fn search<'a>(&'a self, portal: &'a Portal) -> Result<ContentSearch<'a>, Problem> {
         portal.count_use(&format!("search of {}", self.person.who))?;
-        self.note(
-            portal,
-            "the texts of the inbox, in a search",
-            history::trace_event(history::READ),
-        );
+        for (domain, _) in self.domains() {
+            let what = "the texts of the inbox, in a search";
+            self.note(portal, domain, what, history::trace_event(history::READ));
+        }
         Ok(ContentSearch {
             reader: self,
             portal,
@@ -158,19 +181,23 @@ impl Reader {
 
     fn open_unrecorded(&self, portal: &Portal, id: MessageId) -> Result<Opened, Problem> {
         let view = portal.cluster.view();
-        if self.refusal.is_some() || !self.rows(&view, id)?.iter().any(Row::has_content) {
+        let rows = self.rows_with_domains(&view, id)?;
+        if self.refusal.is_some() || !rows.iter().any(|(_, row)| row.has_content()) {
             return Err(Problem::NotFound);
         }
+        let mut owners = Vec::from_iter(rows.into_iter().map(|(domain, _)| domain.clone()));
+        owners.dedup();
         Ok(Opened {
+            owners,
             envelope: query::envelope(&view, id)?.ok_or(Problem::NotFound)?,
             hides_bcc: self.visitor.is_some(),
             inside: Vec::new(),
         })
     }
 
-    fn note(&self, portal: &Portal, what: &str, event: TraceEvent) {
+    fn note(&self, portal: &Portal, owner: &Domain, what: &str, event: TraceEvent) {
         portal.cluster.note(TraceEvent {
-            domain: self.domain.to_string(),
+            domain: owner.to_string(),
             by: self.person.who.clone(),
             client: self.person.from.clone(),
             text: what.to_owned(),
@@ -180,20 +207,23 @@ impl Reader {
 }
 
 impl ContentSearch<'_> {
-    /// The text of a message and the names of its files. Empty: it has no content, or can only be downloaded.
-    pub(crate) async fn text(
+    /// Whether each word is in the message's text, or in the name of a file. A message that has no content, or can
+    /// only be downloaded, has no words.
+    pub(crate) async fn finds(
         &self,
         memory: &Reservation,
         id: MessageId,
-    ) -> Result<String, Problem> {
+        words: Vec<String>,
+    ) -> Result<bool, Problem> {
+        if words.is_empty() {
+            return Ok(true);
+        }
         let opened = match self.reader.open_unrecorded(self.portal, id) {
-            Err(Problem::NotFound) => return Ok(String::new()),
+            Err(Problem::NotFound) => return Ok(false),
             opened => opened?,
         };
-        let text = opened
-            .decode(self.portal, &memory.separate(), Searched)
-            .await?;
-        Ok(text.map(|it| it.answer).unwrap_or_default())
+        let found = opened.decode(self.portal, memory, Searched(words)).await?;
+        Ok(found.is_ok_and(|it| it.answer))
     }
 }
 
@@ -210,7 +240,7 @@ impl Opened {
             return Ok(Err(Unreadable::Large));
         }
         // Reserve for input and result together, so that a decoder rarely has to wait for memory.
-        memory.grow(2 * len).await?;
+        let decoding = memory.for_decoding(2 * len).await?;
         let mut body = self.body(portal).await?;
         let mut content = Vec::with_capacity(len as usize);
         while let Some(piece) = body.next().await.map_err(not_read)? {
@@ -225,10 +255,7 @@ impl Opened {
             ready => ready?,
         };
         drop(content);
-        memory.release((2 * len).saturating_sub(2 * ready.octets()));
-        memory
-            .grow((2 * ready.octets()).saturating_sub(2 * len))
-            .await?;
+        decoding.finish(2 * ready.octets()).await?;
         let Done { answer, output } = ready.take().await?;
         Ok(answer
             .map(|answer| Done { answer, output })

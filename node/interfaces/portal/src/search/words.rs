@@ -1,11 +1,9 @@
 //! Matches search words against a message's text, ignoring case and accents.
 
-use std::borrow::Cow;
-
 use holdfast_ledger::customers::inbox::CATCH_ALL;
 use holdfast_mail::Summary;
 use holdfast_mail::address::to_unicode;
-use icu_normalizer::DecomposingNormalizerBorrowed;
+use holdfast_message::search::{lines, without_accents};
 
 /// Words of one search. More are ignored, which only finds more.
 const WORDS_MAX: usize = 12;
@@ -38,6 +36,13 @@ impl Words {
         self.0.is_empty()
     }
 
+    /// The words that are not in From, To or Subject. A decoder can look for them in the content.
+    pub(crate) fn missing_in(&self, summary: &Summary) -> Vec<String> {
+        let header = lines(summary.texts());
+        let missing = self.0.iter().filter(|word| !header.contains(word.as_str()));
+        missing.cloned().collect()
+    }
+
     /// Whether `text` has all words. A message without a summary always matches, because its header is unknown.
     pub(crate) fn are_in(&self, text: &Text, with_envelope: bool) -> bool {
         let Some(header) = &text.header else {
@@ -60,14 +65,6 @@ impl Text {
         }
     }
 
-    /// The text of a message whose content is searched too.
-    pub(crate) fn with_content(summary: &Summary, content: &str) -> Self {
-        Self {
-            header: Some(lines(summary.texts().into_iter().chain([content]))),
-            envelope: Box::default(),
-        }
-    }
-
     /// A prefilter by substring. If it returns false, no address of the envelope has the local part `name`.
     pub(crate) fn may_be_for(&self, name: &str) -> bool {
         name == CATCH_ALL || self.envelope.contains(&*without_accents(name))
@@ -77,28 +74,6 @@ impl Text {
     pub(crate) fn octets(&self) -> usize {
         size_of::<Self>() + self.header.as_deref().map_or(0, str::len) + self.envelope.len()
     }
-}
-
-/// Joins and normalises `texts`. An international domain is included both in Punycode and in Unicode.
-fn lines<'a>(texts: impl IntoIterator<Item = &'a str>) -> Box<str> {
-    let mut all = String::new();
-    for text in texts.into_iter().map(str::to_lowercase) {
-        all.extend([&text, "\n"]);
-        if text.contains("xn--") {
-            all.extend([&to_unicode(&text), "\n"]);
-        }
-    }
-    without_accents(&all).into()
-}
-
-fn without_accents(text: &str) -> Cow<'_, str> {
-    if text.is_ascii() {
-        return text.into();
-    }
-    let apart = DecomposingNormalizerBorrowed::new_nfd().normalize(text);
-    apart
-        .replace(|c| ('\u{300}'..='\u{36f}').contains(&c), "")
-        .into()
 }
 
 #[cfg(test)]
@@ -118,6 +93,7 @@ mod tests {
             Some(&summary),
             ["bounce@mailer.example", "boss@example.org"],
         );
+        assert_eq!(Words::of("Fahre M\u{e4}rz").missing_in(&summary), ["marz"]);
         for (typed, with_envelope, is_found) in [
             ("F\u{c4}HRE riverside", false, true),
             ("\"Lee, Kim\" <kim@example.org>", false, true),

@@ -131,6 +131,7 @@ impl Transaction<'_> {
             authentication,
             summary: Some(summary),
             signature,
+            writer: None,
         };
         let hash = &content.hash;
         let sender = Sender {

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Proof,
-    Recipient, Ret, ReversePath, Summary, Timestamp,
+    Recipient, Ret, ReversePath, Summary, Timestamp, Writer,
 };
 use holdfast_proto::ledger as proto;
 
@@ -94,7 +94,22 @@ pub(crate) fn envelope_to(envelope: &Envelope) -> proto::Envelope {
         authentication: envelope.authentication.as_ref().map(authentication_to),
         summary: envelope.summary.as_deref().map(summary_to),
         signature: envelope.signature.clone(),
+        writer: envelope.writer.as_deref().map(writer_to),
     }
+}
+
+fn writer_to(writer: &Writer) -> proto::Writer {
+    proto::Writer {
+        inbox: writer.inbox.as_str().to_owned(),
+        disclosed: writer.disclosed,
+    }
+}
+
+fn writer_from(writer: &proto::Writer) -> Result<Box<Writer>, Undecodable> {
+    Ok(Box::new(Writer {
+        inbox: Address::from_stored(&writer.inbox).map_err(|_| Undecodable::field("writer"))?,
+        disclosed: writer.disclosed,
+    }))
 }
 
 pub(crate) fn summary_to(summary: &Summary) -> proto::Summary {
@@ -204,6 +219,7 @@ pub(crate) fn envelope_from(envelope: proto::Envelope) -> Result<Envelope, Undec
             .transpose()?,
         summary: envelope.summary.map(summary_from),
         signature: envelope.signature,
+        writer: envelope.writer.as_ref().map(writer_from).transpose()?,
     })
 }
 

@@ -488,8 +488,15 @@ impl Stage {
         let mut notify = None;
         let mut authentication = None;
         let mut summary = None;
+        let mut writer = None;
         for option in options.chunks(2) {
             match *option {
+                ["writer", inbox] => {
+                    writer = Some(Box::new(holdfast_mail::Writer {
+                        inbox: holdfast_mail::Address::from_stored(inbox).unwrap(),
+                        disclosed: 1,
+                    }));
+                }
                 ["subject", subject] => {
                     let subject = subject.to_owned();
                     summary = Some(Box::new(holdfast_mail::Summary {
@@ -533,6 +540,7 @@ impl Stage {
             received_at: self.clock,
             authentication,
             summary,
+            writer,
             ..Envelope::new(BodyRef { id, len, digest }, recipients)
         };
         Command::Accept { envelope }

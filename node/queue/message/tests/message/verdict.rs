@@ -1,5 +1,5 @@
 use holdfast_mail::{Address, Authentication, BodyRef, Envelope, MessageId, Proof, ReversePath};
-use holdfast_message::{Header, verdict};
+use holdfast_message::{Header, Level, Trust, has_one_author, trust, verdict};
 
 #[test]
 fn each_case_has_its_level_whatever_the_message_claims() {
@@ -41,5 +41,12 @@ fn each_case_has_its_level_whatever_the_message_claims() {
             "{line}: {}",
             verdict.text
         );
+        let in_a_list = match trust(&envelope, &crate::summary([header.as_bytes()])) {
+            _ if !has_one_author(&Header::read(header.as_bytes())) => Level::Warning,
+            Trust::Proven => Level::Good,
+            Trust::Unproven => Level::Unknown,
+            Trust::Forged | Trust::Spam => Level::Warning,
+        };
+        assert_eq!(in_a_list, verdict.level, "{line}");
     }
 }

@@ -1,0 +1,112 @@
+//! The inbox knows the company's people. These steps go on with a story in `inbox.rs`, whose server is down.
+
+use holdfast_cluster_tests::harness::{Sandbox, wait_for};
+use holdfast_cluster_tests::story::Web;
+
+use super::inbox::{between, enter, fill_in, new_code, post, web};
+use crate::{DOMAIN, NAME, PASSWORD};
+
+pub(super) fn share_a_group_and_write_to_each_other_by_name(sandbox: &Sandbox) {
+    let both = [
+        "account",
+        "set",
+        NAME,
+        "--domain",
+        DOMAIN,
+        "--domain",
+        "other.test",
+    ];
+    sandbox.must("n1", &both);
+    let anybody = web(sandbox, "n1");
+    let admin = anybody.clone().sign_in(NAME, PASSWORD);
+    fill_in(&admin, "/d/other.test/inboxes", &[("do", "on")]);
+    let save = |page: &str, fields: &[(&str, &str)]| {
+        let fields = [fields, &[("do", "save")]].concat();
+        let saved = fill_in(&admin, &format!("/d/{DOMAIN}/inboxes/{page}"), &fields);
+        assert_eq!(saved.code, 303, "{}", saved.body);
+    };
+    for (mailbox, name, aliases) in [
+        ("aberg", "Anna Berg", "anna.berg, hr@other.test"),
+        ("broe", "Ben Roe", ""),
+        ("clee", "Cy Lee", ""),
+    ] {
+        save(
+            "person",
+            &[("mailbox", mailbox), ("name", name), ("aliases", aliases)],
+        );
+    }
+    save(
+        "group",
+        &[
+            ("address", "desk"),
+            ("members", "aberg, broe"),
+            ("may_answer", "yes"),
+        ],
+    );
+
+    let code = new_code(&admin, "aberg");
+    assert!(enter(&anybody, "desk@example.test", &code, 1).is_none());
+    let anna = enter(&anybody, "Anna.Berg@example.test", &code, 1).expect("a session");
+    let ben = enter(&anybody, "broe@example.test", &new_code(&admin, "broe"), 2);
+    only_the_writer_sees_a_blind_copy(&anna, &ben.expect("a session"));
+
+    let forged = "From: Bank <a@bank.test>, b@far.test\nSubject: Urgent\n\nDear Anna,\n\npay now.";
+    let id = post(sandbox, &["hr@other.test"], forged);
+    let list = wait_for("the first line", || {
+        Some(anna.get("/inbox").body).filter(|it| it.contains("Dear Anna, pay now."))
+    });
+    assert!(list.contains("May be forged"), "{list}");
+    let book = anna.get("/inbox/addresses").body;
+    assert!(
+        book.contains("Ben Roe <broe@example.test>") && !book.contains("bank"),
+        "{book}"
+    );
+
+    // The domain that owns the mail learns who has read it.
+    assert_eq!(anna.get(&format!("/inbox/mail/{id}")).code, 200);
+    wait_for("the entry in the history", || {
+        let trace = sandbox.ask("n1", &["mail", "trace", &id]).stdout;
+        String::from_utf8_lossy(&trace)
+            .contains("inbox of aberg")
+            .then_some(())
+    });
+    let history = admin.get("/d/other.test/inboxes/history").body;
+    for entry in ["inbox of aberg@example.test", "Urgent", "the first lines"] {
+        assert!(history.contains(entry), "{entry}: {history}");
+    }
+}
+
+fn only_the_writer_sees_a_blind_copy(anna: &Web, ben: &Web) {
+    let nonce = "8".repeat(32);
+    let fields = [
+        ("nonce", &*nonce),
+        ("from", "desk@example.test"),
+        ("to", "Cy Lee"),
+        ("bcc", "counsel@example.test"),
+        ("subject", "Terms"),
+    ];
+    let sent = fill_in(anna, "/inbox/write", &fields);
+    assert_eq!(sent.code, 303, "{}", sent.body);
+    let list = anna.get("/inbox/sent").body;
+    let id = between(&list, "href=\"/inbox/mail/", '"');
+    let message = format!("/inbox/mail/{id}");
+    assert!(list.contains("counsel@") && anna.get(&message).body.contains("counsel@"));
+    let page = ben.get(&message).body;
+    assert!(
+        page.contains("Anna Berg") && page.contains("Written by"),
+        "{page}"
+    );
+    for path in [
+        "/inbox/sent".to_owned(),
+        format!("/inbox/write?all={id}"),
+        format!("{message}/message.eml"),
+        message,
+    ] {
+        let page = ben.get(&path).body;
+        assert!(
+            page.contains("clee@") && !page.contains("counsel"),
+            "{path}: {page}"
+        );
+    }
+    assert!(!ben.get("/inbox/sent?q=counsel").body.contains(id));
+}
