@@ -54,8 +54,8 @@ pub(crate) const LIST: Cost = Cost {
 pub(crate) const HISTORY: Cost = Cost {
     rate: Rate {
         name: "histories",
-        person: 10,
-        customer: 10,
+        person: 30,
+        customer: 30,
     },
     ..LIST
 };
@@ -103,7 +103,12 @@ pub(crate) const INBOXES_FORM: Cost = Cost {
         body(4 << 20),
         FieldSizes {
             each: 1 << 10,
-            except: &[("names", 2 << 20), ("aliases", 64 << 10)],
+            except: &[
+                ("names", 2 << 20),
+                ("aliases", 64 << 10),
+                ("groups", 64 << 10),
+                ("members", 1 << 20),
+            ],
         },
     ),
     memory: INBOXES.memory,
@@ -120,7 +125,7 @@ pub(crate) const PEOPLE_FORM: Cost = Cost {
         },
         FieldSizes {
             each: 1 << 10,
-            except: &[("private", 2 << 20), ("aliases", 4 << 20)],
+            except: &[("list", 16 << 20)],
         },
     ),
     ..INBOXES_FORM
