@@ -9,6 +9,7 @@ pub use crate::customers::erasure::queries::*;
 pub use crate::customers::inbox::queries::*;
 pub use crate::customers::notice::queries::*;
 pub use crate::customers::order::queries::*;
+pub use crate::customers::outage_mail::queries::*;
 pub use crate::customers::plan::queries::*;
 pub use crate::customers::signing::queries::*;
 pub use crate::customers::source::queries::*;

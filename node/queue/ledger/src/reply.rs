@@ -222,7 +222,10 @@ refusals! {
         "the domain's plan does not include reading mail; ask your provider";
     MayNotRead:
         "your account has no right to read mail";
-    TooManyInboxes: "a domain has at most 10,000 inboxes" unchanged "revoke the links of some";
+    TooManyInboxes: "a domain has at most 10,000 inboxes" unchanged "remove some people";
+    TooManyAliasDomains: "the people of a domain have aliases in at most 200 other domains" unchanged;
+    PeopleChanged: "the list of people was changed at the same time" unchanged "look at it, and try again";
+    PersonDisabled: "a person whose account is disabled gets no link" unchanged;
     InboxKeyEnded:
         "the code is wrong, was used, or has expired; ask your administrator for a new link";
     TooManyTests: "30 tests and requests for confirmation were sent today" unchanged "try again tomorrow";

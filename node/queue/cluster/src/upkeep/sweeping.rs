@@ -43,9 +43,11 @@ fn is_urgent(replica: &Replica) -> bool {
     if replica.0.peers.clock.is_ahead_of_the_log() {
         return true;
     }
-    let is_due = query::has_finished_mail_to_sweep(&replica.view(), replica.time());
+    let (view, now) = (replica.view(), replica.time());
+    let is_due = query::has_finished_mail_to_sweep(&view, now)
+        .and_then(|has_mail| Ok(has_mail || query::has_people_to_sweep(&view, now)?));
     is_due.unwrap_or_else(|error| {
-        tracing::error!("cannot read the finished mail: {error}");
+        tracing::error!("cannot read what has expired: {error}");
         false
     })
 }

@@ -2,7 +2,7 @@
 
 use holdfast_proto::ledger as proto;
 
-use crate::customers::{plan, usage};
+use crate::customers::{inbox, plan, usage};
 use crate::mail::accept::tombstone;
 use crate::mail::notification::{pending_dsn, receivers};
 use crate::mail::recipients::import;
@@ -20,6 +20,7 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<Reply, KvError> {
     let more = import::sweep(tx.kv, tx.now)? || more;
     let more = finished::apply::sweep(tx)? || more;
     let more = pending_dsn::sweep(tx.kv, tx.now)? || more;
+    let more = inbox::settle::sweep(tx)? || more;
     receivers::sweep(tx.kv, tx.now)?;
     plan::apply::sweep(tx.kv, tx.now)?;
     if !more {

@@ -1,8 +1,8 @@
-//! The commands about accounts, plans, orders, inboxes and notices.
+//! The commands about accounts, plans, orders and notices.
 //!
 //! `define.rs` explains the syntax. The list is expanded in `mod.rs`, which has its imports.
 
-macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { $($earlier)*
+macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands! { $($earlier)*
     /// Like Accept, for mail that `account` sends, also to external domains.
     Submit = "submit" {
         account: String,
@@ -249,113 +249,6 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { define_commands! { 
     }
     body: None; repeat: Repeat::Safe;
     apply: |tx| source::apply::record(tx, domain, *version, error);
-
-    /// Turn the domain's inboxes on or off. Turning them off revokes all inbox keys.
-    SetReading = "set_reading" {
-        domain: Domain,
-        on: bool,
-    }
-    body: None; repeat: Repeat::Never;
-    audit of domain: format!("reading turned {}", if *on { "on" } else { "off" });
-    apply: |tx| inbox::apply::set_reading(tx, domain, *on);
-
-    /// Add a sign-in key to each of these inboxes. A late duplicate proposal would restore a revoked key.
-    AddInboxKeys = "add_inbox_keys" {
-        domain: Domain,
-        account: String,
-        names: Vec<String>,
-        hashes: Vec<[u8; 32]>,
-        expires_at: Timestamp,
-    }
-    body: None; repeat: Repeat::Never;
-    audit of domain: format!("links made for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::keys::add_keys(tx, inbox::keys::NewKeys {
-        domain, account, names, hashes, expires_at: *expires_at,
-    });
-
-    /// Like AddInboxKeys, for links that are mailed to the users' private addresses. `account` is empty if a user has
-    /// requested the link at the inbox sign-in.
-    AddMailedKeys = "add_mailed_keys" {
-        domain: Domain,
-        account: String,
-        names: Vec<String>,
-        hashes: Vec<[u8; 32]>,
-        expires_at: Timestamp,
-    }
-    body: None; repeat: Repeat::Never;
-    audit of domain: format!("links mailed for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::keys::add_mailed_keys(tx, inbox::keys::NewKeys {
-        domain, account, names, hashes, expires_at: *expires_at,
-    });
-
-    ProlongInboxKeys = "prolong_inbox_keys" {
-        domain: Domain,
-        until: Timestamp,
-    }
-    body: None; repeat: Repeat::Safe;
-    audit of domain: format!("links to inboxes prolonged until {}", until.minute());
-    apply: |tx| inbox::keys::prolong_keys(tx, domain, *until);
-
-    /// Set each inbox's aliases, and the aliases that it may send as. Each string is a list, separated by spaces.
-    SetInboxNames = "set_inbox_names" {
-        domain: Domain,
-        names: Vec<String>,
-        aliases: Vec<String>,
-        writes_as: Vec<String>,
-    }
-    body: None; repeat: Repeat::Safe;
-    audit of domain: format!("aliases and groups changed for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::apply::set_names(tx.kv, domain, names, aliases, writes_as);
-
-    /// Set the addresses that links are mailed to; empty removes one. A late duplicate proposal would undo a removal.
-    SetPrivateAddresses = "set_private_addresses" {
-        domain: Domain,
-        account: String,
-        names: Vec<String>,
-        addresses: Vec<String>,
-    }
-    body: None; repeat: Repeat::Never;
-    audit of domain: format!("private addresses changed for the inboxes of {}", names.join(", "));
-    apply: |tx| inbox::apply::set_private_addresses(tx, domain, account, names, addresses);
-
-    /// These inboxes have read the message at this position, or have answered it.
-    MarkMail = "mark_mail" {
-        domain: Domain,
-        names: Vec<String>,
-        position: Seq,
-        is_answered: bool,
-    }
-    body: None; repeat: Repeat::Safe;
-    apply: |tx| inbox::apply::mark(tx.kv, domain, names, *position, *is_answered);
-
-    UseInboxKey = "use_inbox_key" {
-        domain: Domain,
-        name: String,
-        hash: [u8; 32],
-        browser: [u8; 16],
-    }
-    body: None; repeat: Repeat::Safe;
-    apply: |tx| inbox::keys::use_key(tx, domain, name, hash, browser);
-
-    /// Without hashes: all keys of the inbox.
-    RevokeInboxKeys = "revoke_inbox_keys" {
-        domain: Domain,
-        name: String,
-        hashes: Vec<[u8; 32]>,
-    }
-    body: None; repeat: Repeat::Safe;
-    audit of domain: format!("links revoked for the inbox of {name}");
-    apply: |tx| inbox::keys::revoke_keys(tx.kv, domain, name, hashes);
-
-    /// The other names whose mail an inbox has.
-    SetAliases = "set_aliases" {
-        domain: Domain,
-        name: String,
-        aliases: Vec<String>,
-    }
-    body: None; repeat: Repeat::Safe;
-    audit of domain: format!("aliases of the inbox of {name} set to [{}]", aliases.join(", "));
-    apply: |tx| inbox::apply::set_aliases(tx.kv, domain, name, aliases);
 
     /// Add a DKIM key, which signs nothing yet. A late duplicate proposal would restore a deleted key.
     AddSigningKey = "add_signing_key" {

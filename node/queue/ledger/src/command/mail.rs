@@ -373,6 +373,7 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     };
 
     /// Forget the primary's answers about these names, or all answers if there are no names.
+    /// If there are many, it forgets a part and replies `Swept`, and the proposer repeats it.
     ForgetAnswers = "forget_answers" {
         domain: Domain,
         names: Vec<String>,

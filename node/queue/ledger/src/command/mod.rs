@@ -1,11 +1,12 @@
 //! The commands. Every fact enters the cluster as one of them.
 //!
-//! `mail.rs`, `members.rs` and `customers.rs` declare the commands, and `define.rs` makes one enum of the three lists.
+//! `mail.rs`, `members.rs`, `customers.rs` and `inboxes.rs` declare the commands, and `define.rs` makes one enum of them.
 //! Each command also has a message with the same name and fields in `proto/ledger.proto`, and a line in
 //! `level/commands.rs`. A rule of more than a few lines goes into the folder of its noun.
 
 mod customers;
 mod define;
+mod inboxes;
 mod mail;
 mod members;
 pub(crate) mod values;
@@ -21,9 +22,10 @@ use holdfast_proto::ledger::command::Verb;
 use crate::apply::sweep;
 use crate::customers::account::{AccountChange, SIGNED_IN};
 use crate::customers::cancellation::retirement;
+use crate::customers::inbox::Entry;
 use crate::customers::notice::{Announcement, Target, announce, shown_address, target};
 use crate::customers::{
-    account, audit, brand, cancellation, colleague, erasure, inbox, notice, order, plan,
+    account, audit, brand, cancellation, colleague, erasure, inbox, notice, order, outage_mail, plan,
     server_change, signing, source, suspension, zone,
 };
 use crate::mail::accept::{cancel, repeated_message};
@@ -53,6 +55,7 @@ use crate::{
 };
 use customers::with_customer_commands;
 use define::define_commands;
+use inboxes::with_inbox_commands;
 use mail::with_mail_commands;
 use members::with_member_commands;
 use values::{FromValues, Values};

@@ -5,6 +5,7 @@ use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId, NodeId, Proof, Timestamp};
 
 use crate::customers::account::AccountChange;
+use crate::customers::inbox::Entry;
 use crate::customers::notice::{Announcement, Target};
 use crate::members::acme::AcmeChange;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
@@ -55,6 +56,11 @@ from_values! { values;
     MessageId => Some(values.message());
     Seq => Some(values.seq());
     Timestamp => Some(values.time());
+    Entry => Some(Self {
+        name: values.text(), display_name: values.text(), aliases: Vec::from_values(values)?,
+        groups: Vec::from_values(values)?, writes_as: Vec::from_values(values)?, private: values.text(),
+        is_disabled: values.flag(), is_from_source: values.flag(), is_removed: values.flag()
+    });
     Remark => Some(Self {
         subject: values.text(), of: values.text(), found: values.text(), fix: values.text(), at_ms: values.number()
     });

@@ -10,6 +10,7 @@ pub(crate) mod erasure;
 pub mod inbox;
 pub mod notice;
 pub(crate) mod order;
+pub mod outage_mail;
 pub(crate) mod plan;
 pub mod server_change;
 pub mod signing;

@@ -118,7 +118,7 @@ fields! {
         Self::EndCancellation: CUSTOMER_LIFE(domain);
         Self::HeedTarget: CUSTOMER_LIFE(domain, target, not_before, is_gone);
         Self::BeginFetch: FETCHES_BEGIN(domain, version);
-        Self::AddMailedKeys: PEOPLE(domain, account, names, hashes, expires_at);
+        Self::AddMailedKeys: PEOPLE(domain, account, names, hashes, expires_at), PEOPLE_LIST(messages, addresses);
         Self::ProlongInboxKeys: PEOPLE(domain, until);
         Self::SetInboxNames: PEOPLE(domain, names, aliases, writes_as);
         Self::SetPrivateAddresses: PEOPLE(domain, account, names, addresses);
@@ -136,6 +136,13 @@ fields! {
         Self::NotePassed: ROUNDS(domain, node);
         Self::RecordReadiness: READINESS(remarks);
         Self::RecordBackup: READINESS();
+        Self::SetAutomaticLinks: OUTAGE_MAILS(domain, account, after_ms, tells_return, portal_url);
+        Self::DeclineInboxes: OUTAGE_MAILS(domain);
+        Self::StepOutageMails: OUTAGE_MAILS(domain, names, addresses, messages, hashes);
+        Self::StagePeople: PEOPLE_LIST(domain, import, version, entries);
+        Self::ImportPeople: PEOPLE_LIST(domain, import, account, version, source, people, clear, added, removed);
+        Self::SettlePeople: PEOPLE_LIST(domain, discard);
+        Self::EndInboxKeys: PEOPLE_LIST(domain);
     }
 }
 

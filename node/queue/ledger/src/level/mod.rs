@@ -200,8 +200,24 @@ pub(crate) const FINAL_BILLS: u32 = 8;
 /// The ledger has the faults of the last readiness check, and the time of the last backup.
 pub const READINESS: u32 = 8;
 
+/// No command changes thousands of rows: a row has many recipients (`mail/recipients/name_set.rs`), and large deletions
+/// take several commands.
+pub(crate) const SMALL_COMMANDS: u32 = 8;
+
+/// A domain's people are one list, and a change for all of them is written in steps (`customers/inbox/rows.rs`).
+pub const PEOPLE_LIST: u32 = 8;
+
+/// A message names the inbox in which it was written.
+pub const WRITERS: u32 = 8;
+
+/// Links to inboxes are mailed automatically in an outage (`customers/outage_mail/`).
+pub const OUTAGE_MAILS: u32 = 8;
+
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {
+    if level < WRITERS {
+        envelope.writer = None;
+    }
     if level < INBOXES {
         (envelope.summary, envelope.signature) = (None, None);
     }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Domain, MessageId, Network, NodeId, Notify,
-    Recipient, Ret, ReversePath, Summary, Timestamp,
+    Recipient, Ret, ReversePath, Summary, Timestamp, Writer,
 };
 use prost::bytes::Bytes;
 
@@ -15,6 +15,7 @@ use crate::acme::{AcmeChange, AcmeDirectory, AcmeIssued, AcmeNextKey};
 use crate::drill::{
     DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule, DrillTime, DrillVerdict,
 };
+use crate::inbox::Entry;
 use crate::level::declare::{fields, scalars, variants};
 use crate::members::readiness::Remark;
 use crate::notice::{Announcement, Event, EventKind, Target, TargetKind};
@@ -33,8 +34,9 @@ scalars! {
 fields! {
     Envelope {
         Self: FIRST(id, reverse_path, recipients, body, received_at, body_type, smtputf8, ret, envid, helo, client),
-            SENDING_ACCOUNTS(account), SENDER_CHECKS(authentication), INBOXES(summary, signature);
+            SENDING_ACCOUNTS(account), SENDER_CHECKS(authentication), INBOXES(summary, signature), WRITERS(writer);
     }
+    Writer { Self: WRITERS(inbox, disclosed); }
     Recipient { Self: FIRST(address, notify, orcpt); }
     Notify { Self: FIRST(success, failure, delay); }
     BodyRef { Self: FIRST(id, len, digest); }
@@ -91,6 +93,10 @@ fields! {
     Source {
         Self: PROVIDERS(url, user, secret, private, every_ms, key, plain),
             CUSTOMER_LIFE(authority, client_certificate, next_servers), WHOLE_SOURCES(whole);
+    }
+    Entry {
+        Self: PEOPLE_LIST(name, display_name, aliases, groups, writes_as, private, is_disabled, is_from_source,
+            is_removed);
     }
     Brand { Self: PROVIDERS(name, colour, contact, logo_type, logo_hash); }
     ZoneCheck { Self: EVENTS(domain, members, zone = zone.as_ref().map_or(FIRST, Zone::needs)); }

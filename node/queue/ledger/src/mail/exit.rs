@@ -12,7 +12,7 @@ use holdfast_mail::{Domain, Envelope, MessageId, Summary, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
 use super::{fate, finished};
-use crate::customers::inbox::Reading;
+use crate::customers::inbox::{Reading, link_state};
 use crate::customers::submission::sent;
 use crate::mail::domain::policy::KEEP_FINISHED_DEFAULT;
 use crate::mail::finished::redeliver;
@@ -76,6 +76,7 @@ pub(crate) fn end(
     notify(tx, books, envelope, endings, &fates)?;
     if let [only] = endings {
         report::settle_if_bounce(tx, envelope, &only.how)?;
+        link_state::record_if_link(tx.kv, envelope, only)?;
     }
     sent::record_fates(
         tx.kv,

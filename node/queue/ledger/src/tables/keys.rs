@@ -27,6 +27,8 @@ keys! {
     /// The counts of the hosts below a domain.
     subdomain_counts: SUBDOMAIN_COUNTS,
     allowance: ALLOWANCES,
+    people: PEOPLE,
+    unsettled_people: UNSETTLED_PEOPLE,
     lease: LEASES,
     policy: POLICIES,
     rounds: ROUNDS,
@@ -46,6 +48,7 @@ keys! {
     /// What the colleagues without a sponsor have sent. The final zero byte keeps the key apart from those of accounts.
     sent_by_colleagues: SENT,
     outages: OUTAGES,
+    outage_mails: OUTAGE_MAILS,
     announced: ANNOUNCED,
     route: ROUTES,
     receive_session: RECEIVE_SESSIONS,
@@ -146,6 +149,15 @@ pub(crate) fn listed(domain: &Domain, name: &str) -> Vec<u8> {
 /// Without a name: the prefix of the domain's inboxes.
 pub(crate) fn inbox(domain: &Domain, name: &str) -> Vec<u8> {
     [&of_domain(INBOXES, domain)[..], name.as_bytes()].concat()
+}
+
+/// Without a name: the prefix of the entries of the domain's upload.
+pub(crate) fn staged_person(domain: &Domain, name: &str) -> Vec<u8> {
+    [&of_domain(STAGED_PEOPLE, domain)[..], name.as_bytes()].concat()
+}
+
+pub(crate) fn link_mail(message: &[u8]) -> Vec<u8> {
+    [LINK_MAILS, message].concat()
 }
 
 /// Without a name: the prefix of the marks of the domain's inboxes.

@@ -27,9 +27,9 @@
 //! | 23   | policies         | domain 00            | `PolicyRow`         | RemoveDomain |
 //! | 24   | health           | domain 00            | `HealthRow`         | RemoveDomain; without a record, the last message goes |
 //! | 5f   | rounds           | domain 00            | `RoundsRow`         | as health; also a change of the server |
-//! | 25   | listed           | domain 00 name       | `RecipientRow`      | it is removed, or RemoveDomain |
+//! | 25   | listed           | domain 00 last name  | `RecipientRow`      | its names are removed, or RemoveDomain |
 //! | 2c   | listed count     | domain 00            | `RecipientsRow`     | the list goes |
-//! | 2e   | lost names       | domain 00 name       | none                | it is listed again, ConfirmRecipients, or RemoveDomain |
+//! | 2e   | lost names       | domain 00 last name  | `RecipientRow`      | they are listed again, ConfirmRecipients, or RemoveDomain |
 //! |      |                  | domain 00            | `LostRow`           | no name is lost any more |
 //! | 2d   | staged           | import id, piece     | `StagedRow`         | ImportRecipients, MergeDomain of two lists, or Sweep once the id is stale |
 //! |      |                  | import id            | none                | Sweep, once the id is stale |
@@ -62,6 +62,7 @@
 //! | 45   | notified         | hour address         | `NotifiedRow`       | Sweep, after the hour |
 //! | 46   | zones            | domain 00            | `ZoneRow`           | RemoveDomain |
 //! | 47   | outages          | domain 00            | `OutagesRow`        | RemoveDomain |
+//! | 84   | outage mails     | domain 00            | `OutageMailsRow`    | RemoveDomain |
 //! | 48   | announced        | domain 00            | `AnnouncedRow`      | RemoveDomain |
 //! | 49   | targets          | owner 00             | `TargetsRow`        | RemoveDomain |
 //! | 4a   | queued notices   | owner 00 target number | `NoticeRow`       | it is delivered or dropped, or its target goes |
@@ -69,7 +70,11 @@
 //! | 4c   | orders           | domain 00            | `OrderRow`          | ProveOrder, or RemoveDomain |
 //! | 4d   | sources          | domain 00            | `SourceRow`         | SetSource, or RemoveDomain |
 //! | 4e   | former owners    | domain 00            | `FormerOwnerRow`    | the name gets a record again |
-//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has nothing (`customers/inbox/apply.rs`), or RemoveDomain |
+//! | 78   | inboxes          | domain 00 name       | `InboxRow`          | it has nothing (`customers/inbox/rows.rs`), or RemoveDomain |
+//! | 80   | people           | domain 00            | `PeopleRow`         | RemoveDomain |
+//! | 81   | staged people    | domain 00 name       | `PersonEntry`       | SettlePeople or Sweep, once its upload is over; RemoveDomain |
+//! | 82   | unsettled people | domain 00            | none                | the last step of SettlePeople or Sweep; RemoveDomain |
+//! | 83   | link mails       | message id           | `LinkMailRow`       | the mail ends, or its inbox gets another link or goes |
 //! | 7a   | marks            | domain 00 name       | `MarksRow`          | its inbox goes |
 //! | 7b   | waiting outside  | domain 00 seq domain 00 | none             | the message leaves the second, external domain; RemoveDomain |
 //! | 7c   | cancelled        | domain 00            | none                | the domain is resumed or removed |
@@ -177,6 +182,7 @@ pub(crate) const FINGERPRINTS: &[u8] = &[0x44];
 pub(crate) const NOTIFIED: &[u8] = &[0x45];
 pub(crate) const ZONES: &[u8] = &[0x46];
 const OUTAGES: &[u8] = &[0x47];
+pub(crate) const OUTAGE_MAILS: &[u8] = &[0x84];
 const ANNOUNCED: &[u8] = &[0x48];
 const TARGETS: &[u8] = &[0x49];
 pub(crate) const NOTICES: &[u8] = &[0x4a];
@@ -186,6 +192,10 @@ pub(crate) const SOURCES: &[u8] = &[0x4d];
 const FORMER_OWNERS: &[u8] = &[0x4e];
 const INBOXES: &[u8] = &[0x78];
 pub(crate) const ALLOWANCES: &[u8] = &[0x79];
+const PEOPLE: &[u8] = &[0x80];
+const STAGED_PEOPLE: &[u8] = &[0x81];
+pub(crate) const UNSETTLED_PEOPLE: &[u8] = &[0x82];
+const LINK_MAILS: &[u8] = &[0x83];
 const MARKS: &[u8] = &[0x7a];
 pub(crate) const WAITING_OUTSIDE: &[u8] = &[0x7b];
 pub(crate) const CANCELLED: &[u8] = &[0x7c];
@@ -218,6 +228,9 @@ pub(crate) const DRAINED: &[u8] = &[0x51];
 /// counted again after a merge.
 pub(crate) const SETTINGS: &[&[u8]] = &[
     INBOXES,
+    PEOPLE,
+    STAGED_PEOPLE,
+    UNSETTLED_PEOPLE,
     MARKS,
     DOMAINS,
     POLICIES,
@@ -232,6 +245,7 @@ pub(crate) const SETTINGS: &[&[u8]] = &[
     VERIFY_CACHE,
     ZONES,
     OUTAGES,
+    OUTAGE_MAILS,
     ANNOUNCED,
     TARGETS,
     NOTICES,

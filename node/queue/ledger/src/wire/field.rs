@@ -51,6 +51,7 @@ same_type!(
     Option<u32>,
     Option<Source>,
     proto::Remark,
+    proto::PersonEntry,
 );
 
 /// Fields that are messages themselves. proto3 cannot demand them.

@@ -78,6 +78,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "ALLOWANCES",
             "ZONES",
             "OUTAGES",
+            "OUTAGE_MAILS",
             "ANNOUNCED",
             "NOTICE_COUNT",
             "SENT_NOTICES",
@@ -126,6 +127,12 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "SOURCES",
             "INBOXES",
             "MARKS",
+            "PEOPLE",
+            // One upload for a domain. `people.rs` shows that Sweep empties these two.
+            "STAGED_PEOPLE",
+            "UNSETTLED_PEOPLE",
+            // At most one for an inbox.
+            "LINK_MAILS",
             // Only the rows of the last day on which the domain has mailed a link.
             "MAILED",
             "SIGNING_KEYS",

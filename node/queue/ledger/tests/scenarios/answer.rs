@@ -30,6 +30,7 @@ impl Stage {
         if let Some(lines) = self
             .notice_answers(&words)
             .or_else(|| self.provider_answers(&words))
+            .or_else(|| self.people_answers(&words))
             .or_else(|| self.signing_answers(&words))
             .or_else(|| self.self_service_answers(&words))
         {

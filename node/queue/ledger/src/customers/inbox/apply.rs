@@ -1,17 +1,15 @@
-//! The rows of inboxes: SetReading, their names, private addresses and marks. `keys.rs` has the sign-in keys.
-//!
-//! An inbox without keys and settings has no row, unless its name has a plus: the row of `team+hr` keeps its mail from
-//! the inbox of `team`.
+//! SetReading, marks, and the commands that change names or private addresses without an upload.
 
-use holdfast_mail::{Address, Domain};
+use holdfast_mail::Domain;
 use holdfast_proto::ledger as proto;
-use holdfast_proto::ledger::allowance_row::Inboxes;
+use holdfast_proto::ledger::change_for_all::What;
 
+use super::rows::{self, change, counts};
 use super::{
-    ALIASES_MAX, ALL_ALIASES_MAX, CATCH_ALL, INBOXES_MAX, MARKS_MAX, Marks, NEW_KEYS_MAX,
-    PrivateAddress, Reading, is_alias, is_name,
+    ALIASES_MAX, ALL_ALIASES_MAX, INBOXES_MAX, MARKS_MAX, Marks, NEW_KEYS_MAX, PrivateAddress,
+    Reading, entry, is_name, settle,
 };
-use crate::customers::allowance::{self, Allowance};
+use crate::customers::{outage_mail, source};
 use crate::{Kv, KvError, Refusal, Reply, Seq, Tx, level, query, refuse, row, tables};
 
 /// Turning inboxes off revokes all keys. It also deletes the private addresses, because an attacker may have set them.
@@ -28,11 +26,9 @@ pub(crate) fn set_reading(tx: &mut Tx<'_>, domain: &Domain, on: bool) -> Result<
     policy.away.take_if(|_| !on);
     row::put(tx.kv, &key, &policy);
     if !on {
-        for inbox in query::inboxes(tx.kv, domain)? {
-            change(tx.kv, domain, &inbox.name, |row| {
-                (row.keys, row.private) = (Vec::new(), None)
-            })?;
-        }
+        settle::change_all(tx, domain, What::TurnOff(true))?;
+        source::apply::end_feed(tx.kv, domain)?;
+        outage_mail::apply::turn_off(tx.kv, domain)?;
     }
     tx.policy_changed(domain);
     Ok(Reply::Done)
@@ -62,6 +58,7 @@ pub(crate) fn set_aliases(
     }
     change(kv, domain, name, |row| {
         row.writes_as.retain(|it| aliases.contains(it));
+        row.groups.retain(|it| aliases.contains(it));
         row.aliases = aliases.to_vec();
     })?;
     Ok(Reply::Done)
@@ -77,14 +74,8 @@ pub(crate) fn set_names(
 ) -> Result<Reply, KvError> {
     let words = |list: &String| Vec::from_iter(list.split_whitespace().map(str::to_owned));
     let lists = Vec::from_iter(aliases.iter().map(words).zip(writes_as.iter().map(words)));
-    let is_sound = |(aliases, writes_as): &(Vec<String>, Vec<String>)| {
-        aliases.len() <= ALIASES_MAX
-            && writes_as.len() <= aliases.len()
-            && aliases.iter().all(|it| is_alias(it))
-            && writes_as
-                .iter()
-                .all(|it| aliases.contains(it) && !it.starts_with(CATCH_ALL))
-    };
+    let is_sound =
+        |(aliases, writes_as): &(Vec<String>, Vec<String>)| entry::are_aliases(aliases, writes_as);
     if !are_names(names)
         || [aliases.len(), writes_as.len()] != [names.len(); 2]
         || !lists.iter().all(is_sound)
@@ -106,7 +97,10 @@ pub(crate) fn set_names(
         return refuse(Refusal::TooManyAliases);
     }
     for (name, lists) in names.iter().zip(lists) {
-        change(kv, domain, name, |row| (row.aliases, row.writes_as) = lists)?;
+        change(kv, domain, name, |row| {
+            (row.aliases, row.writes_as) = lists;
+            row.groups.retain(|it| row.aliases.contains(it));
+        })?;
     }
     Ok(Reply::Done)
 }
@@ -118,22 +112,28 @@ pub(crate) fn set_private_addresses(
     names: &[String],
     addresses: &[String],
 ) -> Result<Reply, KvError> {
-    let is_sound = |address: &String| {
-        address.is_empty() || Address::from_stored(address).is_ok_and(|it| it.domain().is_some())
-    };
+    let is_sound = |address: &String| entry::is_private_address(address);
     if !are_names(names) || names.len() != addresses.len() || !addresses.iter().all(is_sound) {
         return refuse(Refusal::Malformed);
     }
     if let Some(refusal) = issuer_refusal(tx.kv, domain, account, names)? {
         return refuse(refusal);
     }
+    let ends_keys = query::level(tx.kv)? >= level::PEOPLE_LIST;
     for (name, address) in names.iter().zip(addresses) {
         let private = (!address.is_empty()).then(|| PrivateAddress {
             address: address.clone(),
             account: account.to_owned(),
             since_ms: tx.now.0,
         });
-        change(tx.kv, domain, name, |row| row.private = private)?;
+        change(tx.kv, domain, name, |row| {
+            row.is_from_source = false;
+            if ends_keys {
+                entry::set_private(row, private);
+            } else {
+                row.private = private;
+            }
+        })?;
     }
     Ok(Reply::Done)
 }
@@ -149,6 +149,8 @@ pub(crate) fn mark(
         return refuse(Refusal::Malformed);
     }
     for name in names {
+        // A noted change may delete the marks, and must do so before this one is added.
+        change(kv, domain, name, |_| {})?;
         let Marks(mut marks) = query::marks(kv, domain, name)?;
         let list = if is_answered {
             &mut marks.answered
@@ -156,7 +158,7 @@ pub(crate) fn mark(
             &mut marks.read
         };
         if let Err(place) = list.binary_search(&at.0)
-            && row::exists(kv, &tables::inbox(domain, name))?
+            && rows::get(kv, domain, name)?.is_some()
         {
             list.insert(place, at.0);
             list.drain(..list.len().saturating_sub(MARKS_MAX));
@@ -187,62 +189,10 @@ pub(crate) fn issuer_refusal(
     })
 }
 
-pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    for prefix in [tables::inbox(domain, ""), tables::marks(domain, "")] {
-        row::delete_all(kv, &prefix)?;
-    }
-    Ok(())
-}
-
 fn has_room(kv: &dyn Kv, domain: &Domain, names: &[String]) -> Result<bool, KvError> {
     let mut new = 0;
     for name in names {
-        new += usize::from(!row::exists(kv, &tables::inbox(domain, name))?);
+        new += usize::from(rows::get(kv, domain, name)?.is_none());
     }
     Ok(new == 0 || counts(kv, domain)?.inboxes + new as u64 <= INBOXES_MAX as u64)
-}
-
-/// Reads all inboxes only if they are not counted yet.
-fn counts(kv: &dyn Kv, domain: &Domain) -> Result<Inboxes, KvError> {
-    if let Some(counted) = Allowance::of(kv, domain)?.0.inboxes {
-        return Ok(counted);
-    }
-    let all = query::inboxes(kv, domain)?;
-    Ok(Inboxes {
-        inboxes: all.len() as u64,
-        aliases: all.iter().map(|it| it.aliases.len() as u64).sum(),
-    })
-}
-
-pub(crate) fn change(
-    kv: &mut dyn Kv,
-    domain: &Domain,
-    name: &str,
-    change: impl FnOnce(&mut proto::InboxRow),
-) -> Result<(), KvError> {
-    let key = tables::inbox(domain, name);
-    let stored: Option<proto::InboxRow> = row::get(kv, &key)?;
-    let old = stored.clone().unwrap_or_default();
-    let mut new = old.clone();
-    change(&mut new);
-    if new == old {
-        return Ok(());
-    }
-    let is_counted = query::level(kv)? >= level::ALLOWANCES;
-    let stays = new != proto::InboxRow::default() || is_counted && name.contains('+');
-    if is_counted {
-        let Inboxes { inboxes, aliases } = counts(kv, domain)?;
-        let counted = Inboxes {
-            inboxes: (inboxes + u64::from(stays)).saturating_sub(stored.is_some().into()),
-            aliases: (aliases + new.aliases.len() as u64).saturating_sub(old.aliases.len() as u64),
-        };
-        allowance::apply::change(kv, domain, |row| row.inboxes = Some(counted))?;
-    }
-    if stays {
-        row::put(kv, &key, &new);
-    } else {
-        kv.delete(&key);
-        kv.delete(&tables::marks(domain, name));
-    }
-    Ok(())
 }

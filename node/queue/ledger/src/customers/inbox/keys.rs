@@ -1,12 +1,19 @@
 //! Issues, redeems, extends and revokes inbox keys: the secrets in the links with which users sign in to an inbox.
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_proto::ledger as proto;
+use holdfast_proto::ledger::change_for_all::{Prolong, What};
 
-use super::apply::{are_names, change, issuer_refusal};
-use super::{AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END};
+use super::apply::{are_names, issuer_refusal};
+use super::rows::{self, change};
+use super::{
+    AWAY_LINGERS, KEY_TIME_MAX, KEY_TIME_USUAL, KEYS_MAX, Key, REQUEST_TIME, USUAL_END, addresses,
+    settle,
+};
 use crate::customers::allowance;
 use crate::customers::allowance::mailing::Purpose;
+use crate::mail::outage;
+use crate::wire::field::Field;
 use crate::{Kv, KvError, Refusal, Reply, Tx, level, query, refuse, row, tables};
 
 /// A key for each of `names`.
@@ -22,15 +29,24 @@ pub(crate) struct NewKeys<'a> {
 pub(crate) fn add_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply, KvError> {
     match refusal(tx.kv, new)? {
         Some(refusal) => refuse(refusal),
-        None => add(tx, new, false),
+        None => add(tx, new, false, &[]),
     }
 }
 
 /// An empty `account` means that a user has requested one link at the inbox sign-in.
-pub(crate) fn add_mailed_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply, KvError> {
+/// `messages` has the id of each link's mail, and `to` its address. Both are empty below level 8.
+pub(crate) fn add_mailed_keys(
+    tx: &mut Tx<'_>,
+    new: NewKeys<'_>,
+    messages: &[MessageId],
+    to: &[String],
+) -> Result<Reply, KvError> {
     let domain = new.domain;
     let is_requested = new.account.is_empty();
     if !are_names(new.names) || new.names.is_empty() || is_requested && new.names.len() > 1 {
+        return refuse(Refusal::Malformed);
+    }
+    if messages.len() != to.len() || !to.is_empty() && to.len() != new.names.len() {
         return refuse(Refusal::Malformed);
     }
     let mut account = new.account.to_owned();
@@ -51,6 +67,10 @@ pub(crate) fn add_mailed_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply
             None => return refuse(Refusal::NoLinkByMail),
         }
     }
+    // A link must not go to an address that was replaced after the proposer had read it.
+    if !to.is_empty() && addresses != to {
+        return refuse(Refusal::NoLinkByMail);
+    }
     let new = NewKeys {
         account: &account,
         ..new
@@ -68,17 +88,33 @@ pub(crate) fn add_mailed_keys(tx: &mut Tx<'_>, new: NewKeys<'_>) -> Result<Reply
     {
         return refuse(refusal);
     }
-    add(tx, new, is_requested)
+    if !is_requested {
+        outage::apply::mark_links_mailed(tx, domain)?;
+    }
+    add(tx, new, is_requested, messages)
 }
 
 fn refusal(kv: &dyn Kv, new: NewKeys<'_>) -> Result<Option<Refusal>, KvError> {
     if new.names.len() != new.hashes.len() || !are_names(new.names) {
         return Ok(Some(Refusal::Malformed));
     }
-    issuer_refusal(kv, new.domain, new.account, new.names)
+    if let Some(refusal) = issuer_refusal(kv, new.domain, new.account, new.names)? {
+        return Ok(Some(refusal));
+    }
+    for name in new.names {
+        if rows::get(kv, new.domain, name)?.is_some_and(|row| row.is_disabled) {
+            return Ok(Some(Refusal::PersonDisabled));
+        }
+    }
+    Ok(None)
 }
 
-fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, KvError> {
+fn add(
+    tx: &mut Tx<'_>,
+    new: NewKeys<'_>,
+    is_requested: bool,
+    messages: &[MessageId],
+) -> Result<Reply, KvError> {
     // Inboxes may have been turned on in the middle of the outage.
     track_downtime(tx.kv, tx.now, new.domain)?;
     let away = query::away(tx.kv, new.domain)?;
@@ -88,6 +124,8 @@ fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, K
         (false, true) => tx.now.plus(KEY_TIME_USUAL),
         (false, false) => new.expires_at.min(tx.now.plus(KEY_TIME_MAX)),
     };
+    let mut messages = messages.iter();
+    let mut other_domains = Vec::new();
     for (name, hash) in new.names.iter().zip(new.hashes) {
         change(tx.kv, new.domain, name, |row| {
             row.is_revoked = false;
@@ -115,7 +153,20 @@ fn add(tx: &mut Tx<'_>, new: NewKeys<'_>, is_requested: bool) -> Result<Reply, K
                 is_requested,
                 ..proto::InboxKey::default()
             });
+            if let Some(message) = messages.next() {
+                row.link_mail = Some(proto::LinkMail {
+                    message: message.to_wire(),
+                    key: hash.to_wire(),
+                    at_ms: tx.now.0,
+                    bounce: None,
+                });
+            }
+            other_domains.extend(addresses::other_domains(&row.aliases));
         })?;
+    }
+    // Aliases that no upload has set are not noted yet.
+    if query::level(tx.kv)? >= level::PEOPLE_LIST {
+        addresses::note_aliases_in(tx.kv, &other_domains, new.domain, new.account)?;
     }
     Ok(Reply::Done)
 }
@@ -140,7 +191,11 @@ pub(crate) fn use_key(
     if query::key_maker(tx.kv, domain, key, tx.now)?.is_none() {
         return refuse(Refusal::InboxKeyEnded);
     }
-    let mut is_same_browser = false;
+    let keys = rows::get(tx.kv, domain, name)?.unwrap_or_default().keys;
+    let is_open = |key: &proto::InboxKey| key.used_at_ms == 0 || key.browser[..] == browser[..];
+    if !keys.iter().any(|it| it.hash[..] == hash[..] && is_open(it)) {
+        return refuse(Refusal::InboxKeyEnded);
+    }
     change(tx.kv, domain, name, |row| {
         for key in row.keys.iter_mut().filter(|key| key.hash[..] == hash[..]) {
             if key.used_at_ms == 0 {
@@ -150,14 +205,9 @@ pub(crate) fn use_key(
                     key.is_prolonged = true;
                 }
             }
-            is_same_browser |= key.browser[..] == browser[..];
         }
     })?;
-    if is_same_browser {
-        Ok(Reply::Done)
-    } else {
-        refuse(Refusal::InboxKeyEnded)
-    }
+    Ok(Reply::Done)
 }
 
 /// Extends the domain's valid keys to `until`. Expired keys stay expired.
@@ -166,21 +216,25 @@ pub(crate) fn prolong_keys(
     domain: &Domain,
     until: Timestamp,
 ) -> Result<Reply, KvError> {
-    let away = query::away(tx.kv, domain)?;
-    let until = until.min(tx.now.plus(KEY_TIME_MAX));
-    for inbox in query::inboxes(tx.kv, domain)? {
-        change(tx.kv, domain, &inbox.name, |row| {
-            let is_unused_request = |key: &proto::InboxKey| key.is_requested && key.used_at_ms == 0;
-            for key in row
-                .keys
-                .iter_mut()
-                .filter(|key| is_unexpired(key, away, tx.now) && !is_unused_request(key))
-            {
-                key.expires_at_ms = key.expires_at_ms.max(until.0);
-            }
-        })?;
+    let prolong = Prolong {
+        at_ms: tx.now.0,
+        until_ms: until.min(tx.now.plus(KEY_TIME_MAX)).0,
+        away: query::away(tx.kv, domain)?,
+    };
+    settle::change_all(tx, domain, What::Prolong(prolong))
+}
+
+pub(super) fn prolong(row: &mut proto::InboxRow, prolong: Prolong) {
+    for key in &mut row.keys {
+        let is_unused_request = key.is_requested && key.used_at_ms == 0;
+        if is_unexpired(key, prolong.away, Timestamp(prolong.at_ms)) && !is_unused_request {
+            key.expires_at_ms = key.expires_at_ms.max(prolong.until_ms);
+        }
     }
-    Ok(Reply::Done)
+}
+
+pub(crate) fn end_all(tx: &mut Tx<'_>, domain: &Domain) -> Result<Reply, KvError> {
+    settle::change_all(tx, domain, What::EndKeys(true))
 }
 
 /// Without hashes, revokes all keys of the inbox, and stops new ones from being mailed.
@@ -192,7 +246,7 @@ pub(crate) fn revoke_keys(
 ) -> Result<Reply, KvError> {
     let is_remembered = hashes.is_empty()
         && query::level(kv)? >= level::PEOPLE
-        && row::exists(kv, &tables::inbox(domain, name))?;
+        && rows::get(kv, domain, name)?.is_some();
     let is_listed =
         |key: &proto::InboxKey| hashes.is_empty() || hashes.iter().any(|it| key.hash[..] == it[..]);
     change(kv, domain, name, |row| {

@@ -1,11 +1,17 @@
-//! Inboxes: a person reads the mail of one mailbox and its aliases, and answers it.
+//! A domain's people. Each has an *inbox*: the person reads the mail of one mailbox and its aliases, and answers it.
 //!
 //! An account makes a key for the mailbox, and hands out its code. The first browser that uses the code is signed in
 //! until the key expires or is revoked. The state has only the hash of a code.
 
+mod addresses;
 pub(crate) mod apply;
+mod entry;
 pub(crate) mod keys;
+pub(crate) mod link_state;
 pub(crate) mod queries;
+pub(crate) mod rows;
+pub(crate) mod settle;
+pub(crate) mod upload;
 
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -17,11 +23,17 @@ use holdfast_proto::ledger as proto;
 use crate::wire::exactly;
 use crate::{Seq, Undecodable, query};
 
-/// Inboxes of one domain. One command reads or removes them all.
+pub use entry::{DISPLAY_NAME_OCTETS_MAX, Entry, is_sound, parts};
+pub use link_state::{LinkState, PeopleCounts, PeoplePage};
+
+/// Inboxes of one domain. A page reads them all to count their states.
 pub const INBOXES_MAX: usize = 10_000;
 
 /// Inboxes that one command changes.
 pub const NEW_KEYS_MAX: usize = 200;
+
+/// Octets of the entries that one command stages or settles. The largest entry is smaller.
+const STEP_OCTETS_MAX: usize = 128 * 1024;
 
 /// Keys of one inbox. For one more, the oldest unused key is evicted, or else the oldest.
 pub const KEYS_MAX: usize = 10;
@@ -73,16 +85,29 @@ pub enum Reading {
 pub struct Inbox {
     /// A local part, in lower case.
     pub name: String,
+    /// May be empty.
+    pub display_name: String,
     /// See [`is_alias`].
     pub aliases: Vec<String>,
+    /// The aliases that are known to be groups.
+    pub groups: Vec<String>,
     /// The aliases that the user may send as.
     pub writes_as: Vec<String>,
     pub private: Option<PrivateAddress>,
     /// No key is mailed until an account makes one.
     pub is_revoked: bool,
+    /// The person has no keys, and gets none.
+    pub is_disabled: bool,
+    /// The domain's source has given the private address.
+    pub is_from_source: bool,
+    /// When an upload added the person. Earlier, the name may have been another person's.
+    pub joined_at: Option<Timestamp>,
     /// The oldest first. Some may have ended.
     pub keys: Vec<Key>,
-    /// The aliases of all inboxes of the domain. Read when first needed.
+    link_mail: Option<proto::LinkMail>,
+    /// The domain whose list has the person.
+    home: Option<Domain>,
+    /// The aliases that any person has in the domain. Read when first needed.
     pub(crate) all_aliases: OnceLock<BTreeSet<String>>,
 }
 
@@ -117,6 +142,8 @@ pub struct Key {
     pub expires_at: Timestamp,
     pub is_prolonged: bool,
     pub is_requested: bool,
+    /// The server of the private address has accepted the mail with this link.
+    pub is_delivered: bool,
     pub used_at: Option<Timestamp>,
 }
 
@@ -129,12 +156,19 @@ impl Inbox {
             writes_as: Vec::new(),
             private: None,
             is_revoked: false,
+            display_name: String::new(),
+            groups: Vec::new(),
+            is_disabled: false,
+            is_from_source: false,
+            joined_at: None,
             keys: Vec::new(),
+            link_mail: None,
+            home: None,
             all_aliases: OnceLock::new(),
         }
     }
 
-    pub(crate) fn from_row(name: &str, row: proto::InboxRow) -> Result<Self, Undecodable> {
+    fn from_row(domain: &Domain, name: &str, row: proto::InboxRow) -> Result<Self, Undecodable> {
         let keys = row
             .keys
             .iter()
@@ -145,8 +179,43 @@ impl Inbox {
             writes_as: row.writes_as,
             private: row.private,
             is_revoked: row.is_revoked,
+            display_name: row.display_name,
+            groups: row.groups,
+            is_disabled: row.is_disabled,
+            is_from_source: row.is_from_source,
+            joined_at: query::time(row.joined_ms),
+            link_mail: row.link_mail,
+            home: Some(domain.clone()),
             ..Self::new(name, row.aliases)
         })
+    }
+
+    #[must_use]
+    pub fn entry(&self) -> Entry {
+        let private = self.private.as_ref().map(|it| it.address.clone());
+        Entry {
+            name: self.name.clone(),
+            display_name: self.display_name.clone(),
+            aliases: self.aliases.clone(),
+            groups: self.groups.clone(),
+            writes_as: self.writes_as.clone(),
+            private: private.unwrap_or_default(),
+            is_disabled: self.is_disabled,
+            is_from_source: self.is_from_source,
+            is_removed: false,
+        }
+    }
+
+    /// When the last link was mailed to the present private address.
+    #[must_use]
+    pub fn mailed_at(&self) -> Option<Timestamp> {
+        self.link_mail.as_ref().map(|mail| Timestamp(mail.at_ms))
+    }
+
+    /// The server's last reply, if the mail with the last link has failed. It may be empty.
+    #[must_use]
+    pub fn bounce(&self) -> Option<&str> {
+        self.link_mail.as_ref()?.bounce.as_deref()
     }
 
     #[must_use]
@@ -172,6 +241,9 @@ impl Inbox {
                 ),
             }
         }
+        for (_, inbox) in &mut all {
+            inbox.home.clone_from(&self.home);
+        }
         all
     }
 }
@@ -185,6 +257,7 @@ impl Key {
             expires_at: Timestamp(row.expires_at_ms),
             is_prolonged: row.is_prolonged,
             is_requested: row.is_requested,
+            is_delivered: row.is_delivered,
             used_at: (row.used_at_ms > 0).then_some(Timestamp(row.used_at_ms)),
         })
     }

@@ -1,33 +1,72 @@
-//! Inboxes, who may open them, and whose mail they have.
-
-use std::collections::BTreeSet;
+//! A domain's people, and who may open their inboxes.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{CATCH_ALL, Inbox, KEYS_MAX, Key, Marks, Reading, UNUSED_REQUESTS_MAX};
+use super::{Inbox, KEYS_MAX, Key, Marks, Reading, UNUSED_REQUESTS_MAX, rows, settle};
 use crate::customers::account::Account;
-use crate::mail::recipients::queries::listed_name;
-use crate::row::unreadable;
 use crate::{KvError, KvRead, Refusal, query, row, tables};
 
+pub use super::addresses::{
+    has_named_recipients, has_other_readers, inbox_by_address, is_in_inbox, outside_readers,
+};
+pub use super::link_state::{link_state, people_counts, people_page};
+
 pub fn inbox(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<Option<Inbox>, KvError> {
-    let key = tables::inbox(domain, name);
-    let read = |row| Inbox::from_row(name, row).map_err(|error| unreadable(&key, error));
-    row::get(kv, &key)?.map(read).transpose()
+    rows::person(domain, name, rows::get(kv, domain, name)?)
 }
 
 /// All inboxes of the domain, by name.
 pub fn inboxes(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Inbox>, KvError> {
-    let prefix = tables::inbox(domain, "");
-    let read = |(key, value): &(Vec<u8>, Vec<u8>)| {
-        let name = String::from_utf8_lossy(&key[prefix.len()..]);
-        Inbox::from_row(&name, row::decode(key, value)?).map_err(|error| unreadable(key, error))
-    };
-    kv.scan(&prefix, &[], usize::MAX)?
-        .iter()
-        .map(read)
-        .collect()
+    each_inbox(kv, domain).collect()
+}
+
+pub fn inboxes_after(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<&str>,
+    limit: usize,
+) -> Result<Vec<Inbox>, KvError> {
+    let later = each_after(kv, domain, after.unwrap_or_default());
+    later.take(limit).collect()
+}
+
+/// Like [`inboxes`], with only a few of them in memory.
+pub fn each_inbox(
+    kv: &dyn KvRead,
+    domain: &Domain,
+) -> impl Iterator<Item = Result<Inbox, KvError>> {
+    each_after(kv, domain, "")
+}
+
+fn each_after(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: &str,
+) -> impl Iterator<Item = Result<Inbox, KvError>> {
+    rows::after(kv, domain, after).filter_map(move |found| {
+        let person = found.and_then(|(name, row)| rows::person(domain, &name, Some(row)));
+        person.transpose()
+    })
+}
+
+/// Changes with the entry of any person. It is 0 below level 8.
+pub fn people_version(kv: &dyn KvRead, domain: &Domain) -> Result<u64, KvError> {
+    Ok(rows::people(kv, domain)?.version)
+}
+
+/// The inboxes and the aliases that count against the domain's limits.
+pub fn people_size(kv: &dyn KvRead, domain: &Domain) -> Result<(u64, u64), KvError> {
+    rows::counts(kv, domain).map(|counts| (counts.inboxes, counts.aliases))
+}
+
+/// Whether an upload can begin. SettlePeople brings that about.
+pub fn are_people_settled(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(settle::is_settled(&rows::people(kv, domain)?))
+}
+
+pub fn has_people_to_sweep(kv: &dyn KvRead, now: Timestamp) -> Result<bool, KvError> {
+    Ok(settle::due(kv, now)?.is_some() && !query::is_rehearsal(kv)?)
 }
 
 /// Why the account is not allowed to read the domain's mail now.
@@ -80,7 +119,7 @@ pub fn is_away(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
 }
 
 /// The account, if it may read the domain's mail. An account created after `since` is another one with the same name.
-fn reader_since(
+pub(crate) fn reader_since(
     kv: &dyn KvRead,
     domain: &Domain,
     name: &str,
@@ -100,7 +139,8 @@ pub fn link_sender(
     domain: &Domain,
     inbox: &Inbox,
 ) -> Result<Option<Account>, KvError> {
-    match inbox.private.as_ref().filter(|_| !inbox.is_revoked) {
+    let gets_links = !inbox.is_revoked && !inbox.is_disabled;
+    match inbox.private.as_ref().filter(|_| gets_links) {
         Some(private) => reader_since(kv, domain, &private.account, Timestamp(private.since_ms)),
         None => Ok(None),
     }
@@ -133,71 +173,4 @@ pub fn marks(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<Marks, KvEr
     Ok(Marks(
         row::get(kv, &tables::marks(domain, name))?.unwrap_or_default(),
     ))
-}
-
-/// Whether the inbox has the mail for this local part. `anna+news` is Anna's, unless it is known as a mailbox or an
-/// alias: the longest known name decides. No other delimiter counts, because `anna-lena` may be another person.
-pub fn is_in_inbox(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    inbox: &Inbox,
-    local: &str,
-) -> Result<bool, KvError> {
-    let whole = listed_name(local);
-    let shorter = whole.rmatch_indices('+').map(|(at, _)| &whole[..at]);
-    let names = Vec::from_iter([whole.as_str()].into_iter().chain(shorter));
-    let is_own = |name: &&str| *name != CATCH_ALL && inbox.names().any(|it| it == *name);
-    let has_plus = || Ok::<_, KvError>(query::policy(kv, domain)?.delimiter == Some('+'));
-    match names.iter().position(is_own) {
-        Some(0) => Ok(true),
-        Some(own) => Ok(has_plus()? && are_unknown(kv, domain, inbox, &names[..own])?),
-        // Without a recipient list, a catch-all inbox would have the mail of every person who has no inbox yet.
-        None if inbox.names().any(|it| it == CATCH_ALL) && has_named_recipients(kv, domain)? => {
-            let delimiter = query::policy(kv, domain)?.delimiter;
-            let base = delimiter.and_then(|it| Some(whole.split_once(it)?.0));
-            let names = Vec::from_iter(names.into_iter().chain(base).filter(|it| !it.is_empty()));
-            are_unknown(kv, domain, inbox, &names)
-        }
-        None => Ok(false),
-    }
-}
-
-/// Whether the domain's list has more than the wildcard entry.
-pub fn has_named_recipients(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
-    Ok(query::recipients(kv, domain, None, 2)?
-        .iter()
-        .any(|it| it != query::EVERYONE))
-}
-
-/// Whether none of the names is listed, an inbox or an alias.
-fn are_unknown(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    inbox: &Inbox,
-    names: &[&str],
-) -> Result<bool, KvError> {
-    for name in names {
-        for key in [tables::listed, tables::lost, tables::inbox] {
-            if row::exists(kv, &key(domain, name))? {
-                return Ok(false);
-            }
-        }
-        if all_aliases(kv, domain, inbox)?.contains(*name) {
-            return Ok(false);
-        }
-    }
-    Ok(true)
-}
-
-fn all_aliases<'i>(
-    kv: &dyn KvRead,
-    domain: &Domain,
-    inbox: &'i Inbox,
-) -> Result<&'i BTreeSet<String>, KvError> {
-    if let Some(known) = inbox.all_aliases.get() {
-        return Ok(known);
-    }
-    let aliases = inboxes(kv, domain)?.into_iter().flat_map(|it| it.aliases);
-    let found = aliases.collect();
-    Ok(inbox.all_aliases.get_or_init(|| found))
 }

@@ -66,7 +66,7 @@ pub(crate) fn set(
         None => health::forget(tx.kv, domain),
     }
     tx.kv.delete(&tables::reach(domain));
-    verify_cache::apply::forget_negative(tx.kv, domain)?;
+    verify_cache::apply::forget_negative(tx.kv, domain, tx.now)?;
     tx.domain_changed(domain);
     Ok(Reply::Done)
 }
@@ -173,7 +173,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErr
     tx.kv.delete(&tables::route(domain));
     tx.kv.delete(&tables::receive_session(domain));
     recipients::apply::forget(tx.kv, domain)?;
-    inbox::apply::forget(tx.kv, domain)?;
+    inbox::rows::forget(tx.kv, domain)?;
     sent::forget(tx.kv, domain)?;
     lost_names::forget(tx.kv, domain)?;
     verify_cache::apply::forget(tx.kv, domain)?;
@@ -187,6 +187,7 @@ pub(crate) fn forget(tx: &mut Tx<'_>, record: &DomainRecord) -> Result<(), KvErr
     tx.kv.delete(&tables::waiting_key(domain));
     tx.kv.delete(&tables::server_change(domain));
     tx.kv.delete(&tables::outages(domain));
+    tx.kv.delete(&tables::outage_mails(domain));
     tx.kv.delete(&tables::announced(domain));
     health::forget(tx.kv, domain);
     tx.kv.delete(&tables::reach(domain));

@@ -1,0 +1,104 @@
+//! An entry in a domain's list of people: all that an upload, a source or a form says about one person.
+
+use holdfast_mail::Address;
+use holdfast_proto::ledger as proto;
+use prost::Message;
+
+use super::{
+    ALIASES_MAX, CATCH_ALL, NEW_KEYS_MAX, PrivateAddress, STEP_OCTETS_MAX, is_alias, is_name,
+};
+
+pub use proto::PersonEntry as Entry;
+
+pub const DISPLAY_NAME_OCTETS_MAX: usize = 128;
+
+/// Whether the ledger can store this entry.
+#[must_use]
+pub fn is_sound(entry: &Entry) -> bool {
+    is_name(&entry.name)
+        && entry.display_name.len() <= DISPLAY_NAME_OCTETS_MAX
+        && !entry.display_name.contains(char::is_control)
+        && are_aliases(&entry.aliases, &entry.writes_as)
+        && is_part_of(&entry.groups, &entry.aliases)
+        && is_private_address(&entry.private)
+}
+
+pub(super) fn are_aliases(aliases: &[String], writes_as: &[String]) -> bool {
+    aliases.len() <= ALIASES_MAX
+        && aliases.iter().all(|it| is_alias(it))
+        && is_part_of(writes_as, aliases)
+        && !writes_as.iter().any(|it| it.starts_with(CATCH_ALL))
+}
+
+fn is_part_of(part: &[String], all: &[String]) -> bool {
+    part.len() <= all.len() && part.iter().all(|it| all.contains(it))
+}
+
+/// An empty text means that there is none.
+pub(super) fn is_private_address(text: &str) -> bool {
+    text.is_empty() || Address::from_stored(text).is_ok_and(|it| it.domain().is_some())
+}
+
+/// Splits the entries into parts that each fit into one StagePeople.
+#[must_use]
+pub fn parts(entries: Vec<Entry>) -> Vec<Vec<Entry>> {
+    let mut parts: Vec<Vec<Entry>> = Vec::new();
+    let mut octets = 0;
+    for entry in entries {
+        octets += entry.encoded_len();
+        match parts.last_mut() {
+            Some(part) if part.len() < NEW_KEYS_MAX && octets <= STEP_OCTETS_MAX => {
+                part.push(entry);
+            }
+            _ => {
+                octets = entry.encoded_len();
+                parts.push(vec![entry]);
+            }
+        }
+    }
+    parts
+}
+
+pub(super) fn is_one_part(entries: &[Entry]) -> bool {
+    entries.len() <= NEW_KEYS_MAX
+        && entries.iter().map(Message::encoded_len).sum::<usize>() <= STEP_OCTETS_MAX
+}
+
+/// Gives the row the facts of the entry, in the name of the upload's account.
+pub(super) fn write(row: &mut proto::InboxRow, entry: Entry, upload: &proto::PeopleUpload) {
+    if entry.is_removed {
+        *row = proto::InboxRow::default();
+        return;
+    }
+    if *row == proto::InboxRow::default() {
+        row.joined_ms = upload.at_ms;
+    }
+    if entry.is_disabled {
+        row.keys.clear();
+    }
+    let private = (!entry.private.is_empty()).then(|| PrivateAddress {
+        address: entry.private,
+        account: upload.account.clone(),
+        since_ms: upload.at_ms,
+    });
+    set_private(row, private);
+    row.is_listed = true;
+    row.display_name = entry.display_name;
+    row.aliases = entry.aliases;
+    row.groups = entry.groups;
+    row.writes_as = entry.writes_as;
+    row.is_disabled = entry.is_disabled;
+    row.is_from_source = entry.is_from_source;
+}
+
+/// Ends all keys if the person had another address, because that mailbox may belong to a stranger.
+pub(super) fn set_private(row: &mut proto::InboxRow, private: Option<PrivateAddress>) {
+    let new = private.as_ref().map_or("", |it| it.address.as_str());
+    if let Some(old) = &row.private
+        && !old.address.eq_ignore_ascii_case(new)
+    {
+        row.keys.clear();
+        row.link_mail = None;
+    }
+    row.private = private;
+}

@@ -1,0 +1,166 @@
+//! What has become of each person's link.
+
+use holdfast_mail::{Domain, Envelope, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use super::{Inbox, Key, rows};
+use crate::mail::exit::{Ending, How};
+use crate::row::unreadable;
+use crate::{Kv, KvError, KvRead, level, query, row, tables};
+
+/// A person has the first of these states that applies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum LinkState {
+    Disabled,
+    /// A browser has used a link that is still valid.
+    InUse,
+    Revoked,
+    NoPrivateAddress,
+    /// The mail with the last link was refused, or has expired.
+    Bounced,
+    /// A mail with a valid link is queued or delivered.
+    Mailed,
+    NotMailed,
+}
+
+impl LinkState {
+    pub const ALL: [Self; 7] = [
+        Self::Disabled,
+        Self::InUse,
+        Self::Revoked,
+        Self::NoPrivateAddress,
+        Self::Bounced,
+        Self::Mailed,
+        Self::NotMailed,
+    ];
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PeopleCounts([u64; LinkState::ALL.len()]);
+
+impl PeopleCounts {
+    #[must_use]
+    pub fn of(&self, state: LinkState) -> u64 {
+        self.0[state as usize]
+    }
+
+    #[must_use]
+    pub fn all(&self) -> u64 {
+        self.0.iter().sum()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PeoplePage {
+    /// Of the whole domain.
+    pub counts: PeopleCounts,
+    /// The wanted people on all pages.
+    pub matching: usize,
+    pub rows: Vec<(Inbox, LinkState)>,
+}
+
+pub fn link_state(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    now: Timestamp,
+) -> Result<LinkState, KvError> {
+    let has_valid_key = |wanted: &dyn Fn(&Key) -> bool| -> Result<bool, KvError> {
+        for key in inbox.keys.iter().rev().filter(|key| wanted(key)) {
+            if query::key_maker(kv, domain, key, now)?.is_some() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    };
+    let is_mailed = || -> Result<bool, KvError> {
+        let Some(mail) = &inbox.link_mail else {
+            // Below this level, a key does not say whether it was mailed.
+            return Ok(has_valid_key(&|_| true)? && query::level(kv)? < level::PEOPLE_LIST);
+        };
+        // The node may have failed between storing the key and queueing its mail.
+        let is_queued = !mail.message.is_empty()
+            && row::exists(kv, &[tables::MESSAGES, &mail.message[..]].concat())?;
+        has_valid_key(&|key| key.is_delivered || is_queued && key.hash[..] == mail.key[..])
+    };
+    Ok(if inbox.is_disabled {
+        LinkState::Disabled
+    } else if has_valid_key(&|key| key.used_at.is_some())? {
+        LinkState::InUse
+    } else if inbox.is_revoked {
+        LinkState::Revoked
+    } else if inbox.private.is_none() {
+        LinkState::NoPrivateAddress
+    } else if inbox.bounce().is_some() {
+        LinkState::Bounced
+    } else if is_mailed()? {
+        LinkState::Mailed
+    } else {
+        LinkState::NotMailed
+    })
+}
+
+/// Up to `limit` of the wanted people by name, without the first `skip`. Reads all people once.
+pub fn people_page(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    now: Timestamp,
+    wanted: impl Fn(&Inbox, LinkState) -> bool,
+    skip: usize,
+    limit: usize,
+) -> Result<PeoplePage, KvError> {
+    let mut page = PeoplePage::default();
+    for inbox in query::each_inbox(kv, domain) {
+        let inbox = inbox?;
+        let state = link_state(kv, domain, &inbox, now)?;
+        page.counts.0[state as usize] += 1;
+        if wanted(&inbox, state) {
+            page.matching += 1;
+            if page.matching > skip && page.rows.len() < limit {
+                page.rows.push((inbox, state));
+            }
+        }
+    }
+    Ok(page)
+}
+
+pub fn people_counts(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<PeopleCounts, KvError> {
+    Ok(people_page(kv, domain, now, |_, _| false, 0, 0)?.counts)
+}
+
+/// Records how a message has ended, if it has the last link that was mailed to a person.
+pub(crate) fn record_if_link(
+    kv: &mut dyn Kv,
+    envelope: &Envelope,
+    ending: &Ending,
+) -> Result<(), KvError> {
+    if envelope.account.is_none() {
+        return Ok(());
+    }
+    let id = envelope.id.to_bytes();
+    let key = tables::link_mail(&id);
+    let Some(person) = row::get::<proto::LinkMailRow>(kv, &key)? else {
+        return Ok(());
+    };
+    kv.delete(&key);
+    let domain = Domain::from_stored(&person.domain).map_err(|error| unreadable(&key, error))?;
+    rows::change(kv, &domain, &person.name, |row| {
+        let Some(mail) = row.link_mail.as_mut().filter(|it| it.message[..] == id[..]) else {
+            return;
+        };
+        mail.message.clear();
+        match ending.how {
+            How::Delivered => {
+                for key in row.keys.iter_mut().filter(|key| key.hash == mail.key) {
+                    key.is_delivered = true;
+                }
+            }
+            How::Failed { .. } => mail.bounce = Some(ending.answer.reply.clone()),
+            How::Discarded { .. } | How::Deleted { .. } | How::Erased => {}
+        }
+    })
+}

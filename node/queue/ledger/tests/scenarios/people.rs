@@ -1,0 +1,77 @@
+//! The command and the questions about a domain's people.
+
+use holdfast_ledger::customers::inbox::{Entry, Inbox, LinkState};
+use holdfast_ledger::{Command, query};
+
+use crate::Stage;
+use crate::words::domain;
+
+pub(crate) fn command(stage: &mut Stage, verb: &str, words: &[&str]) -> Option<Command> {
+    let ("person", [import, "for", home, "version", version, name, facts @ ..]) = (verb, words)
+    else {
+        return None;
+    };
+    let mut entry = Entry {
+        name: (*name).to_owned(),
+        ..Entry::default()
+    };
+    let mut facts = facts.iter().map(|it| (*it).to_owned());
+    while let Some(fact) = facts.next() {
+        match fact.as_str() {
+            "removed" => entry.is_removed = true,
+            "disabled" => entry.is_disabled = true,
+            "called" => entry.display_name = facts.next()?,
+            "private" => entry.private = facts.next()?,
+            "alias" => entry.aliases.push(facts.next()?),
+            "group" => {
+                let group = facts.next()?;
+                entry.aliases.push(group.clone());
+                entry.groups.push(group);
+            }
+            _ => return None,
+        }
+    }
+    Some(Command::StagePeople {
+        domain: domain(home),
+        import: stage.name(import, stage.clock),
+        version: version.parse().ok()?,
+        entries: vec![entry],
+    })
+}
+
+impl Stage {
+    pub(crate) fn people_answers(&self, words: &[&str]) -> Option<Vec<String>> {
+        let kv = &self.kv;
+        Some(match words {
+            ["people", home] => {
+                let page = query::people_page(kv, &domain(home), self.clock, |_, _| true, 0, 99);
+                page.unwrap().rows.iter().map(line).collect()
+            }
+            ["person", address] => {
+                let (local, at) = address.split_once('@')?;
+                let found = query::inbox_by_address(kv, &domain(at), local).unwrap();
+                Vec::from_iter(found.map(|(home, inbox)| format!("{}@{home}", inbox.name)))
+            }
+            ["alias-has", home, name, addresses @ ..] => {
+                let inbox = query::inbox(kv, &domain(home), name).unwrap()?;
+                let has = |address: &String| {
+                    let (local, at) = address.split_once('@').unwrap();
+                    inbox.elsewhere().iter().any(|(other, names)| {
+                        other.as_str() == at && query::is_in_inbox(kv, other, names, local).unwrap()
+                    })
+                };
+                let addresses = addresses.iter().map(|it| (*it).to_owned());
+                addresses.filter(has).collect()
+            }
+            _ => return None,
+        })
+    }
+}
+
+fn line((inbox, state): &(Inbox, LinkState)) -> String {
+    let entry = inbox.entry();
+    let bounce = inbox.bounce().unwrap_or_default().to_owned();
+    let mut facts = vec![entry.name, entry.display_name, entry.private, bounce];
+    facts.retain(|it| !it.is_empty());
+    format!("{}: {state:?}", facts.join(", "))
+}
