@@ -4,7 +4,7 @@
 //! | question | file |
 //! |---|---|
 //! | How do nodes find, authenticate and call each other? | `node_finder.rs`, `authority.rs`, `tls/`, `grpc.rs` |
-//! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs` |
+//! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs`, `sign_in_limits.rs` |
 //! | Who is the client behind a load balancer? | `accept.rs` |
 //! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |
 //! | How is a certificate verified under DANE-TA? | `tls/own_authority.rs` |
@@ -23,6 +23,7 @@ pub mod operator_identity;
 pub mod ping;
 mod proxy_protocol;
 pub mod rate_limit;
+pub mod sign_in_limits;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
 mod small_packets;

@@ -23,12 +23,10 @@ use holdfast_ledger::customers::account::{
     Account, AccountChange, Scopes, account_name, is_account_name,
 };
 use holdfast_ledger::{Command, KvError, Reply, query};
-use holdfast_mail::Network;
-use holdfast_net::rate_limit::RateLimit;
+use holdfast_net::sign_in_limits::{Check, Secret, SignInLimits};
 use holdfast_smtp::login::{Login, Proof};
 use holdfast_smtp::reply;
 use holdfast_system::compute::Pool;
-use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::Person;
@@ -51,15 +49,13 @@ const FAILURE_DELAY: Duration = Duration::from_secs(2);
 
 const QUORUM_POLL: Duration = Duration::from_millis(100);
 
-/// Sign-ins of one client within [`CLIENT_PERIOD`], for all accounts together. This also slows down a client that tries
-/// one password on many accounts.
-const CLIENT_TRIES_MAX: u32 = 20;
-const CLIENT_PERIOD: Duration = Duration::from_secs(60);
+/// How long a sign-in waits for the earlier ones of the same client.
+const TURN_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Checks passwords, codes and tokens. A node has one.
 #[derive(Default)]
 pub struct Authenticator {
-    clients: Mutex<RateLimit<Network>>,
+    clients: SignInLimits,
 }
 
 pub struct Attempt<'a> {
@@ -118,7 +114,7 @@ impl Authenticator {
         cluster: &Cluster,
         attempt: &Attempt<'_>,
     ) -> Result<Account, NotSignedIn> {
-        delay_failure(self.identify(cluster, attempt, None)).await
+        self.by_password(cluster, attempt, None).await
     }
 
     /// Like [`Self::sign_in`], for an account that gets `secret` as its second factor. The code is from the new
@@ -129,7 +125,20 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         secret: &[u8],
     ) -> Result<Account, NotSignedIn> {
-        delay_failure(self.identify(cluster, attempt, Some(secret))).await
+        self.by_password(cluster, attempt, Some(secret)).await
+    }
+
+    async fn by_password(
+        &self,
+        cluster: &Cluster,
+        attempt: &Attempt<'_>,
+        new: Option<&[u8]>,
+    ) -> Result<Account, NotSignedIn> {
+        let check = self.admit(cluster, attempt.from, Secret::Password).await?;
+        counted(
+            check,
+            delay_failure(self.identify(cluster, attempt, new)).await,
+        )
     }
 
     async fn identify(
@@ -138,7 +147,6 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         new: Option<&[u8]>,
     ) -> Result<Account, NotSignedIn> {
-        self.admit_attempt(cluster, attempt.from)?;
         let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
         let belongs_here =
@@ -197,8 +205,8 @@ impl Authenticator {
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
         if token::is_token(&login.secret) {
-            self.admit_attempt(cluster, from)?;
-            return match bearer(cluster, &login.secret, wanted, now()) {
+            let check = self.admit(cluster, from, Secret::Token).await?;
+            let outcome = match bearer(cluster, &login.secret, wanted, now()) {
                 Ok((account, token)) if account.name == account_name(&login.user) => {
                     let shown = Credentials::token(&account, token.id, wanted);
                     Ok((account, shown))
@@ -206,6 +214,7 @@ impl Authenticator {
                 Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
                 Ok(_) | Err(_) => Err(NotSignedIn::Wrong),
             };
+            return counted(check, outcome);
         }
         // Without a code, this fails for an account with a second factor.
         let attempt = Attempt {
@@ -228,12 +237,15 @@ impl Authenticator {
         from: IpAddr,
         wanted: Scopes,
     ) -> Result<(Account, Credentials), NotSignedIn> {
-        self.admit_attempt(cluster, from)?;
-        let account = self.find_account(cluster, &account_name(&proof.user))?;
-        let account = account.ok_or(NotSignedIn::Wrong)?;
-        let token = token::proved(&account, proof, wanted, now()).ok_or(NotSignedIn::Wrong)?;
-        let shown = Credentials::token(&account, token.id, wanted);
-        Ok((account, shown))
+        let check = self.admit(cluster, from, Secret::Token).await?;
+        let found = self.find_account(cluster, &account_name(&proof.user));
+        let outcome = found.and_then(|account| {
+            let account = account.ok_or(NotSignedIn::Wrong)?;
+            let token = token::proved(&account, proof, wanted, now()).ok_or(NotSignedIn::Wrong)?;
+            let shown = Credentials::token(&account, token.id, wanted);
+            Ok((account, shown))
+        });
+        counted(check, outcome)
     }
 
     pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
@@ -245,10 +257,15 @@ impl Authenticator {
     }
 
     /// Checks that this node is current, and the client within its rate limit. Call it before reading an account.
-    fn admit_attempt(&self, cluster: &Cluster, client: IpAddr) -> Result<(), NotSignedIn> {
+    async fn admit(
+        &self,
+        cluster: &Cluster,
+        client: IpAddr,
+        secret: Secret,
+    ) -> Result<Check<'_>, NotSignedIn> {
         cluster.may_answer_people()?;
-        let may = RateLimit::client_within(&self.clients, client, CLIENT_PERIOD, CLIENT_TRIES_MAX);
-        may.then_some(()).ok_or(NotSignedIn::TooOften)
+        let turn = tokio::time::timeout(TURN_TIME_MAX, self.clients.begin(client, secret));
+        turn.await.map_err(|_| busy())?.ok_or(NotSignedIn::TooOften)
     }
 
     fn find_account(&self, cluster: &Cluster, name: &str) -> Result<Option<Account>, NotSignedIn> {
@@ -274,12 +291,21 @@ impl Authenticator {
     }
 }
 
+/// Only a wrong secret is the client's failure. An answer of a node that is unable says nothing about the secret.
+fn counted<T>(check: Check<'_>, outcome: Result<T, NotSignedIn>) -> Result<T, NotSignedIn> {
+    check.end(matches!(outcome, Err(NotSignedIn::Wrong)));
+    outcome
+}
+
+fn busy() -> NotSignedIn {
+    NotSignedIn::Unable("too many accounts are signing in".to_owned())
+}
+
 async fn run_hash<T: Send + 'static>(
     until: Instant,
     hash: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, NotSignedIn> {
     let hashed = tokio::time::timeout_at(until, HASHES.run(hash)).await;
-    let busy = || NotSignedIn::Unable("too many accounts are signing in".to_owned());
     hashed.ok().and_then(Result::ok).ok_or_else(busy)
 }
 
