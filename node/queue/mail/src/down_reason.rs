@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::printable;
+
 /// This text is in commands and rows of the ledger, so it must not change.
 pub(crate) const MAIL_IS_KEPT: &str = "; mail is kept";
 
@@ -17,14 +19,14 @@ pub struct DownReason {
 impl DownReason {
     pub fn kept(cause: impl Into<String>) -> Self {
         Self {
-            cause: cause.into(),
+            cause: printable::plain(&cause.into()),
             says_mail_is_kept: true,
         }
     }
 
     pub fn plain(cause: impl Into<String>) -> Self {
         Self {
-            cause: cause.into(),
+            cause: printable::plain(&cause.into()),
             says_mail_is_kept: false,
         }
     }

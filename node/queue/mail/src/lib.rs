@@ -10,6 +10,7 @@
 //! | `dsn/` | bounces and other notifications to senders |
 //! | `ip/`, `routing/` | networks and blocklists; the order of MX hosts, MTA-STS and retry delays |
 //! | `advised.rs`, `down_reason.rs`, `readable.rs` | fixes, reasons and numbers for people to read |
+//! | `printable.rs` | which characters of another machine's text are never shown |
 //! | `released/` | the one place that parses Holdfast's own sentences |
 //! | `mutant.rs` | deliberate bugs that the tests must find |
 
@@ -25,6 +26,7 @@ pub mod envelope;
 pub mod ids;
 pub mod ip;
 pub mod mutant;
+pub mod printable;
 pub mod readable;
 pub mod released;
 pub mod routing;
@@ -35,7 +37,9 @@ pub use address::{Address, AddressError, Domain, ReversePath};
 pub use advised::Advised;
 pub use content::summary::Summary;
 pub use down_reason::DownReason;
-pub use envelope::{Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret};
+pub use envelope::{
+    Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret, Writer,
+};
 pub use ids::{MessageId, NodeId};
 pub use ip::network::Network;
 pub use mutant::mutant;

@@ -17,26 +17,11 @@ pub mod trace;
 
 use holdfast_ledger::Member;
 use holdfast_mail::NodeId;
+pub use holdfast_mail::printable::{controls, plain};
 pub use holdfast_report_proto::*;
 
 /// A streamed result. An error ends it.
 pub type ResultStream<T> = tokio::sync::mpsc::Receiver<Result<T, holdfast_operations::Error>>;
-
-/// Makes untrusted text safe to show: replaces the characters that [`controls`] names with spaces.
-#[must_use]
-pub fn plain(text: &str) -> String {
-    text.chars()
-        .map(|c| if controls(c) { ' ' } else { c })
-        .collect()
-}
-
-/// Control characters, and marks that change the direction of writing: with them, one address could look like
-/// another.
-#[must_use]
-pub fn controls(c: char) -> bool {
-    c.is_control()
-        || matches!(c, '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
-}
 
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {

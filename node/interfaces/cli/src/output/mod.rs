@@ -37,9 +37,11 @@ impl Output {
     }
 
     pub(crate) fn line(self, text: impl AsRef<str>) -> Result<(), Failure> {
+        // An earlier version may have stored a server's answer with marks that change the direction of the line.
+        let text = (text.as_ref()).replace(|c: char| !c.is_ascii() && controls(c), " ");
         let mut out = io::stdout().lock();
         let written = out
-            .write_all(text.as_ref().as_bytes())
+            .write_all(text.as_bytes())
             .and_then(|()| out.write_all(b"\n"))
             .and_then(|()| out.flush());
         match written {

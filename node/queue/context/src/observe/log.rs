@@ -100,8 +100,7 @@ struct Event {
 impl Write for Event {
     fn write(&mut self, text: &[u8]) -> io::Result<usize> {
         // Bidirectional control characters from a peer could reorder the line on the operator's screen.
-        let is_bidi_control =
-            |it: char| matches!(it, '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
+        let is_bidi_control = |it: char| !it.is_ascii() && holdfast_mail::printable::controls(it);
         match str::from_utf8(text) {
             Ok(line) if line.contains(is_bidi_control) => log::add(
                 line.replace(is_bidi_control, "\u{fffd}").as_bytes(),

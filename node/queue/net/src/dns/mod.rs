@@ -379,7 +379,12 @@ fn text_of(record: &Record) -> Option<String> {
     let RData::TXT(txt) = &record.data else {
         return None;
     };
-    Some(String::from_utf8_lossy(&txt.txt_data.concat()).into_owned())
+    let octets = txt.txt_data.concat();
+    let text = String::from_utf8_lossy(&octets);
+    Some(text.replace(
+        holdfast_mail::printable::controls_more_than_spacing,
+        "\u{fffd}",
+    ))
 }
 
 fn text(name: &Name) -> String {

@@ -6,6 +6,7 @@
 use std::fmt::Write as _;
 
 use holdfast_mail::answer::{Context, Subject};
+use holdfast_mail::printable::controls;
 
 use super::Violation;
 
@@ -160,7 +161,7 @@ fn printable(text: &[u8]) -> String {
         .chars()
         .map(|c| match c {
             '\t' => ' ',
-            c if c.is_control() => '?',
+            c if controls(c) => '?',
             c => c,
         })
         .collect()
@@ -190,6 +191,10 @@ mod tests {
             (&b"250\r\n"[..], "250"),
             (b"250 \r\n", "250"),
             (b"250 ok\n", "250 ok"),
+            (
+                "554 a\u{202e}b\u{2028}\u{2067}ü\r\n".as_bytes(),
+                "554 a?b??ü",
+            ),
             (b"250-\r\n250-a\r\n250 b\r\n", "250 a b"),
             (b"550 \x1b[2J\x00\xff\r\n", "550 ?[2J?\u{fffd}"),
         ] {

@@ -177,10 +177,7 @@ async fn attempt(
 
 /// Shortens a reason to one line that fits into the ledger.
 fn shorten_reason(why: String) -> String {
-    let mut why: String = why
-        .chars()
-        .map(|letter| if letter.is_control() { ' ' } else { letter })
-        .collect();
+    let mut why = holdfast_mail::printable::plain(&why);
     why.truncate(why.floor_char_boundary(ACME_WHY_OCTETS_MAX));
     why
 }

@@ -219,7 +219,7 @@ fn paragraphs(event: &Event) -> Vec<String> {
             EventKind::ServerBack | EventKind::BacklogDelivered
         );
     // The reason can quote another server, so it may have control characters.
-    let reason = for_customers(&event.reason.replace(char::is_control, " "));
+    let reason = for_customers(&holdfast_mail::printable::plain(&event.reason));
     let reason = has_reason.then(|| format!("Reason: {reason}"));
     let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
     [Some(first), reason, fix].into_iter().flatten().collect()
