@@ -130,7 +130,8 @@ impl<'a> Message<'a> {
         };
         let attached = self.parts.iter().enumerate().filter(is_attached);
         let mut all = Vec::from_iter(attached.map(|(_, part)| self.attachment(part)));
-        let packed = Vec::from_iter(all.iter().flat_map(|it| tnef::files(&it.content)));
+        let packed = all.iter().flat_map(|it| tnef::files(&it.content));
+        let packed = Vec::from_iter(packed.take(tnef::FILES_MAX));
         all.extend(packed);
         all
     }

@@ -9,7 +9,9 @@ use super::charset;
 use crate::{Attachment, file_name};
 
 const SIGNATURE: [u8; 4] = 0x223e_9f78_u32.to_le_bytes();
-const FILES_MAX: usize = 200;
+
+/// Unpacked files of one message, from all its parts together. The others stay in their `winmail.dat`.
+pub(crate) const FILES_MAX: usize = 200;
 
 /// Attributes, without their types.
 const CODE_PAGE: u16 = 0x9007;

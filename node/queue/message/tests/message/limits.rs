@@ -34,6 +34,18 @@ fn too_many_parts_and_too_deep_ones_are_refused() {
 }
 
 #[test]
+fn the_limits_of_parts_and_of_packed_files_do_not_multiply() {
+    let file = b"\x02\x02\x90\x06\0\0\0\0\0\0\0\x02\x0f\x80\x06\0\x01\0\0\0x\0\0";
+    let head = b"--b\nContent-Type: application/ms-tnef\n\n\x78\x9f\x3e\x22\0\0";
+    let part = [&head[..], &file.repeat(150), b"\n"].concat();
+    let files = |parts| {
+        let message = [MIXED.as_bytes(), &part.repeat(parts), b"--b--\n"].concat();
+        Message::read(&message).unwrap().attachments().len()
+    };
+    assert_eq!((files(1), files(500)), (1 + 150, 500 + 200));
+}
+
+#[test]
 fn a_long_text_is_cut_with_a_note() {
     let message = format!("\nx{}", "ä".repeat(1 << 20));
     let text = Message::read(message.as_bytes()).unwrap().text();
