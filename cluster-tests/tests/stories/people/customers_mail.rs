@@ -167,6 +167,16 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
                 .body
                 .contains("its domain has no room for it")
         );
+        let newsletter = write("a@far.test, b@far.test, c@far.test", 10).body;
+        assert!(newsletter.contains("you may send to 2 "), "{newsletter}");
+        let mut session = logged_in(&sandbox);
+        session.ask(&format!("MAIL FROM:<{JOE}>"));
+        assert_eq!(
+            ["a@far.invalid", "a@far.test", "b@far.test", FRIEND, JOE]
+                .map(|to| session.ask(&format!("RCPT TO:<{to}>"))[..3].to_owned()),
+            ["550", "250", "250", "452", "250"]
+        );
+        session.ask("QUIT");
         assert_eq!(
             [FRIEND, FRIEND, FRIEND].map(|to| write(to, 10).code),
             [303, 303, 422]

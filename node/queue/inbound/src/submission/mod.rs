@@ -1,7 +1,7 @@
 //! The rules for all mail that customers write, by SMTP submission (`transaction/`) or in the portal.
 //!
-//! [`Authorized::new`] checks the sender, [`no_room`] each recipient, and [`Authorized::header`] the header. The ledger
-//! checks sender, quotas and the hourly limit once more, in the order of the Raft log
+//! [`Authorized::new`] checks the sender, [`no_room`] and the hourly limit each recipient, and [`Authorized::header`] the
+//! header. The ledger checks sender, quotas and the hourly limit once more, in the order of the Raft log
 //! (`ledger/src/customers/submission/apply.rs`).
 
 pub mod signer;
@@ -10,12 +10,12 @@ use std::net::IpAddr;
 
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
-use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::customers::account::{Account, SendLimits};
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{KvError, KvRead, Refusal, level, query};
 use holdfast_mail::auth::dmarc::registered;
 use holdfast_mail::content::header_fields;
-use holdfast_mail::{Domain, ReversePath};
+use holdfast_mail::{Address, Domain, Recipient, ReversePath};
 use holdfast_message::{Header, without_blind_copies};
 use holdfast_smtp::login::Login;
 use holdfast_smtp::reply::Reply;
@@ -51,6 +51,10 @@ pub enum Rejected {
     TooLarge,
     #[error("your account may not send that much in an hour")]
     LargerThanLimit,
+    #[error(
+        "too many recipients: you may send to {0} outside your own domains in an hour; please send it to the others later"
+    )]
+    TooManyRecipients(u64),
     #[error("the header of the message is longer than {} KiB", HEADER_BYTES_MAX >> 10)]
     HeaderTooLong,
     #[error(
@@ -84,6 +88,8 @@ impl Rejected {
             Self::TooLarge | Self::LargerThanLimit | Self::HeaderTooLong => {
                 ("too_large", 552, 3, 4)
             }
+            // RFC 5321 section 4.5.3.1.10: the client sends to the accepted recipients, and tries the others later.
+            Self::TooManyRecipients(_) => ("too_much", 452, 5, 3),
             Self::TooMuchWaits => ("quota", 452, 2, 2),
             Self::LargeUser => ("disk_low", 452, 3, 1),
             Self::Upgrading | Self::Unreadable => ("state", 451, 3, 0),
@@ -98,6 +104,9 @@ pub struct Authorized {
     is_null: bool,
     /// The domain whose limits the message counts for. `None` at a feature level without such limits.
     pub(crate) domain: Option<Domain>,
+    pub(crate) limits: SendLimits,
+    /// What is left of this hour's limit, after the recipients of the message so far.
+    recipients_left: u64,
 }
 
 /// Whose addresses the From field has.
@@ -138,10 +147,12 @@ impl Authorized {
         if is_suspended {
             return Err(Rejected::Suspended);
         }
-        if size.is_some_and(|size| size > account.send_limits.bytes) {
+        let domain = query::sending_domain(&view, account, from)?;
+        let (limits, recipients_left) =
+            query::hourly_limits(&view, account, domain.as_ref(), cluster.time())?;
+        if size.is_some_and(|size| size > limits.bytes) {
             return Err(Rejected::LargerThanLimit);
         }
-        let domain = query::sending_domain(&view, account, from)?;
         if let Some(domain) = &domain {
             if query::sending_refusal(&view, domain)?.is_some() {
                 return Err(Rejected::TooMuchWaits);
@@ -154,7 +165,49 @@ impl Authorized {
             account: account.clone(),
             is_null,
             domain,
+            limits,
+            recipients_left,
         })
+    }
+
+    /// Fails if this hour's limit has no room for the recipient. Otherwise returns whether the recipient counts.
+    pub(crate) fn check_recipient(
+        &self,
+        view: &dyn KvRead,
+        to: &Address,
+    ) -> Result<bool, Rejected> {
+        let counts = self.counts(view, to)?;
+        if counts && self.recipients_left == 0 {
+            return Err(Rejected::TooManyRecipients(self.limits.recipients));
+        }
+        Ok(counts)
+    }
+
+    pub(crate) fn count_recipient(&mut self) {
+        self.recipients_left = self.recipients_left.saturating_sub(1);
+    }
+
+    /// Fails for a message that no hour has room for. What is left of this hour is for the ledger to check, because
+    /// the message may be a repeat that is counted already.
+    pub fn fits_in_an_hour(
+        &self,
+        cluster: &Cluster,
+        recipients: &[Recipient],
+    ) -> Result<(), Rejected> {
+        let view = cluster.view();
+        let mut counted = 0;
+        for to in recipients {
+            counted += u64::from(self.counts(&view, &to.address)?);
+        }
+        if counted > self.limits.recipients {
+            return Err(Rejected::TooManyRecipients(self.limits.recipients));
+        }
+        Ok(())
+    }
+
+    fn counts(&self, view: &dyn KvRead, to: &Address) -> Result<bool, KvError> {
+        let to = to.domain().map(|it| names::stored(view, it)).transpose()?;
+        query::counts_as_sent(view, &self.account, self.domain.as_ref(), to.as_ref())
     }
 
     /// `content` begins with the whole header section. Returns the content as it is stored and signed: without Bcc

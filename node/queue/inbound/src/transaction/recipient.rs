@@ -41,11 +41,25 @@ impl Transaction<'_> {
             let accepting = query::accepting_domain(&view, &domain);
             (domain, accepting)
         };
-        match accepting {
+        let checked = (self.authorized.as_ref())
+            .map(|it| it.check_recipient(&self.shared.cluster.view(), &recipient.address));
+        let counts = match checked.unwrap_or(Ok(false)) {
+            Ok(counts) => counts,
+            Err(why) => return self.reject_submission(&why),
+        };
+        let before = self.recipients.len();
+        let reply = match accepting {
             Ok(Some(record)) => self.rcpt_here(recipient, &domain, &record, session).await,
             Ok(None) => self.rcpt_elsewhere(recipient, &domain),
             Err(error) => self.unreadable_domains(&error),
+        };
+        if let Some(authorized) = &mut self.authorized
+            && counts
+            && self.recipients.len() > before
+        {
+            authorized.count_recipient();
         }
+        reply
     }
 
     /// A recipient in a domain of the cluster, or in a host below it. `record` is the domain's.

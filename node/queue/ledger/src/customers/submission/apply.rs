@@ -4,14 +4,13 @@
 //! only while mail is queued for it, and its MX records decide the route. Other senders' mail to it is not
 //! accepted.
 
-use holdfast_mail::{Domain, Envelope, ReversePath};
+use holdfast_mail::{Domain, Envelope, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::customers::account::{Account, SendLimits};
 use crate::customers::allowance::HOUR_MS;
 use crate::customers::usage::apply::Movement;
 use crate::customers::{allowance, usage};
-use crate::mail::domain::host;
 use crate::{KvError, KvRead, Refusal, Tx, level, query, row, tables};
 
 /// What was sent in one hour, and where that is counted.
@@ -49,8 +48,7 @@ pub(crate) fn may_send(
         return Ok(Err(Refusal::NotYourDomain));
     }
     let domain = query::sending_domain(tx.kv, &known, &envelope.reverse_path)?;
-    let (key, mut limits, has_own_limit) = limits_of(tx.kv, &known)?;
-    let mut outside = envelope.recipients.len() as u64;
+    let (key, limits) = limits_in(tx.kv, &known, domain.as_ref())?;
     // A link to an inbox was judged and counted with its key (`customers/allowance/mailing.rs`).
     if envelope.is_from_a_node() && domain.is_some() {
         let row = row::get(tx.kv, &key)?.unwrap_or_default();
@@ -65,31 +63,19 @@ pub(crate) fn may_send(
             domain,
         }));
     }
-    if let Some(domain) = &domain {
-        if let Some(refusal) = query::sending_refusal(tx.kv, domain)? {
-            return Ok(Err(refusal));
-        }
-        if !has_own_limit {
-            limits.recipients = query::policy(tx.kv, domain)?
-                .send_recipients
-                .unwrap_or(u64::MAX);
-        }
-        for to in envelope
-            .recipients
-            .iter()
-            .filter_map(|to| to.address.domain())
-        {
-            let accepting = host::accepting_domain(tx.kv, to)?;
-            outside -= u64::from(accepting.is_some_and(|it| known.domains.contains(&it)));
-        }
+    if let Some(domain) = &domain
+        && let Some(refusal) = query::sending_refusal(tx.kv, domain)?
+    {
+        return Ok(Err(refusal));
     }
-    let period = tx.now.0 / HOUR_MS;
-    let sent: Option<proto::SentRow> = row::get(tx.kv, &key)?;
-    let sent = sent
-        .filter(|sent| sent.period == period)
-        .unwrap_or_default();
+    let mut outside = 0;
+    for to in &envelope.recipients {
+        let counts = query::counts_as_sent(tx.kv, &known, domain.as_ref(), to.address.domain())?;
+        outside += u64::from(counts);
+    }
+    let sent = sent_in_hour(tx.kv, &key, tx.now)?;
     let row = proto::SentRow {
-        period,
+        period: sent.period,
         recipients: sent.recipients + outside,
         bytes: sent.bytes.saturating_add(envelope.body.len),
     };
@@ -105,6 +91,35 @@ pub(crate) fn may_send(
             domain,
         })
     })
+}
+
+pub(super) fn sent_in_hour(
+    kv: &dyn KvRead,
+    key: &[u8],
+    now: Timestamp,
+) -> Result<proto::SentRow, KvError> {
+    let period = now.0 / HOUR_MS;
+    let sent: Option<proto::SentRow> = row::get(kv, key)?;
+    let sent = sent.filter(|sent| sent.period == period);
+    Ok(proto::SentRow {
+        period,
+        ..sent.unwrap_or_default()
+    })
+}
+
+/// Where the account's mail is counted, and its limits when it sends for `domain`.
+pub(super) fn limits_in(
+    kv: &dyn KvRead,
+    account: &Account,
+    domain: Option<&Domain>,
+) -> Result<(Vec<u8>, SendLimits), KvError> {
+    let (key, mut limits, has_own_limit) = limits_of(kv, account)?;
+    if let Some(domain) = domain.filter(|_| !has_own_limit) {
+        limits.recipients = query::policy(kv, domain)?
+            .send_recipients
+            .unwrap_or(u64::MAX);
+    }
+    Ok((key, limits))
 }
 
 /// Where the account's mail is counted, the limits, and whether an operator has set the one for recipients. Colleagues
