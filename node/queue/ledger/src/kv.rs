@@ -1,5 +1,6 @@
 //! The interface to a store: sorted rows of bytes.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 /// A row could not be read, or is damaged. This is never a refusal. The replica must discard what the batch wrote
@@ -37,6 +38,59 @@ pub trait KvRead {
 pub trait Kv: KvRead {
     fn put(&mut self, key: &[u8], value: &[u8]);
     fn delete(&mut self, key: &[u8]);
+}
+
+/// A batch ends when it has read this many bytes. A limit of rows is not enough: a sender decides whether an envelope
+/// has 200 bytes or 256 KiB.
+pub const BATCH_OCTETS: usize = 1 << 20;
+
+/// Counts the bytes of the values that are read through it.
+pub struct Metered<'a> {
+    kv: &'a dyn KvRead,
+    octets: Cell<usize>,
+}
+
+impl<'a> Metered<'a> {
+    #[must_use]
+    pub fn new(kv: &'a dyn KvRead) -> Self {
+        let octets = Cell::new(0);
+        Self { kv, octets }
+    }
+
+    #[must_use]
+    pub fn octets(&self) -> usize {
+        self.octets.get()
+    }
+
+    /// Whether the batch has reached [`BATCH_OCTETS`].
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        self.octets() >= BATCH_OCTETS
+    }
+}
+
+impl KvRead for Metered<'_> {
+    fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
+        let value = self.kv.get(key)?;
+        let octets = value.as_ref().map_or(0, Vec::len);
+        self.octets.update(|all| all + octets);
+        Ok(value)
+    }
+
+    fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError> {
+        let rows = self.kv.scan(prefix, from, limit)?;
+        let octets: usize = rows.iter().map(|(_, value)| value.len()).sum();
+        self.octets.update(|all| all + octets);
+        Ok(rows)
+    }
+
+    fn last_keys(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, KvError> {
+        self.kv.last_keys(from, before, limit)
+    }
+
+    fn prefetch(&self, keys: Vec<Vec<u8>>) {
+        self.kv.prefetch(keys);
+    }
 }
 
 /// Rows in memory, for tests and the simulation.

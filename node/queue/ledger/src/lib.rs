@@ -86,7 +86,7 @@ pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
 pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
 pub use customers::{account, allowance, colleague, inbox, notice, server_change, signing};
 pub use effect::Effect;
-pub use kv::{Kv, KvError, KvRead, MemoryKv, Row};
+pub use kv::{BATCH_OCTETS, Kv, KvError, KvRead, MemoryKv, Metered, Row};
 pub use mail::accept::fingerprints::MESSAGES_A_ROW;
 pub use mail::accept::origin::Origin;
 pub use mail::accept::quota::FREE_ENVELOPE_BYTES;

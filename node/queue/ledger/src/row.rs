@@ -2,7 +2,7 @@
 
 use prost::Message;
 
-use crate::{Kv, KvError, KvRead};
+use crate::{Kv, KvError, KvRead, Row, tables};
 
 pub(crate) fn get<R: Message + Default>(kv: &dyn KvRead, key: &[u8]) -> Result<Option<R>, KvError> {
     match kv.get(key)? {
@@ -21,6 +21,33 @@ pub(crate) fn list<T>(
 ) -> Result<Vec<T>, KvError> {
     let rows = kv.scan(prefix, from, limit)?;
     rows.iter().map(|(key, value)| read(key, value)).collect()
+}
+
+/// Like [`KvRead::scan`], for rows that can be large: only a few are in memory at a time. An error is the last item.
+pub(crate) fn stream(
+    kv: &dyn KvRead,
+    prefix: Vec<u8>,
+    mut from: Vec<u8>,
+    mut limit: usize,
+) -> impl Iterator<Item = Result<Row, KvError>> {
+    const ROWS_AT_ONCE: usize = 16;
+    let parts = std::iter::from_fn(move || {
+        let left = std::mem::take(&mut limit);
+        if left == 0 {
+            return None;
+        }
+        Some(match kv.scan(&prefix, &from, left.min(ROWS_AT_ONCE)) {
+            Ok(rows) => {
+                if let Some((last, _)) = rows.get(ROWS_AT_ONCE - 1) {
+                    from = tables::after(last.clone());
+                    limit = left - ROWS_AT_ONCE;
+                }
+                rows.into_iter().map(Ok).collect()
+            }
+            Err(error) => vec![Err(error)],
+        })
+    });
+    parts.flatten()
 }
 
 pub(crate) fn put<R: Message>(kv: &mut dyn Kv, key: &[u8], row: &R) {

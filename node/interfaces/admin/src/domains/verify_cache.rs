@@ -2,7 +2,9 @@
 
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
-use holdfast_ledger::{Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, query};
+use holdfast_ledger::{
+    Command, RECIPIENTS_PER_COMMAND_MAX, RecipientStatus, Refusal, Reply, query,
+};
 use holdfast_operations::Error;
 use holdfast_operations::audit::{commit, deadline};
 use holdfast_operations::domains::{names, recipients};
@@ -67,7 +69,8 @@ pub(crate) async fn forget(
     };
     let command = Command::ForgetAnswers { domain, names };
     // The command writes no entry to the audit by itself.
-    commit(&cluster, command, deadline()).await?;
+    let until = deadline();
+    while commit(&cluster, command.clone(), until).await? == (Reply::Swept { more: true }) {}
     call.person.notes(&cluster, what).await;
     cluster.read_barrier().await;
     Ok(wire::Empty {})

@@ -56,7 +56,7 @@ fn an_erasure_takes_small_steps_and_leaves_no_row_with_an_address() {
 #[test]
 fn a_retired_domain_with_much_mail_is_purged_in_parts() {
     let mut world = World::at_level(level::NEWEST);
-    for _ in 0..1_200 {
+    for _ in 0..600 {
         let message = world.accept(HOME);
         world.dispose(HOME, Disposal::Discard, message);
     }
@@ -64,7 +64,7 @@ fn a_retired_domain_with_much_mail_is_purged_in_parts() {
     world.enter(Command::CancelDomain { domain: home() });
     world.now += crate::DAY;
     world.enter(Command::EndCancellation { domain: home() });
-    for left in [700, 200, 0] {
+    for left in [344, 88, 0] {
         let reply = world.enter(Command::PurgeRetired { domain: home() });
         assert_eq!(reply, Reply::Swept { more: left > 0 });
         assert_eq!(query::finished_total(&world.kv).unwrap().discarded, left);

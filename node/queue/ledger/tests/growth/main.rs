@@ -3,6 +3,8 @@
 mod age;
 mod depth;
 mod erasure;
+mod people;
+mod width;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -21,12 +23,18 @@ const DAY: u64 = 24 * HOUR;
 const NODE: NodeId = NodeId(1);
 const HOME: &str = "home.example";
 
+/// The rows that one command may change, because all customers wait for it.
+const CHANGED_ROWS_MAX: usize = 1_500;
+/// A Sweep has a limit for each of several tables.
+const SWEPT_ROWS_MAX: usize = 4 * CHANGED_ROWS_MAX;
+
 /// Rows in memory. Like a store before its compaction, it steps over the deleted rows in a scan.
 #[derive(Default)]
 struct Store {
     rows: MemoryKv,
     deleted: BTreeSet<Vec<u8>>,
     stepped_over: Cell<usize>,
+    changed: BTreeSet<Vec<u8>>,
 }
 
 impl KvRead for Store {
@@ -51,11 +59,13 @@ impl KvRead for Store {
 
 impl Kv for Store {
     fn put(&mut self, key: &[u8], value: &[u8]) {
+        self.changed.insert(key.to_vec());
         self.deleted.remove(key);
         self.rows.put(key, value);
     }
 
     fn delete(&mut self, key: &[u8]) {
+        self.changed.insert(key.to_vec());
         self.deleted.insert(key.to_vec());
         self.rows.delete(key);
     }
@@ -90,7 +100,7 @@ impl World {
         world
     }
 
-    /// Each command takes a millisecond, and none is refused.
+    /// Each command takes a millisecond, none is refused, and none changes many rows.
     fn enter(&mut self, command: Command) -> Reply {
         (self.index, self.now) = (self.index + 1, self.now + 1);
         let batch = Batch {
@@ -101,6 +111,12 @@ impl World {
             .unwrap()
             .remove(0);
         assert!(!matches!(reply, Reply::Refused(_)), "{reply:?}: {batch:?}");
+        let changed = std::mem::take(&mut self.kv.changed).len();
+        let most = match batch.commands[0] {
+            Command::Sweep => SWEPT_ROWS_MAX,
+            _ => CHANGED_ROWS_MAX,
+        };
+        assert!(changed <= most, "{changed} rows changed: {batch:?}");
         let mut from = vec![0];
         while let Some((key, _)) = self.kv.rows.scan(&[], &from, 1).unwrap().pop() {
             self.used.insert(key[0]);

@@ -101,11 +101,10 @@ pub(crate) fn count_mails(
     } else if let Err(refusal) = mailing.add_to_domain(addresses.len() as u32) {
         return Ok(Some(refusal));
     }
-    if mailing.is_new_day {
-        forget_mailboxes(kv, domain)?;
-    }
+    let today = mailing.of_domain.link_day;
+    forget_earlier_days(kv, domain, today, addresses.len())?;
     for (mailbox, counts) in &mailing.of_mailboxes {
-        row::put(kv, &tables::mailed(domain, mailbox.0), counts);
+        row::put(kv, &tables::mailed(domain, today, mailbox.0), counts);
     }
     change(kv, domain, |row| *row = mailing.of_domain)?;
     Ok(None)
@@ -113,12 +112,21 @@ pub(crate) fn count_mails(
 
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     kv.delete(&tables::allowance(domain));
-    forget_mailboxes(kv, domain)
+    row::delete_all(kv, &tables::of_domain(tables::MAILED, domain))
 }
 
-/// The daily limits keep the number of these rows small.
-fn forget_mailboxes(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-    row::delete_all(kv, &tables::of_domain(tables::MAILED, domain))
+/// A day can leave thousands of rows. Each command deletes only some, but more than the `added` ones.
+fn forget_earlier_days(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    today: u64,
+    added: usize,
+) -> Result<(), KvError> {
+    const MORE: usize = 100;
+    let prefix = tables::of_domain(tables::MAILED, domain);
+    let first_of_today = tables::mailed(domain, today, 0);
+    let is_old = |key: &[u8]| Ok(key < first_of_today.as_slice());
+    row::delete_while(kv, &prefix, &[], added + MORE, is_old).map(drop)
 }
 
 /// Counts a notification to an unproven sender. Returns whether it is within the hourly limit.

@@ -57,8 +57,6 @@ pub struct Mailing {
     pub(crate) domain: Domain,
     purpose: Purpose,
     is_suspended: bool,
-    /// The stored counts are of an earlier day.
-    pub(crate) is_new_day: bool,
     /// The counts with the mails that were added.
     pub(crate) of_domain: AllowanceRow,
     pub(crate) of_mailboxes: BTreeMap<Mailbox, MailedRow>,
@@ -73,8 +71,7 @@ impl Mailing {
     ) -> Result<Self, KvError> {
         let Allowance(mut row) = Allowance::of(kv, domain)?;
         let today = now.0 / DAY_MS;
-        let is_new_day = row.link_day != today;
-        if is_new_day {
+        if row.link_day != today {
             (row.link_day, row.links_mailed, row.links_requested) = (today, 0, 0);
         }
         Ok(Self {
@@ -82,7 +79,6 @@ impl Mailing {
             purpose,
             // A cancelled domain is suspended too.
             is_suspended: query::policy(kv, domain)?.suspended.is_some(),
-            is_new_day,
             of_domain: row,
             of_mailboxes: BTreeMap::new(),
         })
@@ -95,8 +91,11 @@ impl Mailing {
         }
         let mut row = match self.of_mailboxes.get(&to) {
             Some(row) => *row,
-            None if self.is_new_day => MailedRow::default(),
-            None => row::get(kv, &tables::mailed(&self.domain, to.0))?.unwrap_or_default(),
+            None => row::get(
+                kv,
+                &tables::mailed(&self.domain, self.of_domain.link_day, to.0),
+            )?
+            .unwrap_or_default(),
         };
         let mails = match self.purpose {
             Purpose::Link => &mut row.links,

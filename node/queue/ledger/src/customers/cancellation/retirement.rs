@@ -13,8 +13,7 @@ use crate::mail::queue::counts;
 use crate::mail::{domain, finished};
 use crate::query::DomainRecord;
 use crate::{
-    Kv, KvError, Month, Refusal, Reply, SWEEP_FINISHED_MAX, Tx, USAGE_MONTHS, query, refuse, row,
-    tables,
+    DISPOSE_MAX, Kv, KvError, Month, Refusal, Reply, Tx, USAGE_MONTHS, query, refuse, row, tables,
 };
 
 /// The domain must be cancelled, and have no open mail.
@@ -88,10 +87,11 @@ pub(crate) fn purge_part(tx: &mut Tx<'_>, name: &Domain) -> Result<Reply, KvErro
     let Some(retired) = query::retired(tx.kv, name)? else {
         return refuse(Refusal::UnknownDomain);
     };
-    let mut oldest = query::finished(tx.kv, name, None, SWEEP_FINISHED_MAX)?;
+    let mut oldest = query::finished_batch(tx.kv, name, None, DISPOSE_MAX)?;
     oldest.retain(|mail| retired.owns(mail.seq));
     finished::apply::purge(tx, name, &oldest)?;
-    let more = oldest.len() == SWEEP_FINISHED_MAX;
+    let next = query::finished(tx.kv, name, oldest.last().map(|mail| mail.seq), 1)?;
+    let more = next.iter().any(|mail| retired.owns(mail.seq));
     if !more {
         forget(tx.kv, name)?;
     }

@@ -20,6 +20,7 @@ use crate::mail::finished;
 use crate::mail::queue::counts::{self, Change};
 use crate::mail::queue::message_rows::{self, join};
 use crate::mail::recipients::import;
+use crate::mail::recipients::name_set::NameSet;
 use crate::query::DomainRecord;
 use crate::row::unreadable;
 use crate::{
@@ -163,11 +164,7 @@ fn move_settings(
             row::put(tx.kv, &key, &proto::PolicyRow { policy, ..row });
         }
         (Some(_), Some(names)) => {
-            for name in names {
-                let since_ms = tx.now.0;
-                let key = tables::listed(into, &name);
-                row::put(tx.kv, &key, &proto::RecipientRow { since_ms });
-            }
+            NameSet::listed(into).change(tx.kv, [], &names, tx.now.0)?;
         }
     }
     let gone = if is_moved { new } else { old };

@@ -8,7 +8,8 @@ use crate::customers::allowance;
 use crate::mail::message;
 use crate::row::unreadable;
 use crate::{
-    Content, Finished, FinishedCounts, Kv, KvError, KvRead, Reply, Seq, Tx, query, row, tables,
+    BATCH_OCTETS, Content, Finished, FinishedCounts, Kv, KvError, KvRead, Metered, Reply, Seq, Tx,
+    level, query, row, tables,
 };
 
 /// Finished messages that one Sweep or eviction changes, so that it does not delay the commands after it.
@@ -139,8 +140,14 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
     }
     due.sort();
     due.truncate(SWEEP_FINISHED_MAX);
-    for (_, seq, owner) in &due {
-        let old = indexed(tx.kv, owner, *seq)?;
+    let mut room = Room::new(tx.kv)?;
+    let mut last = None;
+    for (at, seq, owner) in &due {
+        if room.is_used_up() {
+            break;
+        }
+        last = Some(*at);
+        let old = room.take(tx.kv, owner, *seq)?;
         let mut new = old.clone();
         if old.listed_until <= tx.now {
             new.recipients.clear();
@@ -149,8 +156,8 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
         replace(tx.kv, owner, &old, &new)?;
         message::release(tx, old.message)?;
     }
-    let more = due.len() == SWEEP_FINISHED_MAX;
-    if let Some((last, ..)) = due.last() {
+    let more = room.is_used_up();
+    if let Some(last) = last {
         // A RocksDB scan may have to step over every deleted row, so the next search begins here.
         let until_ms = if more { last.0 } else { tx.now.0 };
         let swept = proto::FinishedSweptRow { until_ms };
@@ -162,23 +169,21 @@ pub(crate) fn sweep(tx: &mut Tx<'_>) -> Result<bool, KvError> {
 /// Removes content, in the order of `ranks` and then of its time, until no more than `content_bytes` are left.
 pub(crate) fn evict(tx: &mut Tx<'_>, ranks: &[Rank], content_bytes: u64) -> Result<Reply, KvError> {
     let mut kept = query::finished_total(tx.kv)?.content_bytes;
-    let mut messages = 0;
+    let mut room = Room::new(tx.kv)?;
     for &rank in ranks {
-        let left = SWEEP_FINISHED_MAX - messages;
-        for (_, seq, owner) in query::finished_by_time(tx.kv, rank, left)? {
-            if kept <= content_bytes {
+        for (_, seq, owner) in query::finished_by_time(tx.kv, rank, room.messages)? {
+            if kept <= content_bytes || room.is_used_up() {
                 break;
             }
-            let old = indexed(tx.kv, &owner, seq)?;
+            let old = room.take(tx.kv, &owner, seq)?;
             lose_content(tx.kv, &owner, &old, Content::Evicted)?;
             message::release(tx, old.message)?;
             kept = kept.saturating_sub(old.len);
-            messages += 1;
         }
     }
     Ok(Reply::Disposed {
-        messages: messages as u64,
-        more: messages == SWEEP_FINISHED_MAX && kept > content_bytes,
+        messages: (SWEEP_FINISHED_MAX - room.messages) as u64,
+        more: room.is_used_up() && kept > content_bytes,
     })
 }
 
@@ -241,8 +246,36 @@ pub(crate) fn purge(tx: &mut Tx<'_>, owner: &Domain, mail: &[Finished]) -> Resul
     Ok(())
 }
 
-/// Reads a row that must exist, because the index by time names it.
-fn indexed(kv: &dyn KvRead, owner: &Domain, seq: Seq) -> Result<Finished, KvError> {
-    let missing = || unreadable(&tables::finished(owner, seq), "an index has it");
-    query::finished_at(kv, owner, seq)?.ok_or_else(missing)
+/// How much more finished mail one command may change.
+struct Room {
+    messages: usize,
+    octets: usize,
+}
+
+impl Room {
+    fn new(kv: &dyn KvRead) -> Result<Self, KvError> {
+        let counts_octets = query::level(kv)? >= level::SMALL_COMMANDS;
+        Ok(Self {
+            messages: SWEEP_FINISHED_MAX,
+            octets: if counts_octets {
+                BATCH_OCTETS
+            } else {
+                usize::MAX
+            },
+        })
+    }
+
+    fn is_used_up(&self) -> bool {
+        self.messages == 0 || self.octets == 0
+    }
+
+    /// Reads and counts a row that must exist, because the index by time names it.
+    fn take(&mut self, kv: &dyn KvRead, owner: &Domain, seq: Seq) -> Result<Finished, KvError> {
+        let missing = || unreadable(&tables::finished(owner, seq), "an index has it");
+        let read = Metered::new(kv);
+        let mail = query::finished_at(&read, owner, seq)?.ok_or_else(missing)?;
+        self.messages -= 1;
+        self.octets = self.octets.saturating_sub(read.octets());
+        Ok(mail)
+    }
 }

@@ -9,7 +9,8 @@ use super::Rank;
 use crate::query::page_start;
 use crate::row::unreadable;
 use crate::{
-    FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row, tables, wire,
+    BATCH_OCTETS, FateCounts, Finished, FinishedCounts, KvError, KvRead, Seq, State, query, row,
+    tables, wire,
 };
 
 /// How long finished mail may outlast its time, so that one Sweep removes much of it.
@@ -30,6 +31,27 @@ pub fn finished(
         limit,
         from_row,
     )
+}
+
+/// Like [`finished`], but also ends at [`BATCH_OCTETS`]. Only an empty batch shows that no more mail follows.
+pub fn finished_batch(
+    kv: &dyn KvRead,
+    domain: &Domain,
+    after: Option<Seq>,
+    limit: usize,
+) -> Result<Vec<Finished>, KvError> {
+    let from = after.map_or_else(Vec::new, |seq| tables::after(tables::finished(domain, seq)));
+    let mut found = Vec::new();
+    let mut octets = 0;
+    for stored in row::stream(kv, tables::of_domain(tables::FINISHED, domain), from, limit) {
+        let (key, value) = stored?;
+        found.push(from_row(&key, &value)?);
+        octets += value.len();
+        if octets >= BATCH_OCTETS {
+            break;
+        }
+    }
+    Ok(found)
 }
 
 pub fn finished_at(

@@ -21,6 +21,13 @@ pub fn message(kv: &dyn KvRead, message: MessageId) -> Result<Option<(Seq, Envel
     }
 }
 
+/// The stored size of a message's envelope. A command that changes the message reads about this much.
+pub fn envelope_octets(kv: &dyn KvRead, message: MessageId) -> Result<usize, KvError> {
+    Ok(kv
+        .get(&tables::message(message))?
+        .map_or(0, |row| row.len()))
+}
+
 /// Whether a recipient of the message is not finished, or a notification about it is pending.
 pub fn is_open(kv: &dyn KvRead, message: MessageId) -> Result<bool, KvError> {
     let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
@@ -74,9 +81,12 @@ pub fn bodies(
     limit: usize,
 ) -> Result<Vec<BodyRef>, KvError> {
     let from = after.map_or_else(Vec::new, |id| tables::after(tables::message(id)));
-    row::list(kv, tables::MESSAGES, &from, limit, |key, value| {
-        Ok(envelope_of(key, row::decode(key, value)?)?.body)
-    })
+    row::stream(kv, tables::MESSAGES.to_vec(), from, limit)
+        .map(|stored| {
+            let (key, value) = stored?;
+            Ok(envelope_of(&key, row::decode(&key, &value)?)?.body)
+        })
+        .collect()
 }
 
 /// The body that one row of the state refers to. `None` for rows of other tables. For readers of a snapshot, which

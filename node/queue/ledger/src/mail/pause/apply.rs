@@ -97,7 +97,7 @@ fn reset_primary_history(tx: &mut Tx<'_>, domain: &Domain) -> Result<(), KvError
         let since_ms = tx.now.0;
         row::put(tx.kv, &key, &proto::ReachRow { since_ms, ..reach });
     }
-    verify_cache::apply::forget_negative(tx.kv, domain)
+    verify_cache::apply::forget_negative(tx.kv, domain, tx.now)
 }
 
 fn event(kv: &dyn Kv, domain: &Domain, kind: EventKind, pause: Pause) -> Result<Event, KvError> {

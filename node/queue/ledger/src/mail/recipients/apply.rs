@@ -7,6 +7,7 @@ use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_proto::ledger as proto;
 
 use super::lost_names::Loss;
+use super::name_set::NameSet;
 use crate::query::listed_name;
 use crate::{Kv, KvError, KvRead, Refusal, Reply, Tx, query, refuse, row, tables};
 
@@ -33,31 +34,24 @@ pub(crate) fn set(
     let before = query::recipients_count(tx.kv, domain)?;
     let added: BTreeSet<String> = add.iter().map(|name| listed_name(name)).collect();
     let gone = removed_names(tx.kv, domain, &added, remove, clear)?;
-    let mut names = before.saturating_sub(gone.len() as u64);
-    for name in &added {
-        names += u64::from(!row::exists(tx.kv, &tables::listed(domain, name))?);
-    }
+    let list = NameSet::listed(domain);
+    let new = added.len() - list.among(tx.kv, &added)?.len();
+    let names = before.saturating_sub(gone.len() as u64) + new as u64;
     // A list that was longer before there was a limit may still get shorter.
     if names > before && names > RECIPIENTS_MAX as u64 {
         return refuse(Refusal::TooManyRecipients);
     }
     match Loss::of(tx.kv, domain, before, &gone, &added)? {
-        Ok(loss) => loss.put(tx),
+        Ok(loss) => loss.put(tx)?,
         Err(refusal) => return refuse(refusal),
     }
     if clear {
         forget(tx.kv, domain)?;
     }
-    for name in remove {
-        tx.kv.delete(&tables::listed(domain, &listed_name(name)));
-    }
-    for name in add {
-        let key = tables::listed(domain, &listed_name(name));
-        if !row::exists(tx.kv, &key)? {
-            let new_row = proto::RecipientRow { since_ms: tx.now.0 };
-            row::put(tx.kv, &key, &new_row);
-        }
-    }
+    let removed = BTreeSet::from_iter(remove.iter().map(|name| listed_name(name)));
+    let kept = BTreeSet::from_iter(list.among(tx.kv, &added)?);
+    let is_written = |name: &&String| !kept.contains(name) || removed.contains(*name);
+    list.change(tx.kv, &removed, added.iter().filter(is_written), tx.now.0)?;
     let new_row = proto::RecipientsRow {
         names,
         importing_until_ms: 0,
@@ -84,16 +78,14 @@ fn removed_names(
     if clear {
         gone.extend(query::recipients(kv, domain, None, usize::MAX)?);
     }
-    for name in remove.iter().map(|name| listed_name(name)) {
-        if row::exists(kv, &tables::listed(domain, &name))? {
-            gone.insert(name);
-        }
-    }
+    let remove = BTreeSet::from_iter(remove.iter().map(|name| listed_name(name)));
+    let listed = NameSet::listed(domain).among(kv, &remove)?;
+    gone.extend(listed.into_iter().cloned());
     gone.retain(|name| !added.contains(name));
     Ok(gone)
 }
 
-/// Deletes the whole list. This is rare, and a list has only thousands of rows.
+/// Deletes the whole list.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     row::delete_all(kv, &tables::of_domain(tables::LISTED, domain))?;
     kv.delete(&tables::listed_count(domain));

@@ -13,6 +13,7 @@ use holdfast_proto::ledger as proto;
 
 use super::apply;
 use super::lost_names::Loss;
+use super::name_set::NameSet;
 use crate::mail::accept::tombstone;
 use crate::query::listed_name;
 use crate::{Kv, KvError, RECIPIENTS_MAX, Refusal, Reply, Tx, query, refuse, row, tables};
@@ -98,17 +99,10 @@ pub(crate) fn import(
         return refuse(Refusal::TooManyRecipients);
     }
     match Loss::of(tx.kv, domain, listed.len() as u64, &gone, &add)? {
-        Ok(loss) => loss.put(tx),
+        Ok(loss) => loss.put(tx)?,
         Err(refusal) => return refuse(refusal),
     }
-    for name in &gone {
-        tx.kv.delete(&tables::listed(domain, name));
-    }
-    let since_ms = tx.now.0;
-    for name in new {
-        let row = proto::RecipientRow { since_ms };
-        row::put(tx.kv, &tables::listed(domain, name), &row);
-    }
+    NameSet::listed(domain).change(tx.kv, &gone, new, tx.now.0)?;
     let list = proto::RecipientsRow {
         names: after as u64,
         importing_until_ms: 0,

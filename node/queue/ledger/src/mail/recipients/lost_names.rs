@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
+use super::name_set::NameSet;
 use crate::{
     Kv, KvError, KvRead, RECIPIENTS_MAX, Refusal, Reply, Tx, level, query, refuse, row, tables,
 };
@@ -45,12 +46,7 @@ impl<'a> Loss<'a> {
         added: &'a BTreeSet<String>,
     ) -> Result<Result<Self, Refusal>, KvError> {
         let before: proto::LostRow = row::get(kv, &tables::lost(domain, ""))?.unwrap_or_default();
-        let mut found = Vec::new();
-        for name in added.iter().filter(|_| before.names > 0) {
-            if row::exists(kv, &tables::lost(domain, name))? {
-                found.push(name);
-            }
-        }
+        let found = NameSet::lost(domain).among(kv, added)?;
         let is_guarded = query::level(kv)? >= level::GRACE && !mutant("lost-names-are-rejected");
         let collapses =
             is_guarded && is_collapse(listed, gone.len() as u64, before.names, found.len() as u64);
@@ -72,16 +68,12 @@ impl<'a> Loss<'a> {
         (self.before.names + self.lost.len() as u64).saturating_sub(self.found.len() as u64)
     }
 
-    pub(crate) fn put(self, tx: &mut Tx<'_>) {
+    pub(crate) fn put(self, tx: &mut Tx<'_>) -> Result<(), KvError> {
         if self.lost.is_empty() && self.found.is_empty() {
-            return;
+            return Ok(());
         }
-        for name in &self.found {
-            tx.kv.delete(&tables::lost(self.domain, name));
-        }
-        for name in &self.lost {
-            tx.kv.put(&tables::lost(self.domain, name), &[]);
-        }
+        let (found, lost) = (self.found.iter().copied(), self.lost.iter().copied());
+        NameSet::lost(self.domain).change(tx.kv, found, lost, 0)?;
         let key = tables::lost(self.domain, "");
         let at_ms = if self.lost.is_empty() {
             self.before.at_ms
@@ -93,6 +85,7 @@ impl<'a> Loss<'a> {
             0 => tx.kv.delete(&key),
             names => row::put(tx.kv, &key, &proto::LostRow { names, at_ms }),
         }
+        Ok(())
     }
 }
 

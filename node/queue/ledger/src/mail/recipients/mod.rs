@@ -3,4 +3,5 @@
 pub(crate) mod apply;
 pub(crate) mod import;
 pub(crate) mod lost_names;
+pub(crate) mod name_set;
 pub(crate) mod queries;

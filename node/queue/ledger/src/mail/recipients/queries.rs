@@ -3,9 +3,9 @@
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
+use super::name_set::NameSet;
 use crate::mail::domain::host;
 use crate::query::policy;
-use crate::row::unreadable;
 use crate::{KvError, KvRead, query, row, tables};
 
 /// The postmaster of the closest domain of the cluster above this host name.
@@ -31,10 +31,7 @@ pub fn takes_mail_for(kv: &dyn KvRead, domain: &Domain, local: &str) -> Result<b
     let parent = host::parent_domain(kv, domain)?;
     let domain = parent.as_ref().unwrap_or(domain);
     let name = listed_name(local);
-    let is_taken = |name: &str| -> Result<bool, KvError> {
-        Ok(row::exists(kv, &tables::listed(domain, name))?
-            || !name.is_empty() && row::exists(kv, &tables::lost(domain, name))?)
-    };
+    let is_taken = |name: &str| is_listed_or_lost(kv, domain, name);
     if is_taken(&name)? {
         return Ok(true);
     }
@@ -50,6 +47,12 @@ pub fn takes_mail_for(kv: &dyn KvRead, domain: &Domain, local: &str) -> Result<b
         return Ok(true);
     }
     Ok(recipients(kv, domain, None, 1)?.is_empty())
+}
+
+/// Whether exactly this name is on the list, or among its lost names. The name must be in lower case.
+pub fn is_listed_or_lost(kv: &dyn KvRead, domain: &Domain, name: &str) -> Result<bool, KvError> {
+    Ok(NameSet::listed(domain).contains(kv, name)?
+        || loss(kv, domain)?.is_some() && NameSet::lost(domain).contains(kv, name)?)
 }
 
 /// A long list has lost most of its names at once. They are accepted until a person confirms the loss.
@@ -90,8 +93,7 @@ pub fn lost_names(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<String>, KvError> {
-    let from = tables::after(tables::lost(domain, after.unwrap_or_default()));
-    names(kv, &tables::lost(domain, ""), &from, limit)
+    NameSet::lost(domain).list(kv, after, limit)
 }
 
 /// Whether a recipient who is not on the domain's list may be on it soon: an import is running, or the list's source
@@ -119,24 +121,7 @@ pub fn recipients(
     after: Option<&str>,
     limit: usize,
 ) -> Result<Vec<String>, KvError> {
-    let prefix = tables::of_domain(tables::LISTED, domain);
-    let from = after.map_or_else(Vec::new, |name| tables::after(tables::listed(domain, name)));
-    names(kv, &prefix, &from, limit)
-}
-
-fn names(
-    kv: &dyn KvRead,
-    prefix: &[u8],
-    from: &[u8],
-    limit: usize,
-) -> Result<Vec<String>, KvError> {
-    kv.scan(prefix, from, limit)?
-        .into_iter()
-        .map(|(key, _)| {
-            let name = key.get(prefix.len()..).unwrap_or_default().to_vec();
-            String::from_utf8(name).map_err(|error| unreadable(&key, error))
-        })
-        .collect()
+    NameSet::listed(domain).list(kv, after, limit)
 }
 
 /// The entry in a list that means all recipients.

@@ -20,7 +20,7 @@ pub const CACHED_ANSWERS_MAX: u64 = 10_000;
 /// Rows that are checked to make space for a new one, so that this does not delay the commands after it.
 const LOOKED_AT_MAX: usize = 64;
 
-/// Rows that one Sweep checks, for the same reason.
+/// Rows that one Sweep checks, or one ForgetAnswers deletes, for the same reason.
 pub const SWEEP_ANSWERS_MAX: usize = 1_000;
 
 pub(crate) fn store(
@@ -112,12 +112,19 @@ pub(crate) fn forget_answers(
     if names.len() > RECIPIENTS_PER_COMMAND_MAX {
         return refuse(Refusal::Malformed);
     }
-    if names.is_empty() {
+    if names.is_empty() && !query::has_many_cached_answers(kv, domain)? {
         forget(kv, domain)?;
         return Ok(Reply::Done);
     }
     let of_domain = tables::cached_answer(domain, "");
     let mut all: proto::VerifyCacheRow = row::get(kv, &of_domain)?.unwrap_or_default();
+    if names.is_empty() {
+        let first = tables::after(of_domain.clone());
+        row::delete_while(kv, &of_domain, &first, SWEEP_ANSWERS_MAX, |_| Ok(true))?;
+        all.names = all.names.saturating_sub(SWEEP_ANSWERS_MAX as u64);
+        row::put(kv, &of_domain, &all);
+        return Ok(Reply::Swept { more: true });
+    }
     // The empty name is the domain's own row.
     for name in names.iter().filter(|name| !name.is_empty()) {
         let key = tables::cached_answer(domain, &listed_name(name));
@@ -132,19 +139,29 @@ pub(crate) fn forget_answers(
     Ok(Reply::Done)
 }
 
-/// Deletes all answers of a domain. This is rare, and there are at most [`CACHED_ANSWERS_MAX`] rows.
+/// Deletes all answers of a domain.
 pub(crate) fn forget(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
     row::delete_all(kv, &tables::of_domain(tables::VERIFY_CACHE, domain))
 }
 
 /// Forgets the negative answers, because a new primary may have more names. Positive ones stay, because a new server
 /// often replaces a failed one and has its mailboxes.
-pub(crate) fn forget_negative(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+pub(crate) fn forget_negative(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    now: Timestamp,
+) -> Result<(), KvError> {
     let of_domain = tables::cached_answer(domain, "");
     let Some(mut all) = row::get::<proto::VerifyCacheRow>(kv, &of_domain)? else {
         return Ok(());
     };
     all.anyone = None;
+    if query::has_many_cached_answers(kv, domain)? {
+        // Queries skip the rows from now on, and Sweep deletes them when their time is over.
+        all.negative_from_ms = now.0 + 1;
+        row::put(kv, &of_domain, &all);
+        return Ok(());
+    }
     let first = tables::after(of_domain.clone());
     for (key, value) in kv.scan(&of_domain, &first, usize::MAX)? {
         if !row::decode::<proto::CachedAnswerRow>(&key, &value)?.takes {

@@ -4,7 +4,9 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::query::{listed_name, policy};
-use crate::{CachedAnswer, KvError, KvRead, RecipientStatus, query, row, tables};
+use crate::{
+    CachedAnswer, KvError, KvRead, RecipientStatus, SWEEP_ANSWERS_MAX, level, query, row, tables,
+};
 
 /// The primary's answer about a name, if it was asked. The empty name has the answer about a name that does not
 /// exist.
@@ -14,10 +16,11 @@ pub fn cached_answer(
     name: &str,
 ) -> Result<Option<CachedAnswer>, KvError> {
     let key = tables::cached_answer(domain, &listed_name(name));
+    let all = of_domain(kv, domain)?;
     let row = if name.is_empty() {
-        row::get::<proto::VerifyCacheRow>(kv, &key)?.and_then(|all| all.anyone)
+        all.anyone
     } else {
-        row::get(kv, &key)?
+        row::get(kv, &key)?.filter(|answer| is_valid(answer, &all))
     };
     Ok(row.map(CachedAnswer::from_row))
 }
@@ -31,16 +34,35 @@ pub fn cached_answers(
 ) -> Result<Vec<(String, CachedAnswer)>, KvError> {
     let prefix = tables::of_domain(tables::VERIFY_CACHE, domain);
     let from = tables::after(tables::cached_answer(domain, after.unwrap_or_default()));
-    kv.scan(&prefix, &from, limit)?
-        .into_iter()
-        .map(|(key, value)| {
+    let all = of_domain(kv, domain)?;
+    let mut found = Vec::new();
+    for stored in row::stream(kv, prefix, from, usize::MAX) {
+        if found.len() >= limit {
+            break;
+        }
+        let (key, value) = stored?;
+        let answer = row::decode(&key, &value)?;
+        if is_valid(&answer, &all) {
             let (_, name) = tables::cached_answer_name(&key)?;
-            Ok((
-                name.to_owned(),
-                CachedAnswer::from_row(row::decode(&key, &value)?),
-            ))
-        })
-        .collect()
+            found.push((name.to_owned(), CachedAnswer::from_row(answer)));
+        }
+    }
+    Ok(found)
+}
+
+/// Whether one ForgetAnswers deletes only a part of the domain's answers.
+pub fn has_many_cached_answers(kv: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    Ok(of_domain(kv, domain)?.names > SWEEP_ANSWERS_MAX as u64
+        && query::level(kv)? >= level::SMALL_COMMANDS)
+}
+
+fn of_domain(kv: &dyn KvRead, domain: &Domain) -> Result<proto::VerifyCacheRow, KvError> {
+    Ok(row::get(kv, &tables::cached_answer(domain, ""))?.unwrap_or_default())
+}
+
+/// A negative answer of a former primary does not count.
+fn is_valid(answer: &proto::CachedAnswerRow, all: &proto::VerifyCacheRow) -> bool {
+    answer.takes || answer.at_ms >= all.negative_from_ms
 }
 
 /// What to do with a recipient of a domain with address verification. If the primary accepts a name that does not

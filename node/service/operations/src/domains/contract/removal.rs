@@ -4,17 +4,18 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, DISPOSE_MAX, Disposal, Finished, Refusal, query};
-use holdfast_mail::Domain;
+use holdfast_ledger::{
+    Command, DISPOSE_MAX, Disposal, KvError, KvRead, Refusal, Reply, Seq, query,
+};
+use holdfast_mail::{Domain, MessageId};
 use tokio::time::Instant;
 
 use crate::audit::{deadline, done};
 use crate::domains::names;
 use crate::{Error, Fix, Person};
 
-/// Finished messages that are purged at once, in several commands. No more than these are left to `RemoveDomain`, which
-/// deletes them in one entry.
-const BATCH: usize = 4 * DISPOSE_MAX;
+/// Commands that purge finished mail at the same time.
+const COMMANDS_AT_ONCE: usize = 4;
 
 /// How long one call purges. The command line waits 30 seconds for an answer.
 const PURGE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -66,42 +67,71 @@ pub(crate) fn may_go_on(began: Instant) -> Result<(), Error> {
     Ok(())
 }
 
-/// Purges the oldest finished mail until little is left. Stops as soon as the domain cannot be removed.
+/// Purges cached answers and the oldest finished mail, until one command can delete the rest.
+/// Stops as soon as the domain cannot be removed.
 pub(crate) async fn purge(
     cluster: &Cluster,
     person: &Person,
     domain: &Domain,
 ) -> Result<(), Error> {
     let began = Instant::now();
+    let mut has_many_answers = query::has_many_cached_answers(&cluster.view(), domain)?;
+    while has_many_answers {
+        ensure_removable(cluster, domain)?;
+        let forget = Command::ForgetAnswers {
+            domain: domain.clone(),
+            names: Vec::new(),
+        };
+        let reply = done(cluster.propose(forget, deadline()).await?)?;
+        has_many_answers = reply == Reply::Swept { more: true };
+    }
     let mut after = None;
     loop {
-        let oldest = query::finished(&cluster.view(), domain, after, BATCH + 1)?;
-        if oldest.len() <= BATCH {
+        let is_first = after.is_none();
+        let batches = next_batches(&cluster.view(), domain, &mut after)?;
+        if batches.is_empty() {
             return Ok(());
         }
         ensure_removable(cluster, domain)?;
-        if after.is_none() {
+        if is_first {
             // An entry for each command would push all others out of the audit.
             let what = format!("finished mail of {domain} purged, to remove the domain");
             person.notes(cluster, what).await;
         } else {
             may_go_on(began)?;
         }
-        let oldest = &oldest[..BATCH];
         let until = deadline();
-        let piece = |mail: &[Finished]| {
+        let piece = |messages: Vec<MessageId>| {
             let command = Command::Dispose {
                 domain: domain.clone(),
                 how: Disposal::Purge,
-                messages: mail.iter().map(|mail| mail.message).collect(),
+                messages,
                 queued: false,
                 by: person.who.clone(),
                 states: Vec::new(),
             };
             async move { done(cluster.propose(command, until).await?) }
         };
-        let pieces: Vec<_> = oldest.chunks(DISPOSE_MAX).map(piece).collect();
+        let pieces: Vec<_> = batches.into_iter().map(piece).collect();
         try_join_all(pieces).await?;
-        after = oldest.last().map(|mail| mail.seq);
     }
+}
+
+/// The messages of the next commands. The last batch of the domain is left to its removal.
+fn next_batches(
+    view: &dyn KvRead,
+    domain: &Domain,
+    after: &mut Option<Seq>,
+) -> Result<Vec<Vec<MessageId>>, KvError> {
+    let mut batches = Vec::new();
+    while batches.len() < COMMANDS_AT_ONCE {
+        let batch = query::finished_batch(view, domain, *after, DISPOSE_MAX)?;
+        let last = batch.last().map(|mail| mail.seq);
+        if last.is_none() || query::finished(view, domain, last, 1)?.is_empty() {
+            break;
+        }
+        *after = last;
+        batches.push(batch.iter().map(|mail| mail.message).collect());
+    }
+    Ok(batches)
 }
