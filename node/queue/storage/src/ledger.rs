@@ -38,7 +38,7 @@ const PURGED: &[u8] = b"\0purged";
 const FILLER_BYTES: usize = 32 << 10;
 const FILLERS_MAX: usize = 256;
 
-/// Rows of a snapshot per write.
+/// Rows of a snapshot per write. Large rows end a write earlier.
 const INSTALL_ROWS: usize = 1024;
 
 /// The size of the block cache that the column families share, bytes.
@@ -346,10 +346,13 @@ impl Store {
         let mut batch = self.begin_write();
         // Remove what an unfinished installation left.
         batch.delete_range_cf(&state, [new], [new + 1]);
+        let mut octets = 0;
         for (count, row) in rows.enumerate() {
             let (key, value) = row?;
+            octets += value.len();
             batch.put_cf(&state, row_key(new, &key), value);
-            if count % INSTALL_ROWS == INSTALL_ROWS - 1 {
+            if count % INSTALL_ROWS == INSTALL_ROWS - 1 || octets >= holdfast_ledger::BATCH_OCTETS {
+                octets = 0;
                 self.write(std::mem::replace(&mut batch, self.begin_write()))?;
             }
         }

@@ -22,7 +22,7 @@ const CACHE_BYTES: u64 = 16 << 20;
 const ROW_OVERHEAD_BYTES: usize = 112;
 
 /// The longest value, and the longest beginning of a table, that are cached.
-const VALUE_BYTES_MAX: usize = 4 << 10;
+pub(crate) const VALUE_BYTES_MAX: usize = 4 << 10;
 const HEAD_BYTES_MAX: usize = 32 << 10;
 
 /// After this many reads of missing rows in a table, without a write to it, the cache checks whether the table is

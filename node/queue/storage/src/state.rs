@@ -136,7 +136,9 @@ impl View {
                 }
                 rows.next();
             }
-            if let Some((_, value)) = rows.item().filter(|(at, _)| at[1..] == key[..]) {
+            if let Some((_, value)) = rows.item().filter(|(at, _)| at[1..] == key[..])
+                && value.len() <= crate::row_cache::VALUE_BYTES_MAX
+            {
                 found.push((key.clone(), value.to_vec()));
             }
         }
@@ -145,22 +147,34 @@ impl View {
 
     /// All rows in key order, read in pages.
     pub fn rows(&self) -> impl Iterator<Item = io::Result<(Vec<u8>, Vec<u8>)>> + use<> {
-        const PAGE: usize = 512;
         let view = self.clone();
         let mut from = Some(Vec::new());
         std::iter::from_fn(move || {
             let start = from.take()?;
-            match view.scan(&[], &start, PAGE) {
+            match view.page(&start) {
                 Ok(page) => {
-                    if page.len() == PAGE {
-                        from = page.last().map(|(key, _)| [key.as_slice(), &[0]].concat());
-                    }
+                    from = page.last().map(|(key, _)| [key.as_slice(), &[0]].concat());
                     Some(page.into_iter().map(Ok).collect::<Vec<_>>())
                 }
                 Err(error) => Some(vec![Err(io::Error::other(error.0))]),
             }
         })
         .flatten()
+    }
+
+    fn page(&self, from: &[u8]) -> Result<Vec<Row>, KvError> {
+        const ROWS_MAX: usize = 512;
+        let mut page = Vec::new();
+        let mut octets = 0;
+        for row in self.stored(&[], from)?.take(ROWS_MAX) {
+            let (key, value) = row?;
+            octets += value.len();
+            page.push((key, value));
+            if octets >= holdfast_ledger::BATCH_OCTETS {
+                break;
+            }
+        }
+        Ok(page)
     }
 }
 

@@ -167,7 +167,7 @@ fn message(found: &Found) -> Option<Mail> {
     let (envelope, to, state, reply) = match found {
         Found::Mail { mail, .. } => {
             let to = Vec::from_iter(mail.recipients());
-            (&mail.envelope, to, mail.state.word(), &mail.row.last_reply)
+            (&*mail.envelope, to, mail.state.word(), &mail.row.last_reply)
         }
         Found::Notification {
             report, envelope, ..

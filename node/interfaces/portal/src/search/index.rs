@@ -4,18 +4,26 @@
 //! changes, so a block is never invalidated. It only selects candidates, which the search then reads from the ledger.
 
 use std::collections::{BTreeMap, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use holdfast_ledger::{KvError, KvRead, Seq, State, query};
-use holdfast_mail::Domain;
+use holdfast_ledger::customers::inbox::CATCH_ALL;
+use holdfast_ledger::{BATCH_OCTETS, KvError, KvRead, Metered, Seq, State, query};
+use holdfast_mail::{Domain, MessageId, Summary};
 use parking_lot::{Mutex, MutexGuard};
 
-use super::words::Text;
+use super::words::{Text, Words};
 
+/// A block ends with this many messages, or when [`BATCH_OCTETS`] were read for it.
 const BLOCK_MAX: usize = 2_048;
-/// A block with fewer messages is not cached, because reading it again is quick.
-const CACHED_MIN: usize = 256;
+/// A block that is filled to less than this part is not cached, because reading it again is quick.
+const CACHED_FROM_PART: usize = 8;
+/// Rows of a queue that are read at a time.
+const ROWS_AT_ONCE: usize = 64;
+
+/// Of an envelope with more bytes of addresses, the index keeps only hashes.
+const ADDRESS_OCTETS_MAX: usize = 2 << 10;
 
 /// The memory of all blocks together. It is enough for about 200,000 messages.
 const OCTETS_MAX: usize = 48 << 20;
@@ -38,7 +46,15 @@ pub(crate) struct Block {
     /// The first position of the block's range.
     pub(crate) first: Seq,
     /// Sorted by position.
-    texts: Vec<(Seq, Text)>,
+    texts: Vec<(Seq, Entry)>,
+    is_worth_caching: bool,
+}
+
+/// What the index knows of one message.
+pub(crate) struct Entry {
+    text: Text,
+    /// The sorted hashes of the mailboxes of a large envelope. Then `text` has none of its addresses.
+    mailboxes: Option<Box<[u32]>>,
 }
 
 impl Index {
@@ -60,7 +76,7 @@ impl Index {
             lowest = below.map_or(lowest, |(last, _)| Seq(last.0 + 1));
         }
         let block = Arc::new(Block::read(view, domain, lowest, at)?);
-        if block.texts.len() >= CACHED_MIN {
+        if block.is_worth_caching {
             self.insert(domain, at, block.clone());
         }
         Ok(block)
@@ -119,52 +135,117 @@ impl Index {
 }
 
 impl Block {
-    /// Reads the messages from `last` down to `lowest`, at most [`BLOCK_MAX`].
+    /// Reads the messages from `last` down to `lowest`, or until the block is full.
     fn read(view: &dyn KvRead, domain: &Domain, lowest: Seq, last: Seq) -> Result<Self, KvError> {
         let states = [State::OPEN, State::FINISHED].concat();
-        let positions = query::positions(view, domain, &states, Seq(last.0 + 1), BLOCK_MAX)?;
-        let first = positions
-            .get(BLOCK_MAX - 1)
-            .map_or(lowest, |it| lowest.max(*it));
-        let after = first.0.checked_sub(1).map(Seq);
-        let rows = positions.iter().filter(|it| first <= **it).count();
-
-        let mut messages = BTreeMap::new();
-        for mail in query::finished(view, domain, after, rows)? {
-            messages.insert(mail.seq, (mail.message, Some(mail)));
-        }
-        for read in [query::queued, query::refused_after, query::on_hold] {
-            for row in read(view, domain, after, rows)? {
-                messages.entry(row.seq).or_insert((row.message, None));
+        let batch = Metered::new(view);
+        let mut texts = Vec::new();
+        let mut first = Seq(last.0 + 1);
+        while texts.len() < BLOCK_MAX && !batch.is_full() {
+            let mut positions = query::positions(view, domain, &states, first, ROWS_AT_ONCE)?;
+            positions.retain(|seq| lowest <= *seq);
+            let Some(oldest) = positions.last() else {
+                first = lowest;
+                break;
+            };
+            let after = oldest.0.checked_sub(1).map(Seq);
+            let mut open = BTreeMap::new();
+            for read in [query::queued, query::refused_after, query::on_hold] {
+                let rows = read(view, domain, after, positions.len())?;
+                open.extend(rows.iter().map(|row| (row.seq, row.message)));
+            }
+            for seq in positions.into_iter().take_while(|_| !batch.is_full()) {
+                let entry = Entry::read(&batch, domain, seq, open.get(&seq).copied())?;
+                texts.extend(entry.map(|entry| (seq, entry)));
+                first = seq;
             }
         }
-        let mut texts = Vec::with_capacity(rows);
-        for (seq, (id, finished)) in messages.into_iter().take_while(|(seq, _)| *seq <= last) {
-            if let Some(envelope) = query::envelope(view, id)? {
-                let to = envelope.recipients.iter().map(|to| to.address.as_str());
-                let addresses = to.chain([envelope.reverse_path.as_str()]);
-                texts.push((seq, Text::of(envelope.summary.as_deref(), addresses)));
-            } else if let Some(mail) = finished {
-                let to = mail.recipients.iter().map(|to| to.address.as_str());
-                texts.push((
-                    seq,
-                    Text::of(mail.summary.as_deref(), to.chain([&*mail.reverse_path])),
-                ));
-            }
-        }
-        Ok(Self { first, texts })
+        texts.reverse();
+        texts.shrink_to_fit();
+        let is_worth_caching = texts.len() >= BLOCK_MAX / CACHED_FROM_PART
+            || batch.octets() >= BATCH_OCTETS / CACHED_FROM_PART;
+        Ok(Self {
+            first,
+            texts,
+            is_worth_caching,
+        })
     }
 
     /// Whether the message at `seq` is a candidate. A message that the block does not know is one.
-    pub(crate) fn may_match(&self, seq: Seq, matches: impl Fn(&Text) -> bool) -> bool {
+    pub(crate) fn may_match(&self, seq: Seq, matches: impl Fn(&Entry) -> bool) -> bool {
         let found = self.texts.binary_search_by_key(&seq, |(seq, _)| *seq);
         found.ok().is_none_or(|at| matches(&self.texts[at].1))
     }
 
     /// Skips the messages below `before` that do not match, and returns the new exclusive upper bound of the search.
-    pub(crate) fn skip(&self, before: Seq, matches: impl Fn(&Text) -> bool) -> Seq {
+    pub(crate) fn skip(&self, before: Seq, matches: impl Fn(&Entry) -> bool) -> Seq {
         let earlier = &self.texts[..self.texts.partition_point(|(seq, _)| *seq < before)];
         let next = earlier.iter().rfind(|(_, text)| matches(text));
         next.map_or(self.first, |(seq, _)| Seq(seq.0 + 1))
     }
+}
+
+impl Entry {
+    /// `open`: the message at `seq`, if it has open recipients.
+    fn read(
+        view: &dyn KvRead,
+        domain: &Domain,
+        seq: Seq,
+        open: Option<MessageId>,
+    ) -> Result<Option<Self>, KvError> {
+        let finished = match open {
+            Some(_) => None,
+            None => query::finished_at(view, domain, seq)?,
+        };
+        if let Some(id) = open.or(finished.as_ref().map(|mail| mail.message))
+            && let Some(envelope) = query::envelope(view, id)?
+        {
+            let to = envelope.recipients.iter().map(|to| to.address.as_str());
+            let addresses = to.chain([envelope.reverse_path.as_str()]).collect();
+            return Ok(Some(Self::of(envelope.summary.as_deref(), addresses)));
+        }
+        Ok(finished.map(|mail| {
+            let to = mail.recipients.iter().map(|to| to.address.as_str());
+            let addresses = to.chain([mail.reverse_path.as_str()]).collect();
+            Self::of(mail.summary.as_deref(), addresses)
+        }))
+    }
+
+    fn of(summary: Option<&Summary>, mut addresses: Vec<&str>) -> Self {
+        let octets: usize = addresses.iter().map(|address| address.len()).sum();
+        let mailboxes = (octets > ADDRESS_OCTETS_MAX).then(|| {
+            let mut hashes: Box<[u32]> = addresses.drain(..).map(mailbox_hash).collect();
+            hashes.sort_unstable();
+            hashes
+        });
+        Self {
+            text: Text::of(summary, addresses),
+            mailboxes,
+        }
+    }
+
+    /// If this returns false, no address of the envelope has the local part `name`, with or without an extension.
+    pub(crate) fn may_be_for(&self, name: &str) -> bool {
+        match &self.mailboxes {
+            Some(all) => name == CATCH_ALL || all.binary_search(&mailbox_hash(name)).is_ok(),
+            None => self.text.may_be_for(name),
+        }
+    }
+
+    pub(crate) fn may_have(&self, words: &Words, with_envelope: bool) -> bool {
+        with_envelope && self.mailboxes.is_some() || words.are_in(&self.text, with_envelope)
+    }
+
+    fn octets(&self) -> usize {
+        let hashes = self.mailboxes.as_deref().map_or(0, size_of_val);
+        self.text.octets() + size_of_val(&self.mailboxes) + hashes
+    }
+}
+
+/// The hash does not depend on case, quoting, extension and domain.
+fn mailbox_hash(address: &str) -> u32 {
+    let name = address.split(['+', '@']).next().unwrap_or_default();
+    let mut name = name.to_lowercase();
+    name.retain(|c| c.is_ascii_alphanumeric());
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(name) as u32
 }

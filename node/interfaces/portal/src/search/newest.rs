@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::customers::inbox::Inbox;
-use holdfast_ledger::{KvError, KvRead, Seq, State, query};
+use holdfast_ledger::{KvError, KvRead, Metered, Seq, State, query};
 use holdfast_mail::{Domain, Summary};
 use holdfast_operations::mail_search::{self, finished};
 use tokio::time::Instant;
 
-use super::index::Index;
+use super::index::{Entry, Index};
 use super::rows::{self, Found, Row};
-use super::words::{Text, Words};
+use super::words::Words;
 use crate::Portal;
 
 /// A search that takes longer ends early, and the person can continue it.
@@ -44,7 +44,7 @@ impl Search<'_> {
             next: Some(before.unwrap_or(Seq(u64::MAX))),
         };
         while let Some(before) = found.next
-            && found.mail.len() < limit
+            && !found.is_full(limit)
             && Instant::now() < until
         {
             let (rows, next) = self.step(
@@ -85,15 +85,17 @@ impl Search<'_> {
         let block = is_selective
             .then(|| index.block(view, self.domain, newest))
             .transpose()?;
-        let matches = |text: &Text| self.may_match(text);
+        let matches = |entry: &Entry| self.may_match(entry);
+        let batch = Metered::new(view);
         let mut rows = Vec::new();
         for &seq in &positions {
-            if rows.len() >= limit || block.as_ref().is_some_and(|it| seq < it.first) {
+            let is_full = rows.len() >= limit || batch.is_full();
+            if is_full || block.as_ref().is_some_and(|it| seq < it.first) {
                 return Ok((rows, Some(before)));
             }
             before = seq;
             if block.as_ref().is_none_or(|it| it.may_match(seq, matches)) {
-                rows.extend(self.rows_at(view, seq)?);
+                rows.extend(self.rows_at(&batch, seq)?);
             }
         }
         let next = block.map_or(before, |it| it.skip(before, matches));
@@ -114,10 +116,10 @@ impl Search<'_> {
         }
     }
 
-    fn may_match(&self, text: &Text) -> bool {
+    fn may_match(&self, entry: &Entry) -> bool {
         self.inbox
-            .is_none_or(|it| it.names().any(|name| text.may_be_for(name)))
-            && self.words.are_in(text, self.inbox.is_none())
+            .is_none_or(|it| it.names().any(|name| entry.may_be_for(name)))
+            && entry.may_have(&self.words, self.inbox.is_none())
     }
 
     fn has_words(&self, row: &Row, summary: &Summary) -> bool {
@@ -130,7 +132,7 @@ pub(crate) fn prepare(portal: &Arc<Portal>, domain: &Domain, messages: u64) {
     /// A search through fewer messages is quick without the index.
     const LONG: u64 = 5_000;
     /// About this many blocks fit into the index.
-    const BLOCKS_MAX: usize = 100;
+    const BLOCKS_MAX: usize = 150;
     if messages < LONG || portal.index.has(domain) {
         return;
     }
@@ -211,8 +213,7 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_search_finds_each_message_once_and_the_newest_first_also_after_more_mail_has_come() {
+    fn ledger() -> MemoryKv {
         let mut kv = MemoryKv::new();
         let bootstrap = holdfast_fixtures::ledger::bootstrap(level::NEWEST);
         let primary = Primary {
@@ -226,6 +227,56 @@ mod tests {
             must_exist: false,
         };
         enter(&mut kv, 1, vec![bootstrap, add]);
+        kv
+    }
+
+    #[test]
+    fn large_envelopes_are_read_in_small_steps_and_only_once_for_other_inboxes() {
+        let mut kv = ledger();
+        let to = |local: String| {
+            Recipient::new(Address::parse(&format!("{local}@example.org"), false).unwrap())
+        };
+        let strangers = Vec::from_iter((0..999).map(|n| to(format!("{n:064}"))));
+        for n in 2..50 {
+            let body = BodyRef {
+                id: MessageId::new(Timestamp(n), n.into()),
+                len: n,
+                digest: [0; 32],
+            };
+            let mut envelope = Envelope::new(body, strangers.clone());
+            envelope.recipients.push(to(format!("To{n}+news")));
+            enter(&mut kv, n, vec![Command::Accept { envelope }]);
+        }
+        let (index, domain) = (Index::default(), domain());
+        let list = |inbox: Option<&Inbox>| {
+            let search = Search {
+                domain: &domain,
+                states: &State::OPEN,
+                only_missed: false,
+                words: Words::default(),
+                inbox,
+            };
+            let (mut found, mut octets) = (Vec::new(), 0);
+            let mut next = Some(Seq(u64::MAX));
+            while let Some(before) = next {
+                let view = Metered::new(&kv);
+                let (rows, after) = search.step(&view, &index, before, 50).unwrap();
+                assert!(view.octets() < 2 << 20, "{}", view.octets());
+                found.extend(rows.iter().map(Row::bytes));
+                octets += view.octets();
+                next = after;
+            }
+            (found, octets)
+        };
+        assert_eq!(list(None).0, Vec::from_iter((2..50).rev()));
+        assert_eq!(list(Some(&Inbox::new("to3", Vec::new()))).0, [3]);
+        let (found, octets) = list(Some(&Inbox::new("to30", Vec::new())));
+        assert!(found == [30] && octets < 300_000, "{found:?} {octets}");
+    }
+
+    #[test]
+    fn a_search_finds_each_message_once_and_the_newest_first_also_after_more_mail_has_come() {
+        let mut kv = ledger();
         let index = Index::default();
         let domain = domain();
         let all = [State::OPEN, State::FINISHED].concat();

@@ -20,6 +20,9 @@ const SUBJECTS_TIME_MAX: Duration = Duration::from_secs(2);
 /// Messages that a search reads at a time.
 const SEARCHED_AT_ONCE: usize = 100;
 
+/// A page ends early when its rows have this many bytes of recipients. Fifty messages to 1,000 colleagues fit.
+const PAGE_OCTETS_MAX: usize = 2 << 20;
+
 pub(crate) struct Search {
     /// The wanted states must be all open or all finished.
     pub(crate) wanted: Wanted,
@@ -34,6 +37,13 @@ pub(crate) struct Found {
     pub(crate) mail: Vec<(Row, Summary)>,
     /// Where the next search begins. `None`: there is no more mail.
     pub(crate) next: Option<Seq>,
+}
+
+impl Found {
+    pub(crate) fn is_full(&self, limit: usize) -> bool {
+        let octets = self.mail.iter().map(|(row, _)| row.recipient_octets());
+        self.mail.len() >= limit || octets.sum::<usize>() >= PAGE_OCTETS_MAX
+    }
 }
 
 /// A message, with the recipients of one domain that are in one state.
@@ -78,6 +88,18 @@ impl Row {
             Self::Finished(it) => {
                 (it.mail.recipients.iter().map(|to| to.address.clone())).collect()
             }
+        }
+    }
+
+    /// The part of the row's size that a sender can make large.
+    fn recipient_octets(&self) -> usize {
+        match self {
+            Self::Open(it) => (it.envelope.recipients.iter())
+                .map(|to| to.address.as_str().len() + to.orcpt.as_ref().map_or(0, String::len))
+                .sum(),
+            Self::Finished(it) => (it.mail.recipients.iter())
+                .map(|to| to.address.len() + to.reply.len())
+                .sum(),
         }
     }
 
@@ -166,10 +188,10 @@ pub(crate) async fn find(
             }
         }
         found.next = next;
-        let is_full = found.mail.len() >= search.limit;
-        if next.is_none() || is_full || Instant::now() >= until {
+        if next.is_none() || found.is_full(search.limit) || Instant::now() >= until {
             return Ok(found);
         }
+        tokio::task::yield_now().await;
     }
 }
 
@@ -190,6 +212,23 @@ fn page(
     let page = mail_search::page(view, domain, wanted, after, limit)?;
     let rows = page.mail.into_iter().map(Box::new).map(Row::Open);
     Ok((rows.collect(), page.next))
+}
+
+/// How many of the first `ids` [`rows`] can read within the memory of a request. All messages of one page fit.
+pub(crate) fn fitting(
+    view: &dyn KvRead,
+    domain: &Domain,
+    ids: &[MessageId],
+) -> Result<usize, KvError> {
+    let mut octets = 0;
+    for (count, id) in ids.iter().enumerate() {
+        if octets > 4 * PAGE_OCTETS_MAX {
+            return Ok(count);
+        }
+        let rows = rows(view, domain, &[*id])?;
+        octets += rows.iter().map(Row::recipient_octets).max().unwrap_or(0);
+    }
+    Ok(ids.len())
 }
 
 /// The domain's rows of these messages, in all states.

@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Seq, is_due_for_retry};
+use holdfast_ledger::{
+    BATCH_OCTETS, Command, KvError, KvRead, REVIEW_MAX, Seq, State, is_due_for_retry,
+};
 use holdfast_mail::{Domain, Timestamp};
 use tokio::time::Instant;
 
@@ -66,10 +68,10 @@ impl Reviewer {
             if cursor != Cursors::default() {
                 self.next_cursors.insert(domain.clone(), cursor);
             }
-            commands.extend(seqs.chunks(REVIEW_MAX).map(|seqs| Command::Review {
-                domain: domain.clone(),
-                seqs: seqs.to_vec(),
-            }));
+            for seqs in batches(view, domain, seqs)? {
+                let domain = domain.clone();
+                commands.push(Command::Review { domain, seqs });
+            }
         }
         self.after = domains.get(DOMAINS_MAX - 1).cloned();
         if self.after.is_none() {
@@ -77,6 +79,25 @@ impl Reviewer {
         }
         Ok(Some(commands))
     }
+}
+
+/// Splits the messages into those of single commands, by their number and by the size of their envelopes.
+fn batches(view: &dyn KvRead, domain: &Domain, seqs: Vec<Seq>) -> Result<Vec<Vec<Seq>>, KvError> {
+    let mut batches = Vec::<Vec<Seq>>::new();
+    let mut octets = 0;
+    for seq in seqs {
+        match batches.last_mut() {
+            Some(batch) if batch.len() < REVIEW_MAX && octets < BATCH_OCTETS => batch.push(seq),
+            _ => {
+                batches.push(vec![seq]);
+                octets = 0;
+            }
+        }
+        if let Some((_, row)) = query::open_at(view, domain, &State::OPEN, seq)?.pop() {
+            octets += query::envelope_octets(view, row.message)?;
+        }
+    }
+    Ok(batches)
 }
 
 fn of_domain(

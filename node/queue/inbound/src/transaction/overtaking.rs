@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_ledger::{KvError, KvRead, Metered, query};
 use holdfast_mail::{Domain, Envelope, Recipient, mutant};
 
 /// The most rows and envelopes that one check reads. If the queue is longer, the message is queued too.
@@ -29,8 +29,12 @@ pub(super) fn may_overtake(
     let sender = envelope.reverse_path.as_str().to_lowercase();
     let mailbox = |to: &Recipient| to.address.local().to_lowercase();
     let mailboxes: BTreeSet<String> = envelope.recipients.iter().map(mailbox).collect();
+    let batch = Metered::new(kv);
     for row in rows {
-        let Some(queued) = query::envelope(kv, row.message)? else {
+        if batch.is_full() {
+            return Ok(true);
+        }
+        let Some(queued) = query::envelope(&batch, row.message)? else {
             continue;
         };
         let pending = row.pending.iter();

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_ledger::{DISPOSE_MAX, Disposal, Ended, KvError, KvRead, Silence, State};
+use holdfast_ledger::{DISPOSE_MAX, Disposal, Ended, KvError, KvRead, Metered, Silence, State};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{Action, Done, Error, Selection};
@@ -145,12 +145,16 @@ impl Plan {
             Some(only) if self.how.is_for_finished_mail() => Some(finished::owner(view, only)?),
             only => only.clone(),
         };
+        let batch = Metered::new(view);
         let mut selected = Vec::new();
         for id in std::iter::from_fn(|| left.pop_first()).take(DISPOSE_MAX) {
-            let mut rows = rows_of(view, self.how, id)?;
+            let mut rows = rows_of(&batch, self.how, id)?;
             rows.retain(|row| only.as_ref().is_none_or(|only| *only == row.domain));
             rows.retain(|row| self.states.contains(&row.state));
             selected.extend(rows);
+            if batch.is_full() {
+                break;
+            }
         }
         Ok(Some(selected))
     }

@@ -1,6 +1,6 @@
 //! Lists finished mail. A message has one entry for each state that it has recipients in.
 
-use holdfast_ledger::{Ended, Finished, KvError, KvRead, Seq, query};
+use holdfast_ledger::{Ended, Finished, KvError, KvRead, Metered, Seq, query};
 use holdfast_mail::{Domain, MessageId};
 
 use super::{LOOKED_AT_MAX, PAGE, State, Wanted};
@@ -73,8 +73,9 @@ pub fn page(
     limit: usize,
 ) -> Result<Page, KvError> {
     let mut found = Page::default();
-    for _ in 0..LOOKED_AT_MAX / PAGE {
-        let rows = query::finished(view, domain, after, PAGE)?;
+    let batch = Metered::new(view);
+    while found.looked_at < LOOKED_AT_MAX && !batch.is_full() {
+        let rows = query::finished_batch(&batch, domain, after, PAGE)?;
         for mail in &rows {
             if found.mail.len() >= limit {
                 found.next = after;
@@ -85,7 +86,7 @@ pub fn page(
             let matching = entries(mail).filter(|listed| is_wanted(listed, wanted));
             found.mail.extend(matching);
         }
-        if rows.len() < PAGE {
+        if rows.len() < PAGE && !batch.is_full() {
             return Ok(found);
         }
     }

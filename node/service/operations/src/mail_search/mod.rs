@@ -4,9 +4,11 @@ pub mod finished;
 mod tally;
 pub(crate) mod walk;
 
+use std::sync::Arc;
+
 pub use holdfast_ledger::State;
 use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead, Policy, Seq, Silence};
+use holdfast_ledger::{KvError, KvRead, Metered, Policy, Seq, Silence};
 use holdfast_mail::address::has_part;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
@@ -49,7 +51,8 @@ pub struct Wanted {
 pub struct Listed {
     pub state: State,
     pub row: QueueEntry,
-    pub envelope: Envelope,
+    /// The rows of a message in all its domains share it.
+    pub envelope: Arc<Envelope>,
     /// The recipients whose sender will not be notified if they expire or their refusal counts, and why.
     pub unnotified: Vec<(String, Silence)>,
 }
@@ -59,7 +62,7 @@ impl Listed {
         view: &dyn KvRead,
         domain: &Domain,
         (state, row): (State, QueueEntry),
-        envelope: Envelope,
+        envelope: Arc<Envelope>,
     ) -> Result<Self, KvError> {
         let unnotified = query::unnotified(view, domain, (state, row.seq), &envelope)?.into_iter();
         let address = |at: u32| Some(envelope.recipients.get(at as usize)?.address.to_string());
@@ -102,7 +105,7 @@ pub struct Page {
     pub looked_at: usize,
 }
 
-/// At most `limit` of the domain's open messages after the cursor.
+/// At most `limit` of the domain's open messages after the cursor. Large envelopes end the page earlier.
 pub fn page(
     view: &dyn KvRead,
     domain: &Domain,
@@ -111,12 +114,13 @@ pub fn page(
     limit: usize,
 ) -> Result<Page, KvError> {
     let mut found = Page::default();
+    let batch = Metered::new(view);
     while found.looked_at < LOOKED_AT_MAX {
         let (rows, more) = rows(view, domain, &wanted.states, after)?;
         for (state, row) in rows {
             // A message may be in two queues. Both rows are on the same page.
             let is_next = after != Some(row.seq);
-            if is_next && found.mail.len() >= limit {
+            if is_next && (found.mail.len() >= limit || batch.is_full()) {
                 found.next = after;
                 return Ok(found);
             }
@@ -126,12 +130,12 @@ pub fn page(
                 continue;
             }
             // In one view, each row has its envelope.
-            let Some(envelope) = query::envelope(view, row.message)? else {
+            let Some(envelope) = query::envelope(&batch, row.message)? else {
                 continue;
             };
             let recipients: Vec<String> = addresses(&row, &envelope).collect();
             if wanted.fits(&envelope, &recipients, &row.last_reply) {
-                let listed = Listed::new(view, domain, (state, row), envelope)?;
+                let listed = Listed::new(view, domain, (state, row), envelope.into())?;
                 found.mail.push(listed);
             }
         }
@@ -187,6 +191,7 @@ pub fn places(view: &dyn KvRead, id: MessageId) -> Result<Vec<(Domain, Listed)>,
     let Some((seq, envelope)) = query::message(view, id)? else {
         return Ok(Vec::new());
     };
+    let envelope = Arc::new(envelope);
     let mut found = Vec::new();
     for domain in envelope.domains() {
         for row in query::open_at(view, &domain, &State::OPEN, seq)? {
@@ -209,7 +214,7 @@ pub fn at(
     let mut found = Vec::new();
     for (state, row) in query::open_at(view, domain, states, seq)? {
         if let Some(envelope) = query::envelope(view, row.message)? {
-            found.push(Listed::new(view, domain, (state, row), envelope)?);
+            found.push(Listed::new(view, domain, (state, row), envelope.into())?);
         }
     }
     Ok(found)

@@ -5,7 +5,7 @@
 
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, QueuedDsn};
-use holdfast_ledger::{KvError, KvRead, Seq};
+use holdfast_ledger::{KvError, KvRead, Metered, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
 
@@ -132,9 +132,10 @@ impl Walk {
         limit: usize,
     ) -> Result<Option<Vec<Found>>, KvError> {
         let end = self.searched + LOOKED_AT_MAX as u64;
+        let batch = Metered::new(view);
         for _ in 0..PAGE {
-            match self.next(view, limit)? {
-                Some(page) if page.is_empty() && self.searched < end => {}
+            match self.next(&batch, limit)? {
+                Some(page) if page.is_empty() && self.searched < end && !batch.is_full() => {}
                 page => return Ok(page),
             }
         }
@@ -266,11 +267,10 @@ impl Walk {
         limit: usize,
     ) -> Result<Vec<Found>, KvError> {
         let page = query::pending_dsns(view, after, limit.min(PAGE))?;
-        if let Some(last) = page.last() {
-            self.cursor = Cursor::PendingDsn(Some((last.about, last.kind)));
-        }
+        let view = &Metered::new(view);
         let mut found = Vec::new();
-        for pending in page {
+        for pending in page.into_iter().take_while(|_| !view.is_full()) {
+            self.cursor = Cursor::PendingDsn(Some((pending.about, pending.kind)));
             // A message with other open recipients is listed in its queue. From level 6 on, a bounced one is listed
             // with the finished mail.
             if pending.kind != Kind::Failed

@@ -190,6 +190,10 @@ impl Form<'_> {
         let fields = &self.posted.fields;
         let state = self.list.state;
         self.portal.cluster.read_barrier().await;
+        if search::rows::fitting(&self.portal.cluster.view(), &self.domain, &ids)? < ids.len() {
+            let why = "the selected messages have too many recipients together. Select fewer";
+            return Err(Problem::Wrong(why.to_owned()));
+        }
         let rows = search::rows::rows(&self.portal.cluster.view(), &self.domain, &ids)?;
         let (rows, others): (Vec<Row>, Vec<Row>) =
             rows.into_iter().partition(|row| row.state() == state);
