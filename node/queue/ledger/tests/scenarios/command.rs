@@ -476,7 +476,8 @@ impl Stage {
                 says: "change the mail".to_owned(),
                 command: Box::new(self.command(rest.split_once(' ').expect(line).1)),
             },
-            _ => plain::command(self, verb, &words)
+            _ => crate::people::command(self, verb, &words)
+                .or_else(|| plain::command(self, verb, &words))
                 .unwrap_or_else(|| panic!("no such command: {line}")),
         }
     }
