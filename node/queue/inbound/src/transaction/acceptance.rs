@@ -40,7 +40,12 @@ impl Transaction<'_> {
         let id = envelope.id;
         let bytes = envelope.body.len;
         let recipients = envelope.recipients.len();
+        let never_fits = (self.authorized.as_ref()).is_some_and(|it| bytes > it.limits.bytes);
         match message.commit().await {
+            // The client has not announced the size in MAIL.
+            Outcome::Refused(NotAccepted::ByLedger(Refusal::TooMuchSent)) if never_fits => {
+                Some(self.reject_submission(&Rejected::LargerThanLimit))
+            }
             Outcome::Accepted(receipt) => {
                 let reply = self.queued_reply(receipt.message());
                 // A repeated message was counted when it came first.
