@@ -69,8 +69,7 @@ pub(crate) async fn forget(
     };
     let command = Command::ForgetAnswers { domain, names };
     // The command writes no entry to the audit by itself.
-    let until = deadline();
-    while commit(&cluster, command.clone(), until).await? == (Reply::Swept { more: true }) {}
+    while commit(&cluster, command.clone(), deadline()).await? == (Reply::Swept { more: true }) {}
     call.person.notes(&cluster, what).await;
     cluster.read_barrier().await;
     Ok(wire::Empty {})

@@ -246,6 +246,6 @@ impl Entry {
 fn mailbox_hash(address: &str) -> u32 {
     let name = address.split(['+', '@']).next().unwrap_or_default();
     let mut name = name.to_lowercase();
-    name.retain(|c| c.is_ascii_alphanumeric());
+    name.retain(|c| !matches!(c, '"' | '\\'));
     BuildHasherDefault::<DefaultHasher>::default().hash_one(name) as u32
 }

@@ -17,6 +17,9 @@ use crate::Portal;
 /// A search that takes longer ends early, and the person can continue it.
 const TIME_MAX: Duration = Duration::from_secs(3);
 
+/// Many inboxes are open at once, so their pages end at fewer bytes of recipients. A list joins several such pages.
+const INBOX_OCTETS_MAX: usize = 256 << 10;
+
 /// Positions that are read at a time.
 const BATCH: usize = 128;
 
@@ -45,6 +48,7 @@ impl Search<'_> {
         };
         while let Some(before) = found.next
             && !found.is_full(limit)
+            && (self.inbox.is_none() || found.recipient_octets() < INBOX_OCTETS_MAX)
             && Instant::now() < until
         {
             let (rows, next) = self.step(

@@ -41,8 +41,14 @@ pub(crate) struct Found {
 
 impl Found {
     pub(crate) fn is_full(&self, limit: usize) -> bool {
-        let octets = self.mail.iter().map(|(row, _)| row.recipient_octets());
-        self.mail.len() >= limit || octets.sum::<usize>() >= PAGE_OCTETS_MAX
+        self.mail.len() >= limit || self.recipient_octets() >= PAGE_OCTETS_MAX
+    }
+
+    pub(crate) fn recipient_octets(&self) -> usize {
+        self.mail
+            .iter()
+            .map(|(row, _)| row.recipient_octets())
+            .sum()
     }
 }
 

@@ -46,7 +46,10 @@ impl<'a> Loss<'a> {
         added: &'a BTreeSet<String>,
     ) -> Result<Result<Self, Refusal>, KvError> {
         let before: proto::LostRow = row::get(kv, &tables::lost(domain, ""))?.unwrap_or_default();
-        let found = NameSet::lost(domain).among(kv, added)?;
+        let found = match before.names {
+            0 => Vec::new(),
+            _ => NameSet::lost(domain).among(kv, added)?,
+        };
         let is_guarded = query::level(kv)? >= level::GRACE && !mutant("lost-names-are-rejected");
         let collapses =
             is_guarded && is_collapse(listed, gone.len() as u64, before.names, found.len() as u64);
