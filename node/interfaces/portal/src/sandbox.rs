@@ -11,10 +11,11 @@ use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Address;
 use holdfast_operations::Person;
+use holdfast_operations::inbox_links::LinkLifetime;
 
 use crate::Portal;
 use crate::customer::account::sign_in::begin_session;
-use crate::customer::inbox_admin::links::{self, LinkLifetime};
+use crate::customer::inbox_admin::links;
 use crate::inbox::code;
 use crate::inbox::sign_in::{self, OpenInboxes};
 use crate::web::{Client, Problem};
@@ -75,7 +76,7 @@ pub(super) async fn inbox(
     };
     portal.change(&person, reading).await?;
     let names = [address.local().to_owned()];
-    let lifetime = LinkLifetime::of(&portal, 0).await?;
+    let lifetime = LinkLifetime::of(&portal.cluster, 0).await?;
     let made = links::make(&portal, &person, domain, &names, lifetime).await?;
     let link = made.first().ok_or(Problem::NotFound)?;
     let entered = sign_in::use_code(

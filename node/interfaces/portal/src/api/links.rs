@@ -8,15 +8,15 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use holdfast_ledger::{Command, query};
 use holdfast_mail::Domain;
-use holdfast_operations::Person;
+use holdfast_operations::inbox_links::LinkLifetime;
+use holdfast_operations::{Person, people};
 use schemars::JsonSchema;
 use serde::Serialize;
 
 use super::failure::Failure;
 use super::{Bearer, JsonBody, LINKS, NoBody, Time};
 use crate::Portal;
-use crate::customer::inbox_admin::links::{self, LinkLifetime};
-use crate::customer::inbox_admin::{change_links, mailboxes};
+use crate::customer::inbox_admin::{links, mailboxes};
 use crate::page::Problem;
 
 const MAILBOXES_MAX: usize = 1_000;
@@ -67,7 +67,8 @@ pub(super) async fn make(
         return Err(Problem::Wrong(format!("`hours` must be between 1 and {HOURS_MAX}")).into());
     }
     let names = mailboxes::typed(&domain, &new.mailboxes.join("\n"), MAILBOXES_MAX)?;
-    let lifetime = LinkLifetime::of(&portal, new.hours.unwrap_or(0)).await?;
+    let lifetime = LinkLifetime::of(&portal.cluster, new.hours.unwrap_or(0)).await;
+    let lifetime = lifetime.map_err(Problem::from)?;
     let made = links::make(&portal, &person, &domain, &names, lifetime).await?;
     Ok(Json(Links {
         links: made
@@ -90,13 +91,13 @@ pub(super) async fn revoke(
     _: NoBody,
 ) -> Result<Json<Revoked>, Failure> {
     let (person, domain) = authorize(&portal, &bearer, &name)?;
-    let mailbox = mailboxes::mailbox(&domain, &mailbox)?;
+    let mailbox = people::mailbox(&domain, &mailbox).map_err(Problem::from)?;
     let revoke = Command::RevokeInboxKeys {
         domain: domain.clone(),
         name: mailbox.clone(),
         hashes: Vec::new(),
     };
-    change_links(&portal, &person, &domain, revoke).await?;
+    links::change(&portal, &person, &domain, revoke).await?;
     Ok(Json(Revoked { mailbox }))
 }
 

@@ -11,10 +11,19 @@ use holdfast_context::history::{LINK_MADE, LINK_USED, READ};
 use holdfast_mail::{MessageId, Timestamp};
 
 use crate::customer::session::SignedIn;
-use crate::page::{Frame, Problem, render};
+use crate::page::{Frame, Problem, count, render};
 use crate::{Portal, search};
 
-const SHOWN_MAX: usize = 1_000;
+const PAGE_LINES: usize = 50;
+
+/// The entries that the lines of one page stand for.
+const ENTRIES_MAX: usize = 1_000;
+
+/// More links than this share one line, if one person made or ended them together.
+const UNFOLDED_MAX: usize = 5;
+
+/// The longest time between two links that were made or ended together.
+const TOGETHER_MS: u64 = 60_000;
 
 #[derive(Template)]
 #[template(path = "customer/inbox_admin/history.html")]
@@ -41,6 +50,8 @@ struct Line {
     by: String,
     from: String,
     what: String,
+    /// The inboxes of a line that stands for many entries.
+    inboxes: Vec<String>,
     message: Option<MessageId>,
     /// `None`: the message is in no list any more.
     subject: Option<String>,
@@ -76,11 +87,7 @@ pub(super) async fn show(
     // An older node ignores `readings_of`, and returns all its entries.
     found.retain(|it| holdfast_context::history::is_reading(it) && it.domain == asked.readings_of);
     found.sort_by_key(|it| std::cmp::Reverse(it.at_ms));
-    let has_older = has_older || found.len() > SHOWN_MAX;
-    // The next page has the last millisecond of this one again, so that no entry falls between them.
-    let last = found.iter().take(SHOWN_MAX).next_back();
-    let older = last.filter(|_| has_older).map(|it| it.at_ms + 1);
-    let mut lines = Vec::from_iter(found.into_iter().take(SHOWN_MAX).map(line));
+    let (mut lines, older) = first_page(&found, has_older);
     let ids = BTreeSet::from_iter(lines.iter().filter_map(|line| line.message));
     let rows = search::rows::rows(&portal.cluster.view(), &record.name, &Vec::from_iter(ids))?;
     for (row, summary) in search::rows::with_summaries(&portal, rows).await? {
@@ -100,19 +107,83 @@ pub(super) async fn show(
     })
 }
 
-fn line(event: TraceEvent) -> Line {
-    let inbox = event.to.join(", ");
-    Line {
+/// The lines for the newest of `events`, and where the next page begins.
+fn first_page(events: &[TraceEvent], has_older: bool) -> (Vec<Line>, Option<u64>) {
+    let runs = events[..events.len().min(ENTRIES_MAX)].chunk_by(are_together);
+    let parts = runs.flat_map(|run| match run.len() {
+        ..=UNFOLDED_MAX => run.chunks(1),
+        all => run.chunks(all),
+    });
+    let parts = Vec::from_iter(parts.take(PAGE_LINES));
+    let shown: usize = parts.iter().map(|part| part.len()).sum();
+    // The next page has the last millisecond of this one again, so that no entry falls between them.
+    let last = events[..shown].last();
+    let older = last.filter(|_| has_older || shown < events.len());
+    let lines = parts.into_iter().filter_map(line).collect();
+    (lines, older.map(|event| event.at_ms + 1))
+}
+
+fn are_together(newer: &TraceEvent, older: &TraceEvent) -> bool {
+    !matches!(newer.kind.as_str(), READ | LINK_USED)
+        && (&newer.kind, &newer.by, &newer.client) == (&older.kind, &older.by, &older.client)
+        && newer.at_ms.abs_diff(older.at_ms) <= TOGETHER_MS
+}
+
+fn line(events: &[TraceEvent]) -> Option<Line> {
+    let event = events.first()?;
+    let (links, mut inboxes) = match events.len() {
+        1 => (format!("a link for {}", event.to.join(", ")), Vec::new()),
+        number => (
+            count(number as u64, "link"),
+            Vec::from_iter(events.iter().flat_map(|it| it.to.clone())),
+        ),
+    };
+    inboxes.sort();
+    Some(Line {
         at: Timestamp(event.at_ms).minute(),
         what: match event.kind.as_str() {
             READ => format!("Read {}", event.text),
-            LINK_MADE => format!("Made a link for {inbox}"),
+            LINK_MADE => format!("Made {links}"),
             LINK_USED => "Used a link".to_owned(),
-            _ => format!("Ended a link for {inbox}"),
+            _ => format!("Ended {links}"),
         },
+        inboxes,
         message: MessageId::from_bytes(&event.message),
         subject: None,
-        by: event.by,
-        from: event.client,
+        by: event.by.clone(),
+        from: event.client.clone(),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+
+    use super::*;
+
+    fn events(kind: &str, by: &str, times: Range<u64>) -> Vec<TraceEvent> {
+        let event = |at_ms| TraceEvent {
+            at_ms,
+            kind: kind.to_owned(),
+            by: by.to_owned(),
+            to: vec![format!("p{at_ms}")],
+            ..TraceEvent::default()
+        };
+        times.rev().map(event).collect()
+    }
+
+    #[test]
+    fn a_mailing_is_one_line_that_hides_no_other_entry() {
+        let all = [
+            events(LINK_MADE, "ann", 101..501),
+            events(LINK_MADE, "eve", 100..101),
+            events(READ, "eve", 0..100),
+        ];
+        let (lines, older) = first_page(&all.concat(), false);
+        assert_eq!(lines[0].what, "Made 400 links");
+        assert_eq!(lines[0].inboxes.len(), 400);
+        assert_eq!(lines[1].what, "Made a link for p100");
+        assert_eq!((lines.len(), older), (PAGE_LINES, Some(53)));
+        assert_eq!(first_page(&all[0], false).1, None);
     }
 }

@@ -3,13 +3,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_decoder::lists::Uploaded;
-use holdfast_ledger::customers::inbox::{INBOXES_MAX, Inbox, NAME_OCTETS_MAX, is_name};
+use holdfast_ledger::customers::inbox::{INBOXES_MAX, LinkState, is_name};
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
-use holdfast_mail::{Address, Domain, Timestamp};
-use holdfast_message::shown;
+use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::mail_search;
+use holdfast_operations::people::{local_part, mailbox};
 
-use super::links::is_in_use;
 use crate::page::Problem;
 use crate::web::Reservation;
 
@@ -65,39 +64,51 @@ pub(crate) fn typed(domain: &Domain, text: &str, most: usize) -> Result<Vec<Stri
     Ok(names)
 }
 
-/// `text` is a local part, or an address in the domain.
-pub(crate) fn mailbox(domain: &Domain, text: &str) -> Result<String, Problem> {
-    local_part(domain, text).ok_or_else(|| {
-        Problem::Wrong(format!(
-            "{:.80} is not a mailbox of {}",
-            shown(text),
-            domain.to_unicode()
-        ))
-    })
+/// Which mailboxes are proposed.
+#[derive(Clone, Copy, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Fill {
+    #[serde(rename = "true")]
+    WithMail,
+    All,
+    Unreached,
 }
 
-pub(super) fn local_part(domain: &Domain, text: &str) -> Option<String> {
-    let text = text.to_lowercase();
-    let name = match Address::parse(&text, true)
-        .ok()
-        .filter(|it| it.domain().is_some())
-    {
-        Some(address) if address.domain()?.own_name() == domain.own_name() => {
-            address.local().to_owned()
+/// The states of people whom no link reaches by mail.
+pub(super) const UNREACHED: [LinkState; 2] = [LinkState::NoPrivateAddress, LinkState::Bounced];
+
+pub(super) fn proposed(
+    view: &dyn KvRead,
+    domain: &Domain,
+    fill: Fill,
+    now: Timestamp,
+) -> Result<Vec<String>, KvError> {
+    match fill {
+        Fill::WithMail => recipients(view, domain, false, now),
+        Fill::All => recipients(view, domain, true, now),
+        Fill::Unreached => unreached(view, domain, now),
+    }
+}
+
+fn unreached(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Vec<String>, KvError> {
+    let mut names = Vec::new();
+    for inbox in query::each_inbox(view, domain) {
+        let inbox = inbox?;
+        if UNREACHED.contains(&query::link_state(view, domain, &inbox, now)?)
+            && query::takes_mail_for(view, domain, &inbox.name)?
+        {
+            names.push(inbox.name);
         }
-        Some(_) => return None,
-        None => text,
-    };
-    (name.len() <= NAME_OCTETS_MAX && is_name(&name)).then_some(name)
+    }
+    Ok(names)
 }
 
 /// The mailboxes without a link in use: those with queued mail or, with `all`, every listed recipient. Aliases and
 /// sub-addresses are replaced by their mailboxes. If the domain lists its recipients, other names are left out, because
 /// they may be a spammer's guesses.
-pub(super) fn proposed(
+fn recipients(
     view: &dyn KvRead,
     domain: &Domain,
-    inboxes: &[Inbox],
     all: bool,
     now: Timestamp,
 ) -> Result<Vec<String>, KvError> {
@@ -129,6 +140,7 @@ pub(super) fn proposed(
             names.insert(base.map_or(name.clone(), str::to_owned));
         }
     }
+    let inboxes = query::inboxes(view, domain)?;
     let receivers = inboxes
         .iter()
         .filter(|it| it.aliases.iter().any(|alias| names.contains(alias)));
@@ -138,8 +150,12 @@ pub(super) fn proposed(
         names.remove(alias);
     }
     names.extend(receivers);
-    for inbox in inboxes {
-        if inbox.is_revoked || is_in_use(view, domain, inbox, now)? {
+    for inbox in &inboxes {
+        let state = query::link_state(view, domain, inbox, now)?;
+        if matches!(
+            state,
+            LinkState::InUse | LinkState::Revoked | LinkState::Disabled
+        ) {
             names.remove(&inbox.name);
         }
     }

@@ -7,10 +7,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use holdfast_mail::Domain;
 use holdfast_message::content_disposition;
+use holdfast_operations::inbox_links::{Link, LinkLifetime};
 use qrcode::QrCode;
 use qrcode::render::svg;
 
-use super::links::{Link, LinkLifetime};
 use crate::page::{Frame, Problem, render};
 
 /// The limit for one page, because each link needs a QR code.

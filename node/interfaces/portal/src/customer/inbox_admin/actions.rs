@@ -1,0 +1,217 @@
+//! The buttons that turn inboxes on and off, and that make, mail, prolong and end links.
+
+use std::sync::Arc;
+
+use axum::extract::{Path, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::customers::inbox::{
+    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_OCTETS_MAX, is_name,
+};
+use holdfast_ledger::{Command, Refusal, query};
+use holdfast_mail::Domain;
+use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Whom};
+
+use super::list::{self, Page};
+use super::table::Filter;
+use super::{Refused, links, mailboxes, people, redirect, sheet, some_of};
+use crate::Portal;
+use crate::costs::INBOXES;
+use crate::customer::question::Question;
+use crate::customer::session::{Fields, Posted, SignedIn};
+use crate::page::{Frame, Problem, for_customers, render};
+use crate::web::Reservation;
+
+/// Inboxes that a sentence names.
+const NAMED_MAX: usize = 5;
+
+struct Action<'a> {
+    portal: &'a Portal,
+    who: &'a SignedIn,
+    domain: &'a Domain,
+    fields: &'a Fields,
+    memory: &'a Reservation,
+}
+
+pub(super) async fn post(
+    State(portal): State<Arc<Portal>>,
+    Path(name): Path<String>,
+    memory: Reservation,
+    Posted { who, fields }: Posted,
+) -> Result<Response, Problem> {
+    let domain = who.domain(&portal, &name)?.name;
+    let action = Action {
+        portal: &portal,
+        who: &who,
+        domain: &domain,
+        fields: &fields,
+        memory: &memory,
+    };
+    let refused = match action.run().await {
+        Ok(response) => return Ok(response),
+        Err(problem) => Refused::of(problem)?,
+    };
+    let mut page = action.page().await?;
+    refused.show(|problem| {
+        page.problem = problem;
+        page.names = fields.get("names").to_owned();
+        page
+    })
+}
+
+impl Action<'_> {
+    async fn run(&self) -> Result<Response, Problem> {
+        let (cluster, fields) = (&self.portal.cluster, self.fields);
+        let (person, domain) = (self.who.person(), self.domain.clone());
+        let name = fields.get("inbox").to_owned();
+        let verb = fields.get("do");
+        let command = match verb {
+            "decline" => {
+                inbox_links::decline(cluster, &person, &domain).await?;
+                return Ok(Redirect::to(&format!("/d/{domain}")).into_response());
+            }
+            _ if !self.who.session.account.may_read => {
+                return Err(Problem::Wrong(Refusal::MayNotRead.to_string()));
+            }
+            "make" => return self.print().await,
+            "file" => return self.download().await,
+            "mail" => return self.mail(Whom::NotMailed).await,
+            "again" => return self.mail(Whom::NotInUse).await,
+            "mail-one" if is_name(&name) => return self.mail(Whom::Only(name)).await,
+            "ask" => return self.ask(&TURN_OFF).await,
+            "ask-end" => return self.ask(&END_LINKS).await,
+            "automatic" => {
+                let (minutes, tells) = (fields.number("after")?, fields.get("back") == "yes");
+                let url = &self.portal.url;
+                inbox_links::choose_automatic(cluster, url, &person, &domain, minutes, tells)
+                    .await?;
+                return Ok(redirect(&domain, "?done=automatic"));
+            }
+            "on" | "off" => Command::SetReading {
+                domain,
+                on: verb == "on",
+            },
+            "end" => Command::EndInboxKeys { domain },
+            "prolong" => Command::ProlongInboxKeys {
+                domain,
+                until: self.lifetime().await?.until,
+            },
+            "revoke" if is_name(&name) => Command::RevokeInboxKeys {
+                domain,
+                name,
+                hashes: Vec::new(),
+            },
+            "aliases" if name.len() <= NAME_OCTETS_MAX => Command::SetAliases {
+                aliases: mailboxes::typed(&domain, fields.get("aliases"), ALIASES_MAX)?,
+                domain,
+                name,
+            },
+            _ => return Err(Problem::Wrong("the form names no action".to_owned())),
+        };
+        links::change(self.portal, &person, self.domain, command).await?;
+        Ok(redirect(self.domain, &format!("?done={verb}")))
+    }
+
+    fn frame(&self) -> Frame {
+        Frame::of(self.who, self.domain.as_str(), "inboxes")
+    }
+
+    async fn page(&self) -> Result<Page, Problem> {
+        Page::read(self.portal, self.who, self.domain, Filter::default(), None).await
+    }
+
+    async fn lifetime(&self) -> Result<LinkLifetime, Problem> {
+        let hours = self.fields.number("hours")?;
+        Ok(LinkLifetime::of(&self.portal.cluster, hours).await?)
+    }
+
+    async fn make(&self, most: usize) -> Result<(Vec<inbox_links::Link>, LinkLifetime), Problem> {
+        self.memory.enlarge(INBOXES.memory).await?;
+        let lifetime = self.lifetime().await?;
+        let typed = self.fields.get("names");
+        let names = mailboxes::pasted(self.memory, self.domain, typed, most).await?;
+        let person = self.who.person();
+        let links = links::make(self.portal, &person, self.domain, &names, lifetime).await?;
+        Ok((links, lifetime))
+    }
+
+    async fn print(&self) -> Result<Response, Problem> {
+        let (links, lifetime) = self.make(sheet::PRINTED_LINKS_MAX).await?;
+        let sign_in_url = inbox_links::sign_in_url(&self.portal.url);
+        sheet::page(self.frame(), sign_in_url, links, lifetime)
+    }
+
+    async fn download(&self) -> Result<Response, Problem> {
+        let (links, lifetime) = self.make(INBOXES_MAX).await?;
+        Ok(sheet::file(self.domain, &links, lifetime))
+    }
+
+    /// If links are left out, the page says which and why, and proposes to hand them out.
+    async fn mail(&self, whom: Whom) -> Result<Response, Problem> {
+        let (cluster, url) = (&self.portal.cluster, &self.portal.url);
+        let (person, lifetime) = (self.who.person(), self.lifetime().await?);
+        let Mailed { sent, left_out } =
+            inbox_links::mail(cluster, url, &person, self.domain, whom, lifetime).await?;
+        if left_out.is_empty() {
+            return Ok(redirect(self.domain, &format!("?done=mail&n={sent}")));
+        }
+        let mut page = self.page().await?;
+        for (why, names) in &left_out {
+            let (names, why) = (some_of(names, NAMED_MAX), for_customers(why));
+            page.not_mailed
+                .push(format!("Not mailed for {names}: {why}."));
+        }
+        page.names = Vec::from_iter(left_out.into_values().flatten()).join("\n");
+        if sent == 0 {
+            return Ok((StatusCode::UNPROCESSABLE_ENTITY, render(&page)?).into_response());
+        }
+        page.result = list::result("mail", sent);
+        render(&page)
+    }
+
+    async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
+        let cluster = &self.portal.cluster;
+        let (domain, now) = (self.domain.clone(), cluster.time());
+        let counts = cluster.read_long(move |view| query::people_counts(view, &domain, now));
+        let effect = match counts.await?.of(LinkState::InUse) {
+            0 => "All links end for good. None of them is in use.".to_owned(),
+            number => format!(
+                "All links end for good. This signs out {} at once.",
+                people(number)
+            ),
+        };
+        render(&Question {
+            frame: self.frame(),
+            title: ending.title.to_owned(),
+            sentences: vec![effect, ending.afterwards.to_owned()],
+            messages: Vec::new(),
+            path: "inboxes",
+            fields: vec![("do".to_owned(), ending.verb.to_owned())],
+            yes: ending.button.to_owned(),
+            back: "inboxes".to_owned(),
+        })
+    }
+}
+
+/// The question before an action that ends all links.
+struct Ending {
+    verb: &'static str,
+    title: &'static str,
+    afterwards: &'static str,
+    button: &'static str,
+}
+
+const END_LINKS: Ending = Ending {
+    verb: "end",
+    title: "End all links?",
+    afterwards: "Your people keep their private addresses, and can get new links there. No mail is lost.",
+    button: "End all links",
+};
+
+const TURN_OFF: Ending = Ending {
+    verb: "off",
+    title: "Turn off inboxes?",
+    afterwards: "The private addresses are deleted, and no link is mailed in an outage. Aliases and groups stay, and no \
+                 mail is lost.",
+    button: "End all links, and turn off inboxes",
+};

@@ -1,0 +1,336 @@
+//! The tab's first page: the table of people, and the ways in which they get their links.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use askama::Template;
+use axum::extract::{Path, Query, State};
+use axum::response::Response;
+use holdfast_ledger::customers::inbox::{LinkState, Reading};
+use holdfast_ledger::customers::outage_mail::AutomaticLinks;
+use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::signing::Check;
+
+use super::mailboxes::{self, Fill};
+use super::people;
+use super::source::Source;
+use super::table::{Filter, Table};
+use super::validity::Validity;
+use crate::Portal;
+use crate::costs::INBOXES;
+use crate::customer::session::SignedIn;
+use crate::page::{Frame, Problem, count, count_is, render, span_in_words};
+use crate::web::Reservation;
+
+/// The minutes of an outage after which the form offers to mail links. 0: never.
+const WAITS: [u64; 6] = [0, 15, 30, 60, 120, 240];
+
+/// The people of other domains that the page names.
+const OUTSIDE_READERS_MAX: usize = 200;
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Parameters {
+    fill: Option<Fill>,
+    /// The last action, and the number of links that it has mailed.
+    done: String,
+    n: u64,
+}
+
+#[derive(Default, Template)]
+#[template(path = "customer/inbox_admin/list.html")]
+pub(super) struct Page {
+    frame: Frame,
+    reading: Reading,
+    may_read: bool,
+    /// The cluster's feature level.
+    level: u32,
+    keeps_readable: bool,
+    has_list: bool,
+    /// The primary is down, or delivery is paused.
+    is_away: bool,
+    verdict: Option<Check>,
+    pub(super) result: String,
+    pub(super) problem: String,
+    /// A sentence for each reason why links were not mailed.
+    pub(super) not_mailed: Vec<String>,
+    /// The mailboxes in the form that makes links, one on each line.
+    pub(super) names: String,
+    fill: Option<Fill>,
+    table: Table,
+    source: Option<Source>,
+    /// `None`: the feature level has no automatic links.
+    automatic: Option<AutomaticLinks>,
+    /// Of the link that expires first.
+    validity: Option<Validity>,
+    /// People whose private address is from an account that may no longer read. They get no link by mail.
+    unconfirmed: u64,
+    /// People of the customer's other domains, each with the names here whose mail they read.
+    outside_readers: Vec<(String, Vec<String>)>,
+    has_more_readers: bool,
+}
+
+/// An option of the form for automatic links.
+struct Wait {
+    minutes: u64,
+    text: String,
+    is_chosen: bool,
+}
+
+pub(super) async fn show(
+    State(portal): State<Arc<Portal>>,
+    who: SignedIn,
+    Path(name): Path<String>,
+    memory: Reservation,
+    Query(filter): Query<Filter>,
+    Query(parameters): Query<Parameters>,
+) -> Result<Response, Problem> {
+    let domain = who.domain(&portal, &name)?.name;
+    if parameters.fill.is_some() {
+        memory.enlarge(INBOXES.memory).await?;
+    }
+    let mut page = Page::read(&portal, &who, &domain, filter, parameters.fill).await?;
+    page.result = result(&parameters.done, parameters.n);
+    render(&page)
+}
+
+pub(super) fn result(done: &str, mailed: u64) -> String {
+    let text = match done {
+        "mail" if mailed == 0 => "No person waits for a link by mail.",
+        "mail" => return format!("{} on the way.", count_is(mailed, "link")),
+        "prolong" => "The links are prolonged.",
+        "revoke" => {
+            "The links of this inbox have ended. It gets no new one by mail until you make one here."
+        }
+        "end" => "All links have ended.",
+        "on" => "Inboxes are on.",
+        "off" => "Inboxes are off, and all links have ended.",
+        "automatic" => "Your choice is saved.",
+        "people" => "The list of people is saved.",
+        "removed" => "The person is removed, and their links have ended.",
+        "follow" => "People are taken from your directory. Reload this page in a moment.",
+        "unfollow" => "Your directory no longer changes this list.",
+        "aliases" => "Saved.",
+        _ => "",
+    };
+    text.to_owned()
+}
+
+impl Page {
+    pub(super) async fn read(
+        portal: &Portal,
+        who: &SignedIn,
+        domain: &Domain,
+        filter: Filter,
+        fill: Option<Fill>,
+    ) -> Result<Self, Problem> {
+        let verdict = portal.dmarc.awaited(&portal.cluster, domain).await?;
+        let mut page = Self {
+            frame: Frame::of(who, domain.as_str(), "inboxes"),
+            may_read: who.session.account.may_read,
+            level: portal.cluster.level(),
+            verdict,
+            fill,
+            ..Self::default()
+        };
+        let (domain, now) = (domain.clone(), portal.cluster.time());
+        let page = portal.cluster.read_long(move |view| {
+            let policy = query::policy(view, &domain)?;
+            page.reading = policy.reading;
+            page.keeps_readable = policy.keep_readable;
+            if page.shows_people() {
+                page.table = Table::read(view, &domain, filter, now)?;
+                page.read_forms(view, &domain, now)?;
+                page.read_links(view, &domain, now)?;
+                page.outside_readers =
+                    query::outside_readers(view, &domain, OUTSIDE_READERS_MAX + 1)?;
+                page.has_more_readers = page.outside_readers.len() > OUTSIDE_READERS_MAX;
+                page.outside_readers.truncate(OUTSIDE_READERS_MAX);
+            }
+            Ok(page)
+        });
+        Ok(page.await?)
+    }
+
+    fn read_forms(
+        &mut self,
+        view: &dyn KvRead,
+        domain: &Domain,
+        now: Timestamp,
+    ) -> Result<(), KvError> {
+        self.has_list = query::has_named_recipients(view, domain)?;
+        self.is_away = query::is_away(view, domain)?;
+        self.source = Source::read(view, domain)?;
+        if self.level >= level::OUTAGE_MAILS {
+            self.automatic = Some(query::automatic_links(view, domain)?);
+        }
+        if let Some(fill) = self.fill {
+            self.names = mailboxes::proposed(view, domain, fill, now)?.join("\n");
+        }
+        Ok(())
+    }
+
+    fn read_links(
+        &mut self,
+        view: &dyn KvRead,
+        domain: &Domain,
+        now: Timestamp,
+    ) -> Result<(), KvError> {
+        for inbox in query::each_inbox(view, domain) {
+            let inbox = inbox?;
+            // A requested link cannot be prolonged before it is used.
+            let keys = inbox.keys.iter();
+            for key in keys.filter(|it| !it.is_requested || it.used_at.is_some()) {
+                let validity = Validity::of(view, domain, key, now)?;
+                self.validity = self.validity.into_iter().chain(validity).min();
+            }
+            let is_unconfirmed = query::link_sender(view, domain, &inbox)?.is_none()
+                && query::link_state(view, domain, &inbox, now)? == LinkState::NotMailed;
+            self.unconfirmed += u64::from(is_unconfirmed);
+        }
+        Ok(())
+    }
+
+    fn shows_people(&self) -> bool {
+        self.may_read && self.reading == Reading::On
+    }
+
+    fn is_upgraded(&self) -> bool {
+        self.level >= level::INBOXES
+    }
+
+    /// Whether the feature level has private addresses, groups and prolonged links.
+    fn has_people(&self) -> bool {
+        self.level >= level::PEOPLE
+    }
+
+    fn can_end_links(&self) -> bool {
+        self.level >= level::PEOPLE_LIST && self.table.total() > 0
+    }
+
+    fn heading(&self) -> String {
+        people(self.table.total())
+    }
+
+    fn unconfirmed_people(&self) -> String {
+        people(self.unconfirmed)
+    }
+
+    /// `380 links`, for the people who have none yet.
+    fn links_to_mail(&self) -> Option<String> {
+        let waiting = self.table.number_in(LinkState::NotMailed);
+        let number = waiting.saturating_sub(self.unconfirmed);
+        (number > 0).then(|| count(number, "link"))
+    }
+
+    fn can_mail_again(&self) -> bool {
+        self.table.number_in(LinkState::Mailed) > 0
+    }
+
+    fn has_unreached(&self) -> bool {
+        mailboxes::UNREACHED
+            .into_iter()
+            .any(|state| self.table.number_in(state) > 0)
+    }
+
+    fn waits(&self) -> Vec<Wait> {
+        let after = self.automatic.as_ref().and_then(|it| it.after);
+        let chosen = after.map_or(0, |after| after.as_secs() / 60);
+        let wait = |minutes: u64| Wait {
+            minutes,
+            text: match minutes {
+                0 => "never".to_owned(),
+                _ => format!("after {}", span_in_words(Duration::from_secs(minutes * 60))),
+            },
+            is_chosen: minutes == chosen,
+        };
+        let all = BTreeSet::from_iter(WAITS.into_iter().chain([chosen]));
+        all.into_iter().map(wait).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_ledger::customers::inbox::Inbox;
+
+    use super::super::pager::Pager;
+    use super::super::table::{Count, Row};
+    use super::*;
+
+    /// 400 people in an outage, with every state and every form.
+    fn company(not_mailed: u64) -> Page {
+        let domain = Domain::parse("example.org").unwrap();
+        let mut inbox = Inbox::new("r&d+1", Vec::new());
+        inbox.display_name = "<b>Ben".to_owned();
+        Page {
+            frame: Frame {
+                who: "it@example.org".to_owned(),
+                domain: domain.to_string(),
+                ..Frame::default()
+            },
+            reading: Reading::On,
+            may_read: true,
+            level: level::PEOPLE_LIST,
+            keeps_readable: true,
+            has_list: true,
+            is_away: true,
+            result: result("mail", 350),
+            table: Table {
+                filter: Filter::default(),
+                counts: Count::all(|state| match state {
+                    LinkState::NotMailed => not_mailed,
+                    LinkState::Mailed => 350 - not_mailed,
+                    _ => 10,
+                }),
+                rows: vec![Row::of(&domain, &inbox, LinkState::Bounced)],
+                pager: Pager::new("/", 2, 400),
+            },
+            automatic: Some(AutomaticLinks {
+                after: Some(Duration::from_secs(1_800)),
+                tells_return: true,
+                is_lapsed: false,
+                was_up: true,
+                last_run: Some(Timestamp(1)),
+                is_declined: false,
+            }),
+            validity: Some(Validity {
+                until: Timestamp(1),
+                may_last_longer: true,
+            }),
+            ..Page::default()
+        }
+    }
+
+    #[test]
+    fn the_page_of_400_people_has_under_300_words_beside_the_rows() {
+        let html = company(5).render().unwrap();
+        assert!(html.contains("400 people"));
+        let (before, rest) = html.split_once("<tbody>").unwrap();
+        let (_, after) = rest.split_once("</tbody>").unwrap();
+        let tags = before.split('<').chain(after.split('<'));
+        let texts = tags.filter_map(|tag| Some(tag.split_once('>')?.1));
+        let words = texts.flat_map(str::split_whitespace).count();
+        assert!((100..300).contains(&words), "{words}");
+    }
+
+    #[test]
+    fn the_button_counts_only_the_links_that_it_would_mail() {
+        let mut page = company(5);
+        page.unconfirmed = 2;
+        let html = page.render().unwrap();
+        assert!(html.contains(">Mail 3 links<") && html.contains("to 2 people"));
+        assert!(!company(0).render().unwrap().contains("value=\"mail\""));
+    }
+
+    #[test]
+    fn a_row_keeps_names_as_text_and_needs_the_right_to_read() {
+        let mut page = company(0);
+        let html = page.render().unwrap();
+        assert!(html.contains("Ben") && !html.contains("<b>"));
+        assert!(html.contains("person?mailbox=r%26d%2B1"));
+        page.may_read = false;
+        assert!(!page.render().unwrap().contains("Ben"));
+    }
+}

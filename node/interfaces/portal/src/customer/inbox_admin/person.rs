@@ -1,0 +1,185 @@
+//! The page of one person: the form, the links, and the removal.
+
+use askama::Template;
+use axum::extract::Query;
+use axum::response::{IntoResponse, Redirect, Response};
+use holdfast_ledger::customers::inbox::{Inbox, Key};
+use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_message::shown;
+use holdfast_operations::people::{PersonForm, Roster};
+
+use super::table::{Label, person_path};
+use super::validity::Validity;
+use super::{Admin, Refused, changed_meanwhile, redirect, version_of};
+use crate::customer::session::{Fields, Posted};
+use crate::page::{Frame, Problem, render};
+
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct Parameters {
+    /// Empty: a new person.
+    mailbox: String,
+    saved: bool,
+}
+
+#[derive(Default, Template)]
+#[template(path = "customer/inbox_admin/person.html")]
+struct Page {
+    frame: Frame,
+    /// The cluster's feature level.
+    level: u32,
+    has_list: bool,
+    form: PersonForm,
+    /// Empty: the person is new.
+    version: String,
+    stored: Option<Stored>,
+    is_saved: bool,
+    problem: String,
+}
+
+/// What the page shows beside the form.
+struct Stored {
+    inbox: Inbox,
+    label: Label,
+    /// The reply with which the last link was refused.
+    bounce: Option<String>,
+    links: Vec<ValidLink>,
+    can_be_mailed: bool,
+    /// The domain's source keeps this person up to date.
+    is_fed: bool,
+}
+
+struct ValidLink {
+    key: Key,
+    validity: Validity,
+}
+
+impl Stored {
+    fn read(
+        view: &dyn KvRead,
+        domain: &Domain,
+        inbox: Inbox,
+        now: Timestamp,
+    ) -> Result<Self, KvError> {
+        let mut links = Vec::new();
+        for key in inbox.keys.iter().rev() {
+            if let Some(validity) = Validity::of(view, domain, key, now)? {
+                let key = key.clone();
+                links.push(ValidLink { key, validity });
+            }
+        }
+        Ok(Self {
+            label: Label::of(query::link_state(view, domain, &inbox, now)?),
+            bounce: inbox.bounce().map(shown),
+            links,
+            can_be_mailed: query::link_sender(view, domain, &inbox)?.is_some(),
+            is_fed: inbox.is_from_source && query::people_feeder(view, domain)?.is_some(),
+            inbox,
+        })
+    }
+}
+
+impl Page {
+    /// The form is empty if no person has this mailbox.
+    async fn read(admin: &Admin, mailbox: &str) -> Result<Self, KvError> {
+        let cluster = &admin.portal.cluster;
+        let mut page = Self {
+            frame: admin.frame(),
+            level: cluster.level(),
+            ..Self::default()
+        };
+        let (mailbox, now) = (mailbox.to_owned(), cluster.time());
+        let page = admin.read(move |view, domain| {
+            page.has_list = query::has_named_recipients(view, domain)?;
+            if !mailbox.is_empty()
+                && let Some(inbox) = query::inbox(view, domain, &mailbox)?
+                && let Some(form) = Roster::read(view, domain)?.form(&mailbox)
+            {
+                let texts: [&str; 4] = [&form.name, &form.private, &form.aliases, &form.groups];
+                page.version = version_of(&texts, form.is_disabled);
+                page.form = form;
+                page.stored = Some(Stored::read(view, domain, inbox, now)?);
+            }
+            Ok(page)
+        });
+        page.await
+    }
+
+    fn title(&self) -> String {
+        match &self.stored {
+            Some(stored) => format!("{}@{}", stored.inbox.name, self.frame.domain_name()),
+            None => "Add a person".to_owned(),
+        }
+    }
+
+    /// Whether the feature level has private addresses and groups.
+    fn has_people(&self) -> bool {
+        self.level >= level::PEOPLE
+    }
+
+    /// Whether the feature level has names, and disabled people.
+    fn has_names(&self) -> bool {
+        self.level >= level::PEOPLE_LIST
+    }
+}
+
+pub(super) async fn show(
+    admin: Admin,
+    Query(parameters): Query<Parameters>,
+) -> Result<Response, Problem> {
+    let mut page = Page::read(&admin, &parameters.mailbox).await?;
+    if page.stored.is_none() && !parameters.mailbox.is_empty() {
+        return Err(Problem::NotFound);
+    }
+    page.is_saved = parameters.saved;
+    render(&page)
+}
+
+pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Problem> {
+    let fields = &posted.fields;
+    match fields.get("do") {
+        "save" => save(&admin, fields).await,
+        "remove" => {
+            let mailbox = fields.get("mailbox");
+            let recipients = fields.get("remove_recipients") == "yes";
+            admin.editor().remove_person(mailbox, recipients).await?;
+            Ok(redirect(&admin.domain, "?done=removed"))
+        }
+        _ => Err(Problem::damaged_form()),
+    }
+}
+
+async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
+    let form = PersonForm {
+        is_new: fields.get("version").is_empty(),
+        mailbox: fields.get("mailbox").to_owned(),
+        name: fields.get("name").to_owned(),
+        private: fields.get("private").to_owned(),
+        aliases: fields.get("aliases").to_owned(),
+        groups: fields.get("groups").to_owned(),
+        is_disabled: fields.get("disabled") == "yes",
+    };
+    admin.portal.cluster.read_barrier().await;
+    let page = Page::read(admin, if form.is_new { "" } else { &form.mailbox }).await?;
+    let saved = if page.version == fields.get("version") {
+        let saved = admin.editor().set_person(form.clone()).await;
+        saved.map_err(Problem::from)
+    } else if page.stored.is_none() {
+        let why = "this person was removed after you opened the page";
+        Err(Problem::Wrong(why.to_owned()))
+    } else {
+        Err(changed_meanwhile("this person"))
+    };
+    match saved {
+        Ok(mailbox) => {
+            let path = person_path(&admin.domain, &mailbox);
+            Ok(Redirect::to(&format!("{path}&saved=true")).into_response())
+        }
+        Err(problem) => Refused::of(problem)?.show(|problem| Page {
+            form,
+            problem,
+            ..page
+        }),
+    }
+}

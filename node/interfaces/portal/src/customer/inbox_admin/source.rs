@@ -1,0 +1,73 @@
+//! The choice whether the source of a domain's recipients also feeds its people. Pages call it "your directory".
+
+use axum::response::Response;
+use holdfast_ledger::{KvError, KvRead, level, query};
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_operations::domains::recipient_source::shown_url;
+
+use super::{Admin, people, redirect};
+use crate::customer::session::Posted;
+use crate::page::{Problem, for_customers};
+
+pub(super) struct Source {
+    pub(super) url: String,
+    /// The consent is for the source that the page showed.
+    pub(super) version: u64,
+    /// `None`: the source does not feed the people.
+    pub(super) feed: Option<Feed>,
+    /// An account has consented, and has lost its right to read since.
+    pub(super) is_lapsed: bool,
+}
+
+pub(super) struct Feed {
+    pub(super) fed_at: Option<Timestamp>,
+    /// Why the people are not up to date. Empty: they are.
+    pub(super) fault: String,
+    /// People whom the source lacks, and who stay until an account confirms their removal.
+    pub(super) missing: u64,
+}
+
+impl Feed {
+    pub(super) fn missing_people(&self) -> String {
+        people(self.missing)
+    }
+}
+
+impl Source {
+    /// `None`: the domain has no source that could feed its people.
+    pub(super) fn read(view: &dyn KvRead, domain: &Domain) -> Result<Option<Self>, KvError> {
+        let is_upgraded = query::level(view)? >= level::PEOPLE_LIST;
+        let Some(record) = query::source(view, domain)?.filter(|_| is_upgraded) else {
+            return Ok(None);
+        };
+        let has_consent = query::people_feeder(view, domain)?.is_some();
+        let feed = record.people.as_ref().filter(|_| has_consent);
+        Ok(Some(Self {
+            url: shown_url(&record.source),
+            version: record.version,
+            is_lapsed: record.people.is_some() && !has_consent,
+            feed: feed.map(|feed| Feed {
+                fed_at: (feed.fed_at_ms > 0).then_some(Timestamp(feed.fed_at_ms)),
+                fault: match &record.failure {
+                    Some((_, why)) if feed.error.is_empty() => for_customers(why),
+                    _ => for_customers(&feed.error),
+                },
+                missing: feed.missing,
+            }),
+        }))
+    }
+}
+
+pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Problem> {
+    let fields = &posted.fields;
+    let verb = fields.get("do");
+    match verb {
+        "follow" => {
+            let (version, missing) = (fields.number("source")?, fields.number("missing")?);
+            admin.editor().follow_source(version, missing).await?;
+        }
+        "unfollow" => admin.editor().leave_source().await?,
+        _ => return Err(Problem::damaged_form()),
+    }
+    Ok(redirect(&admin.domain, &format!("?done={verb}")))
+}
