@@ -115,6 +115,18 @@ pub(crate) const INBOXES_FORM: Cost = Cost {
     ..FORM
 };
 
+/// The table of people, which reads them in small parts. A request that needs all of them enlarges its reservation.
+pub(crate) const PEOPLE_TABLE: Cost = Cost {
+    memory: 6 << 20,
+    ..INBOXES
+};
+
+/// The buttons beside that table.
+pub(crate) const LINKS_FORM: Cost = Cost {
+    memory: PEOPLE_TABLE.memory,
+    ..INBOXES_FORM
+};
+
 pub(crate) const PEOPLE_FORM: Cost = Cost {
     input: Input::Form(
         Size {

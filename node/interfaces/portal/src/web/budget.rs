@@ -120,6 +120,12 @@ impl Reservation {
         })
     }
 
+    /// Waits for `octets` in place of the declared memory, before the work begins.
+    pub(crate) async fn enlarge(&self, octets: u64) -> Result<(), Problem> {
+        *self.0.held.lock() = Held::default();
+        self.hold(octets).await
+    }
+
     async fn hold(&self, octets: u64) -> Result<(), Problem> {
         let memory = if octets <= SMALL_OCTETS_MAX {
             &self.0.budget.small
