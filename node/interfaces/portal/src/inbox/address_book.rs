@@ -3,7 +3,7 @@
 //! The form's script fetches the book, and suggests from it. Without the script, names get their addresses when the
 //! form is sent. Only a colleague's whole name does so unseen, because a sender can choose any name.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 
 use axum::Json;
@@ -43,11 +43,13 @@ const CHOICES_MAX: usize = 5;
 /// Further words of a name are ignored when it is compared with parts of names.
 const WORDS_MAX: usize = 4;
 
-struct AddressBook(Vec<Contact>);
+struct AddressBook {
+    colleagues: Arc<[Contact]>,
+    senders: Vec<Contact>,
+}
 
-struct Contact {
+pub(crate) struct Contact {
     mailbox: Mailbox,
-    is_colleague: bool,
     /// See [`comparable`].
     name: String,
     /// The normalised words of name and address, each after a space.
@@ -55,7 +57,7 @@ struct Contact {
 }
 
 /// Each entry as it is written into To.
-#[derive(Default, serde::Serialize)]
+#[derive(serde::Serialize)]
 pub(super) struct Suggestions {
     colleagues: Vec<String>,
     senders: Vec<String>,
@@ -65,15 +67,12 @@ pub(super) async fn show(
     State(portal): State<Arc<Portal>>,
     visitor: Visitor,
 ) -> Result<Json<Suggestions>, Problem> {
-    let mut all = Suggestions::default();
-    for contact in AddressBook::of(&portal, &visitor).await?.0 {
-        if contact.is_colleague {
-            all.colleagues.push(contact.mailbox.to_string());
-        } else {
-            all.senders.push(contact.mailbox.to_string());
-        }
-    }
-    Ok(Json(all))
+    let book = AddressBook::of(&portal, &visitor).await?;
+    let written = |all: &[Contact]| Vec::from_iter(all.iter().map(|it| it.mailbox.to_string()));
+    Ok(Json(Suggestions {
+        colleagues: written(&book.colleagues),
+        senders: written(&book.senders),
+    }))
 }
 
 /// Adds the addresses to the names in To, Cc and Bcc.
@@ -107,23 +106,28 @@ impl AddressBook {
         let senders = proven_senders(portal, visitor).await?;
         let domain = &visitor.domain;
         let read = || colleagues(&portal.cluster.view(), domain);
-        Ok(Self::new(&portal.colleagues.get(domain, read)?, senders))
+        Ok(Self::new(portal.colleagues.get(domain, read)?, senders))
     }
 
-    fn new(colleagues: &[Mailbox], senders: Vec<Mailbox>) -> Self {
-        let mut all = Vec::from_iter(colleagues.iter().map(|it| Contact::new(it.clone(), true)));
-        let names = BTreeSet::from_iter(all.iter().map(|it| it.name.clone()));
-        let mut addresses = BTreeSet::from_iter(colleagues.iter().map(|it| it.address.clone()));
-        for mut sender in senders {
+    fn new(colleagues: Arc<[Contact]>, proven: Vec<Mailbox>) -> Self {
+        let names: HashSet<&str> = colleagues.iter().map(|it| &*it.name).collect();
+        let addresses: HashSet<&str> = colleagues.iter().map(|it| &*it.mailbox.address).collect();
+        let mut seen = HashSet::new();
+        let mut senders = Vec::new();
+        for mut sender in proven {
             // Only the domain is proven. The name must not pose as a colleague, or as another address.
-            if sender.name.contains('@') || names.contains(&comparable(&sender.name)) {
+            if sender.name.contains('@') || names.contains(&*comparable(&sender.name)) {
                 sender.name.clear();
             }
-            if addresses.insert(sender.address.to_lowercase()) {
-                all.push(Contact::new(sender, false));
+            let address = sender.address.to_lowercase();
+            if !addresses.contains(&*address) && seen.insert(address) {
+                senders.push(Contact::new(sender));
             }
         }
-        Self(all)
+        Self {
+            colleagues,
+            senders,
+        }
     }
 
     /// Completes the names up to the first doubtful one. The error says what the person must check.
@@ -183,8 +187,12 @@ impl AddressBook {
 
     fn colleagues_named(&self, typed: &str) -> Vec<&Mailbox> {
         let name = comparable(typed);
-        let fits = |it: &&Contact| it.is_colleague && !name.is_empty() && it.name == name;
-        self.0.iter().filter(fits).map(|it| &it.mailbox).collect()
+        let fits = |it: &&Contact| !name.is_empty() && it.name == name;
+        self.colleagues
+            .iter()
+            .filter(fits)
+            .map(|it| &it.mailbox)
+            .collect()
     }
 
     /// The first contacts in which each typed word begins a word.
@@ -198,15 +206,15 @@ impl AddressBook {
                     .iter()
                     .all(|word| contact.words.contains(word.as_str()))
         };
-        let found = self.0.iter().filter(fits).take(CHOICES_MAX);
+        let all = self.colleagues.iter().chain(&self.senders);
+        let found = all.filter(fits).take(CHOICES_MAX);
         found.map(|it| &it.mailbox).collect()
     }
 }
 
 impl Contact {
-    fn new(mailbox: Mailbox, is_colleague: bool) -> Self {
+    fn new(mailbox: Mailbox) -> Self {
         Self {
-            is_colleague,
             name: comparable(&mailbox.name),
             words: words(&mailbox.to_string()),
             mailbox,
@@ -232,7 +240,7 @@ fn words(text: &str) -> String {
 }
 
 /// The domain's people whose accounts are not disabled, and then their groups.
-fn colleagues(view: &dyn KvRead, domain: &Domain) -> Result<Arc<[Mailbox]>, KvError> {
+fn colleagues(view: &dyn KvRead, domain: &Domain) -> Result<Arc<[Contact]>, KvError> {
     let own = domain.own_name();
     let mut all = Vec::new();
     let mut groups = BTreeSet::new();
@@ -257,7 +265,7 @@ fn colleagues(view: &dyn KvRead, domain: &Domain) -> Result<Arc<[Mailbox]>, KvEr
         name: String::new(),
         address,
     }));
-    Ok(all.into())
+    Ok(all.into_iter().map(Contact::new).collect())
 }
 
 /// The newest first. Domains are in A-labels, in which a look-alike stands out.
@@ -308,7 +316,8 @@ mod tests {
 
     #[test]
     fn only_the_whole_name_of_one_colleague_becomes_an_address_without_a_question() {
-        let book = AddressBook::new(&mailboxes(COLLEAGUES).unwrap(), mailboxes(SENDERS).unwrap());
+        let colleagues = mailboxes(COLLEAGUES).unwrap().into_iter().map(Contact::new);
+        let book = AddressBook::new(colleagues.collect(), mailboxes(SENDERS).unwrap());
         for case in CASES.lines() {
             let columns = Vec::from_iter(case.split('|').map(str::trim));
             let mut list = columns[0].to_owned();

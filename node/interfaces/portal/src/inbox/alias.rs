@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use holdfast_ledger::query;
+use holdfast_mail::ip::network::enclosing_networks;
 use tokio::sync::Mutex;
 
 use super::turns::Turns;
@@ -32,8 +33,10 @@ pub(super) async fn mailbox_of(
     if query::inbox(&portal.cluster.view(), &domain, address.local())?.is_some() {
         return Ok(Some(typed.to_owned()));
     }
+    let widest = enclosing_networks(client.0).last();
+    let network = widest.map(|(it, _)| it.to_string()).unwrap_or_default();
     let turn = async {
-        let of_client = CLIENTS.wait(&client.0.to_string()).await;
+        let of_client = CLIENTS.wait(&network).await;
         let of_domain = DOMAINS.wait(domain.as_str()).await;
         (of_client, of_domain, SEARCHING.lock().await)
     };

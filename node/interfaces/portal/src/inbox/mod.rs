@@ -15,7 +15,7 @@
 //!
 //! The customer's account makes the links, in `customer/inbox_admin/`.
 
-mod address_book;
+pub(crate) mod address_book;
 mod alias;
 pub(crate) mod code;
 mod form;

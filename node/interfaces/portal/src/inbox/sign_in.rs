@@ -2,6 +2,7 @@
 //! up, because mail scanners open links.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use askama::Template;
 use axum::extract::{FromRequestParts, Query, State};
@@ -18,6 +19,9 @@ use crate::Portal;
 use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, render, with_parameter};
 use crate::web::Client;
+
+/// A failed sign-in takes at least this long, so that the search for an alias does not reveal which mailboxes exist.
+const FAILURE_TIME: Duration = Duration::from_millis(250);
 
 /// The inboxes to which the browser is signed in already.
 pub(crate) struct OpenInboxes(Vec<Visitor>);
@@ -97,9 +101,11 @@ pub(super) async fn enter(
     fields: Fields,
 ) -> Result<Response, Problem> {
     let [address, code, browser] = ["address", "code", "browser"].map(|name| fields.get(name));
+    let failure_time = tokio::time::sleep(FAILURE_TIME);
     if let Some(entered) = use_code(&portal, client, &open_inboxes, address, code, browser).await? {
         return Ok(entered);
     }
+    failure_time.await;
     let link = Link {
         address: address.to_owned(),
         ..Link::default()

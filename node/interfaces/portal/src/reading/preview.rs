@@ -70,6 +70,7 @@ impl Reader {
         let until = Instant::now() + WAIT_MAX;
         let mut previews = vec![Preview::default(); ids.len()];
         for (id, preview) in ids.iter().zip(&mut previews) {
+            tokio::task::yield_now().await;
             let opened = match self.open_unrecorded(portal, *id) {
                 Err(Problem::NotFound) => continue,
                 opened => opened?,
@@ -147,6 +148,17 @@ async fn skim(portal: &Portal, opened: &Opened) -> Result<Preview, Problem> {
 }
 
 impl Previews {
+    /// Frees expired previews, so that the words of removed mail do not stay in memory. Never returns.
+    pub(crate) async fn expire(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(CACHED_FOR / 12).await;
+            let now = Instant::now();
+            let mut cache = self.cache.lock();
+            cache.young.retain(|_, (_, expiry)| now < *expiry);
+            cache.old.retain(|_, (_, expiry)| now < *expiry);
+        }
+    }
+
     fn cached(&self, id: MessageId) -> Option<Preview> {
         self.cache.lock().get(id, Instant::now())
     }
