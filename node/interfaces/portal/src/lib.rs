@@ -105,8 +105,8 @@ struct Portal {
     /// Test messages to a domain's primary.
     tests: Mutex<RateLimit<Domain>>,
     dmarc: replies::DmarcCache,
-    previews: reading::preview::Previews,
-    colleagues: Cache<Domain, Arc<[holdfast_message::Mailbox]>>,
+    previews: Arc<reading::preview::Previews>,
+    colleagues: Cache<Domain, Arc<[inbox::address_book::Contact]>>,
     index: Arc<index::Index>,
     /// Lets one domain at a time be indexed in the background.
     preparing: Arc<Semaphore>,
@@ -135,6 +135,8 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
     let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().poll(cluster.clone())));
     let index = Arc::<index::Index>::default();
     let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().expire_blocks()));
+    let previews = Arc::<reading::preview::Previews>::default();
+    let _expiring = AbortOnDropHandle::new(tokio::spawn(previews.clone().expire()));
     let closing = cluster.closing(&stop);
     let (to_pages, stopping) = watch::channel(*closing.borrow());
     let ending = end_open_pages(cluster.clone(), closing, to_pages);
@@ -156,7 +158,7 @@ pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
         checks: Mutex::default(),
         tests: Mutex::default(),
         dmarc: replies::DmarcCache::default(),
-        previews: reading::preview::Previews::default(),
+        previews,
         colleagues: Cache::new(),
     });
     let cluster = portal.cluster.clone();
