@@ -195,6 +195,11 @@ fn in_an_outage_a_colleague_finds_an_offer_opens_its_pdf_and_answers_although_a_
         joe.expect("Your message is on its way");
         joe.expect("Answered");
         joe.picture("inbox-7-sent");
+        joe.follow("Write");
+        joe.expect("New message");
+        joe.fill("input[name=to]", "ki");
+        joe.expect(KIM);
+        joe.click("[role=option]");
 
         let reply = wait_for("the reply", || {
             world.received().into_iter().find(|it| it.from == JOE)
@@ -541,6 +546,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
             trace.contains("inbox of joe@example.test") && trace.contains(NAME),
             "{trace}"
         );
+        super::colleagues::share_a_group_and_write_to_each_other_by_name(&sandbox);
     });
 }
 

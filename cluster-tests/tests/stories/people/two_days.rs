@@ -186,7 +186,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.expect("Take people from the directory");
         look(&admin, "01-source");
         admin.press("Take people from the directory");
-        wait_for("the consent", || admin.url().contains('?').then_some(()));
+        admin.expect("People are taken from your directory");
         reload_until(&admin, &table, "404 people");
         admin.click("select[name=after] option[value='30']");
         admin.run("document.querySelector('[name=back]').checked = true");
@@ -254,7 +254,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         second.follow("p1@example.test");
         second.expect("Lunch?");
 
-        // In the morning the administrator sees who lacks a link, and corrects an address.
+        // In the morning the administrator sees who lacks a link, and adds a missing address.
         sign_in(&admin, &n1);
         reload_until(&admin, &format!("{table}?state=bounced"), "Tom Thiel");
         reload_until(&admin, &table, "Nora Nagel");
@@ -268,20 +268,23 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         admin.follow("Tom Thiel");
         admin.expect("no such user");
         look(&admin, "02-person");
-        admin.fill("input[name=private]", "tom@home.test");
+        admin.go(&table);
+        admin.follow("Nora Nagel");
+        admin.fill("input[name=private]", "nora@home.test");
         admin.press("Save");
         admin.expect("Saved");
-        admin.go(&table);
-        admin.press("Mail 1 link");
-        wait_for("Tom's link", || links_for(&world, "tom").pop());
 
-        // A person with an open inbox leaves.
+        // The directory gets the right address of Tom, and loses a person whose inbox is open.
         open(&second, &n1, &links_for(&world, "p10")[0]);
-        directory.replace(&entries(&["ben", "p10"]));
+        directory.replace(&entries(&["ben", "p10"]).replace(MISTYPED, "tom@home.test"));
         pass(&sandbox, "61m");
         reload_until(&admin, &table, "402 people");
         second.go(&format!("{n1}/inbox?as=p10@example.test"));
         second.expect("Mail me a link");
+        admin.press("Mail 2 links");
+        for person in ["nora", "tom"] {
+            wait_for("a link", || links_for(&world, person).pop());
+        }
 
         // The group's mail is found by a word of its text, and answered.
         first.fill("input[name=q]", "birch\n");
