@@ -1,10 +1,10 @@
-//! The jobs that read recipients. An error is a sentence for the customer.
+//! The jobs that read recipients and people. An error is a sentence for the customer.
 
 use std::collections::BTreeSet;
 
 use holdfast_mail::Domain;
 use holdfast_recipient_files::paging::{Field, Form, Page};
-use holdfast_recipient_files::{directory, people};
+use holdfast_recipient_files::{Unusable, directory, people};
 use serde::{Deserialize, Serialize};
 
 use crate::Done;
@@ -60,24 +60,115 @@ impl Uploaded {
     }
 }
 
-/// An export of a directory, for the inboxes.
+/// All people of a file or a source.
 #[derive(Serialize, Deserialize)]
 pub struct People {
     pub domain: String,
     /// The customer's other domains.
     pub others: Vec<String>,
+    pub names_max: usize,
+    pub input: PeopleInput,
 }
 
-reads!(People, "people", people::People);
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum PeopleInput {
+    File,
+    /// An [`Export`] as JSON, which a browser has sent back.
+    Proposed,
+    /// The concatenated answers of [`PageOfPeople`] or [`DirectoryOfPeople`].
+    Entries,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Export {
+    pub people: people::People,
+    /// All addresses of the domain in a file, also those that are no person's.
+    pub recipients: BTreeSet<String>,
+}
+
+reads!(People, "people", Export);
 
 impl People {
-    fn read(&self, file: &[u8], domain: &Domain) -> Result<people::People, String> {
+    fn read(&self, input: &[u8], domain: &Domain) -> Result<Export, String> {
+        let mut export = self.export(input, domain).map_err(|why| why.to_string())?;
+        export.people.check_size().map_err(|why| why.to_string())?;
+        export.recipients = limit_names(export.recipients, self.names_max)?;
+        Ok(export)
+    }
+
+    fn export(&self, input: &[u8], domain: &Domain) -> Result<Export, Box<dyn std::error::Error>> {
         let others = Vec::from_iter(
             self.others
                 .iter()
                 .filter_map(|it| Domain::from_stored(it).ok()),
         );
-        people::read(file, domain, &others).map_err(|why| why.to_string())
+        Ok(match self.input {
+            PeopleInput::File => Export {
+                recipients: holdfast_recipient_files::read(input, domain)?.names,
+                people: people::read(input, domain, &others)?,
+            },
+            PeopleInput::Proposed => serde_json::from_slice(input)
+                .map_err(|_| "the form is damaged; choose the file again")?,
+            PeopleInput::Entries => {
+                let entries = serde_json::Deserializer::from_slice(input).into_iter();
+                let entries: Vec<people::Entry> = entries.collect::<Result<_, _>>()?;
+                Export {
+                    people: people::join(&entries, domain, &others)?,
+                    recipients: BTreeSet::new(),
+                }
+            }
+        })
+    }
+}
+
+/// The entries of all pages of a source: 10,000 people with 1,600 octets each.
+pub const ENTRIES_OCTETS_MAX: usize = 16 << 20;
+
+pub const TOO_MANY_ENTRIES: &str = "the source has too many people and groups";
+
+/// The body of an HTTP response that has one page of people. The answer is for [`PeopleInput::Entries`].
+#[derive(Serialize, Deserialize)]
+pub struct PageOfPeople {
+    pub domain: String,
+}
+
+reads!(PageOfPeople, "page of people", String);
+
+impl PageOfPeople {
+    fn read(&self, body: &[u8], _: &Domain) -> Result<String, String> {
+        let mut entries = match people::entries(body) {
+            Err(Unusable::Empty) => Vec::new(),
+            entries => entries.map_err(|why| why.to_string())?,
+        };
+        entries.retain(|it| !it.is_guessed());
+        encoded(&entries)
+    }
+}
+
+/// Like [`Directory`], for a search for people. The text in the answer is for [`PeopleInput::Entries`].
+#[derive(Serialize, Deserialize)]
+pub struct DirectoryOfPeople {
+    pub domain: String,
+}
+
+reads!(
+    DirectoryOfPeople,
+    "directory of people",
+    (directory::Batch, String)
+);
+
+impl DirectoryOfPeople {
+    fn read(&self, messages: &[u8], _: &Domain) -> Result<(directory::Batch, String), String> {
+        let (batch, entries) = directory::read_people(messages, "the search")?;
+        Ok((batch, encoded(&entries)?))
+    }
+}
+
+fn encoded(entries: &[people::Entry]) -> Result<String, String> {
+    let text: Result<String, _> = entries.iter().map(serde_json::to_string).collect();
+    match text.map_err(|why| why.to_string())? {
+        text if text.len() > ENTRIES_OCTETS_MAX => Err(TOO_MANY_ENTRIES.to_owned()),
+        text => Ok(text),
     }
 }
 
@@ -131,6 +222,32 @@ impl Directory {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_group_finds_its_members_on_other_pages_and_a_forwarding_is_no_private_address() {
+        let domain = || "a.example".to_owned();
+        let pages = [
+            "dn: cn=sales\nmail: sales@a.example\nmember: cn=ann\n",
+            "dn: cn=ann\nmail: ann@a.example\n",
+            "ann@a.example agent@b.example\n",
+            "",
+        ];
+        let entries = pages.map(|page| {
+            PageOfPeople { domain: domain() }
+                .work(page.as_bytes())
+                .answer
+                .unwrap()
+        });
+        let job = People {
+            domain: domain(),
+            others: Vec::new(),
+            names_max: 0,
+            input: PeopleInput::Entries,
+        };
+        let people = job.work(entries.concat().as_bytes()).answer.unwrap().people;
+        assert!(people.aliases["sales"].contains("ann"));
+        assert_eq!(people.persons["ann"].private, None);
+    }
 
     #[test]
     fn a_page_with_too_many_names_stays_in_the_decoder() {

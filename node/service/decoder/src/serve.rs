@@ -83,11 +83,14 @@ fn run_named_job(name: &str, question: &[u8], input: &[u8]) -> io::Result<Done<V
         messages::Read<messages::Html>,
         messages::Read<messages::Attachment>,
         messages::Read<messages::Searched>,
+        messages::Read<messages::Skim>,
         messages::Read<messages::Forward>,
         messages::Read<messages::Fill>,
         messages::Compose,
         lists::Uploaded,
         lists::People,
+        lists::PageOfPeople,
+        lists::DirectoryOfPeople,
         lists::Fetched,
         lists::Directory
     )

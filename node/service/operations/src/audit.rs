@@ -90,7 +90,7 @@ impl Person {
         self.says(says(&command), command)
     }
 
-    fn says(&self, says: String, command: Command) -> Command {
+    pub(crate) fn says(&self, says: String, command: Command) -> Command {
         Command::Audited {
             who: self.who.clone(),
             from: self.from.clone(),

@@ -10,6 +10,8 @@
 //! | `provider/`, `erasure/` | what a provider sells, bills and shows; the end of a customer |
 //! | `accounts/`, `audit.rs` | passwords, codes, sessions and tokens; who changed what |
 //! | `self_service/` | what customers do alone: pause delivery, change their server, invite colleagues |
+//! | `people/` | a domain's people, from a file, a form or its source |
+//! | `inbox_links/` | links to inboxes, and their mail: by a button, on request, or automatically in an outage |
 //! | `mail_search/`, `mail_action/` | lists of mail, and actions on it |
 //! | `pickup/` | customers ask for their mail or fetch it: finger, ATRN, the portal |
 //! | `watch/`, `notices/` | reads the zones, surveys all states, and announces events; their targets, texts and forms |
@@ -38,10 +40,12 @@ pub mod domains;
 pub mod drill;
 pub mod erasure;
 mod error;
+pub mod inbox_links;
 pub mod mail_action;
 pub mod mail_search;
 pub mod notices;
 mod operator_advice;
+pub mod people;
 pub mod pickup;
 pub mod provider;
 pub mod readiness;

@@ -279,7 +279,7 @@ fn is_of_own_address(title: &str) -> bool {
     is_about_mail && !is_target(title) && !has_part(title, NOT_OWN) && title != "aliases"
 }
 
-fn has_part(title: &str, parts: &str) -> bool {
+pub(crate) fn has_part(title: &str, parts: &str) -> bool {
     parts
         .split_ascii_whitespace()
         .any(|part| title.contains(part))

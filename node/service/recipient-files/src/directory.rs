@@ -5,7 +5,9 @@
 
 use holdfast_mail::Domain;
 
-use crate::{EVERYONE, recipient};
+use crate::columns::TITLE_LETTERS_MAX;
+use crate::people::Entry;
+use crate::{EVERYONE, clean, recipient};
 
 pub const MALFORMED: &str = "the server's answer is not LDAP";
 
@@ -61,20 +63,51 @@ pub fn goes_on(content: &[u8]) -> bool {
 
 /// Reads whole messages. `what` names the request that they answer, for an error.
 pub fn read(messages: &[u8], domain: &Domain, what: &str) -> Result<Batch, String> {
+    let mut names = Vec::new();
+    let batch = each_entry(messages, what, |entry| {
+        names.extend(values(entry)?.iter().filter_map(|it| name(it, domain)));
+        Ok(())
+    })?;
+    names.sort_unstable();
+    names.dedup();
+    Ok(Batch { names, ..batch })
+}
+
+/// Like [`read`], for a search for people. The batch has no names.
+pub fn read_people(messages: &[u8], what: &str) -> Result<(Batch, Vec<Entry>), String> {
+    let text = |octets: &[u8]| clean(&String::from_utf8_lossy(octets));
+    let mut entries = Vec::new();
+    let batch = each_entry(messages, what, |entry| {
+        let dn = parts(entry)?.first().ok_or(MALFORMED)?.1;
+        // Active Directory cuts `member` after 1,500 values. The other members name the group in `memberOf`.
+        let values = attributes(entry)?.into_iter().flat_map(|(name, values)| {
+            let name = &name[..name.len().min(TITLE_LETTERS_MAX)];
+            values.into_iter().map(move |value| (name, value))
+        });
+        let all = std::iter::once((&b"dn"[..], dn)).chain(values);
+        entries.extend(Entry::of_attributes(
+            all.map(|(name, value)| (text(name), text(value))),
+        ));
+        Ok(())
+    })?;
+    Ok((batch, entries))
+}
+
+fn each_entry(
+    messages: &[u8],
+    what: &str,
+    mut take: impl FnMut(&[u8]) -> Result<(), &'static str>,
+) -> Result<Batch, String> {
     let mut batch = Batch::default();
     for (_, message) in parts(messages)? {
         match Reply::parse(message)? {
-            Reply::Entry(values) => batch
-                .names
-                .extend(values.iter().filter_map(|it| name(it, domain))),
+            Reply::Entry(entry) => take(entry)?,
             Reply::Reference(url) => {
                 batch.elsewhere = batch.elsewhere.or_else(|| relevant_referral(url))
             }
             Reply::Done(result) => batch.end = Some(result.success(what)?.to_vec()),
         }
     }
-    batch.names.sort_unstable();
-    batch.names.dedup();
     Ok(batch)
 }
 
@@ -111,8 +144,7 @@ fn name(value: &[u8], domain: &Domain) -> Option<String> {
 
 #[derive(Debug, PartialEq, Eq)]
 enum Reply<'a> {
-    /// The values of all its attributes.
-    Entry(Vec<&'a [u8]>),
+    Entry(&'a [u8]),
     /// The first of the URLs, which all lead to the same entries.
     Reference(&'a [u8]),
     Done(Done<'a>),
@@ -151,7 +183,7 @@ impl<'a> Done<'a> {
 impl<'a> Reply<'a> {
     fn parse(message: &'a [u8]) -> Result<Self, &'static str> {
         match parts(message)?[..] {
-            [_, (ENTRY, entry), ..] => values(entry).map(Self::Entry),
+            [_, (ENTRY, entry), ..] => Ok(Self::Entry(entry)),
             [_, (REFERENCE, urls), ..] => {
                 Ok(Self::Reference(parts(urls)?.first().ok_or(MALFORMED)?.1))
             }
@@ -171,20 +203,35 @@ impl<'a> Reply<'a> {
     }
 }
 
-fn values(entry: &[u8]) -> Result<Vec<&[u8]>, &'static str> {
+/// A name, and its values.
+type Attribute<'a> = (&'a [u8], Vec<&'a [u8]>);
+
+fn attributes(entry: &[u8]) -> Result<Vec<Attribute<'_>>, &'static str> {
     let [_, (_, attributes)] = parts(entry)?[..] else {
         return Err(MALFORMED);
     };
-    let mut values = Vec::new();
+    let mut all = Vec::new();
     for (_, attribute) in parts(attributes)? {
         let [(_, name), (_, set)] = parts(attribute)?[..] else {
             return Err(MALFORMED);
         };
+        all.push((
+            name,
+            parts(set)?.into_iter().map(|(_, value)| value).collect(),
+        ));
+    }
+    Ok(all)
+}
+
+/// The values of all attributes.
+fn values(entry: &[u8]) -> Result<Vec<&[u8]>, &'static str> {
+    let mut values = Vec::new();
+    for (name, set) in attributes(entry)? {
         // Active Directory cuts an attribute after 1,500 values.
         if String::from_utf8_lossy(name).contains(";range=") && !name.ends_with(b"*") {
             return Err("an entry has more addresses than the directory sends at once");
         }
-        values.extend(parts(set)?.into_iter().map(|(_, value)| value));
+        values.extend(set);
     }
     Ok(values)
 }
@@ -289,6 +336,13 @@ mod tests {
         [element(2, &[&[3]]), entry].concat()
     }
 
+    fn values_of(message: &[u8]) -> Result<Vec<&[u8]>, &'static str> {
+        match Reply::parse(message)? {
+            Reply::Entry(entry) => values(entry),
+            _ => Err("no entry"),
+        }
+    }
+
     fn end_of_page() -> Vec<u8> {
         let paging = element(SEQUENCE, &[&element(2, &[&[0]]), &element(4, &[b"next"])]);
         let control = [
@@ -312,11 +366,10 @@ mod tests {
     #[test]
     fn entries_and_pages_are_read_as_active_directory_sends_them() {
         let values = vec![&b"SMTP:ann@a.example"[..], b"sip:a"];
-        assert_eq!(
-            Reply::parse(&entry("proxyAddresses")),
-            Ok(Reply::Entry(values))
-        );
-        assert!(Reply::parse(&entry("proxyAddresses;range=0-1499")).is_err());
+        assert_eq!(values_of(&entry("proxyAddresses")), Ok(values));
+        assert!(values_of(&entry("proxyAddresses;range=0-1499")).is_err());
+        let large_group = element(SEQUENCE, &[&entry("member;range=0-1499")]);
+        assert_eq!(read_people(&large_group, "the search").unwrap().1.len(), 1);
         let end = end_of_page();
         let Ok(Reply::Done(done)) = Reply::parse(&end) else {
             panic!("no result");
@@ -336,7 +389,7 @@ mod tests {
                 let at = random.below(sample.len());
                 changed[at] = random.below(256) as u8;
             }
-            if let Ok(Reply::Entry(values)) = Reply::parse(&changed) {
+            if let Ok(values) = values_of(&changed) {
                 assert!(values.concat().len() < changed.len(), "seed {seed}");
             }
         }

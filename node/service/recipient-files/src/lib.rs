@@ -102,13 +102,13 @@ pub enum Unusable {
     #[error("the file has more than {} lines", records::RECORDS_MAX)]
     TooLong,
     #[error(
-        "the file has more than {} private addresses, aliases and members of groups",
+        "the list has more than {} people, aliases and members of groups",
         people::ENTRIES_MAX
     )]
     TooManyPeople,
     #[error(
-        "the file has no private address, alias or group of {0}; a table needs a column with each person's mail address, \
-         and one with a title such as \"Private email\", \"Aliases\" or \"Members\""
+        "the list has no person's name, private address, alias or group of {0}; a table needs a column with each person's mail address, \
+         and one with a title such as \"Name\", \"Private email\", \"Aliases\" or \"Members\""
     )]
     NoPeople(String),
     #[error("the file is empty")]

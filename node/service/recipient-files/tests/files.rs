@@ -88,18 +88,31 @@ fn exports_say_whose_the_addresses_are() {
             let file = saved(&text.replace('\n', end), encoding).unwrap();
             let lines = match people::read(&file, &domain(), &others) {
                 Ok(people) => {
-                    let private = people
-                        .private
-                        .into_iter()
-                        .map(|(name, address)| format!("private {name} {address}"));
+                    let persons = people.persons.into_iter().map(|(mailbox, person)| {
+                        let name = person.name.map(|it| format!("({it})"));
+                        let state =
+                            (person.is_disabled == Some(true)).then(|| "disabled".to_owned());
+                        let facts = [Some(mailbox), name, person.private, state];
+                        format!(
+                            "person {}",
+                            Vec::from_iter(facts.into_iter().flatten()).join(" ")
+                        )
+                    });
                     let aliases = people.aliases.into_iter().map(|(name, behind)| {
-                        format!("alias {name} {}", Vec::from_iter(behind).join(" "))
+                        let kind = if people.groups.contains(&name) {
+                            "group"
+                        } else {
+                            "alias"
+                        };
+                        behind
+                            .iter()
+                            .fold(format!("{kind} {name}"), |line, it| line + " " + it)
                     });
                     let incomplete = people
                         .incomplete
                         .into_iter()
                         .map(|it| format!("incomplete {it}"));
-                    private.chain(aliases).chain(incomplete).collect()
+                    persons.chain(aliases).chain(incomplete).collect()
                 }
                 Err(why) => vec![format!("refuses {why}")],
             };

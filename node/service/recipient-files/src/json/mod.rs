@@ -1,5 +1,6 @@
 //! Reads recipients from JSON. An address counts whatever its key, and each list is read as a table.
 
+mod attributes;
 mod outline;
 mod row;
 mod value;
@@ -55,6 +56,12 @@ impl<'a> Document<'a> {
 
     pub(crate) fn outline(&self, signs: &mut Signs) -> Outline<'a> {
         Outline::of(&self.values, signs)
+    }
+
+    /// The attributes of each record, by name.
+    pub(crate) fn attributes(&self) -> impl Iterator<Item = Vec<(String, String)>> {
+        let lists = self.outline(&mut Signs::default()).lists;
+        lists.into_values().flatten().map(attributes::of)
     }
 
     /// Whether a file says clearly that it lacks pages. A person sees what an upload changes, so weak signs are

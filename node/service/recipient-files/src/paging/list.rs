@@ -9,6 +9,8 @@ pub struct List {
     pub names: BTreeSet<String>,
     /// `None`: the list is whole. Otherwise a name that the list lacks may still be a recipient.
     pub gap: Option<Gap>,
+    /// In a fetch of people, the entries of all pages. Only a decoder reads them.
+    pub entries: Vec<u8>,
 }
 
 impl List {
@@ -16,7 +18,7 @@ impl List {
     #[must_use]
     pub fn declared_whole(mut self) -> Self {
         // A list is never replaced by nothing.
-        let is_empty = self.names.is_empty();
+        let is_empty = self.names.is_empty() && self.entries.is_empty();
         self.gap = self.gap.filter(|gap| gap.is_failure() || is_empty);
         self
     }

@@ -1,10 +1,10 @@
 //! SetSource, BeginFetch and RecordFetch: where a list of recipients comes from. The names enter the list like any
-//! others.
+//! others. SetPeopleFeed and RecordPeopleFeed: the same source for the domain's people.
 
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::is_sound;
+use super::{PeopleFeed, is_sound};
 use crate::customers::order;
 use crate::mail::queue::message_rows::shortened;
 use crate::{Kv, KvError, Refusal, Reply, Source, Tx, query, refuse, row, tables};
@@ -44,6 +44,9 @@ pub(crate) fn begin(tx: &mut Tx<'_>, domain: &Domain, version: u64) -> Result<Re
         }
         (row.tried_at_ms, row.is_fetching) = (tx.now.0, true);
         row.attempts = row.attempts.saturating_add(1);
+        if let Some(feed) = &mut row.people {
+            feed.is_due = false;
+        }
     })
 }
 
@@ -62,6 +65,59 @@ pub(crate) fn record(
         }
         (row.tried_at_ms, row.is_fetching) = (tx.now.0, false);
     })
+}
+
+pub(crate) fn set_feed(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    version: u64,
+    account: &str,
+    may_remove: u64,
+) -> Result<Reply, KvError> {
+    if account.is_empty() {
+        return change(tx.kv, domain, version, |row| row.people = None);
+    }
+    let Some(account) = query::account(tx.kv, account)? else {
+        return refuse(Refusal::UnknownAccount);
+    };
+    if let Some(refusal) = query::reading_refusal(tx.kv, domain, &account)? {
+        return refuse(refusal);
+    }
+    let feed = PeopleFeed {
+        account: account.name,
+        since_ms: tx.now.0,
+        is_due: true,
+        may_remove,
+        ..PeopleFeed::default()
+    };
+    change(tx.kv, domain, version, |row| row.people = Some(feed))
+}
+
+pub(crate) fn record_feed(
+    tx: &mut Tx<'_>,
+    domain: &Domain,
+    version: u64,
+    error: &str,
+    missing: u64,
+) -> Result<Reply, KvError> {
+    change(tx.kv, domain, version, |row| {
+        let Some(feed) = &mut row.people else { return };
+        (feed.error, feed.missing) = (shortened(error), missing);
+        if error.is_empty() {
+            feed.fed_at_ms = tx.now.0;
+        }
+        // A fetch that began before a confirmation does not use it up.
+        if !feed.is_due {
+            feed.may_remove = 0;
+        }
+    })
+}
+
+pub(crate) fn end_feed(kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+    if let Some(record) = query::source(kv, domain)?.filter(|it| it.people.is_some()) {
+        change(kv, domain, record.version, |row| row.people = None)?;
+    }
+    Ok(())
 }
 
 fn fail(row: &mut proto::SourceRow, now: Timestamp, error: &str) {

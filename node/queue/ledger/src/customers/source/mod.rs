@@ -1,4 +1,7 @@
 //! Where a domain's list of recipients comes from, and whether the list is up to date.
+//!
+//! With an account's consent, the source also changes the domain's people. The consent is in the source's row, so any
+//! change of the source ends it.
 
 pub(crate) mod apply;
 pub(crate) mod queries;
@@ -10,7 +13,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::query::time;
 
-pub use proto::Source;
+pub use proto::{PeopleFeed, Source};
 
 /// The audit's name for scheduled fetches. No account has such a name.
 pub const FETCHER: &str = "recipient source";
@@ -48,6 +51,8 @@ pub struct SourceRecord {
     pub attempts: u32,
     /// Since when fetches fail, and why the last one did.
     pub failure: Option<(Timestamp, String)>,
+    /// `query::people_feeder` says whether this consent still counts.
+    pub people: Option<PeopleFeed>,
 }
 
 impl SourceRecord {
@@ -60,6 +65,7 @@ impl SourceRecord {
             fetched_at: time(row.fetched_at_ms),
             tried_at: time(row.tried_at_ms),
             attempts: row.attempts,
+            people: row.people,
             failure: (!row.error.is_empty())
                 .then_some((Timestamp(row.failing_since_ms), row.error)),
         }
@@ -67,6 +73,12 @@ impl SourceRecord {
 
     #[must_use]
     pub fn due_at(&self) -> Timestamp {
+        let asked = self.people.as_ref().filter(|it| it.is_due);
+        let usual = self.recipients_due_at();
+        asked.map_or(usual, |it| usual.min(Timestamp(it.since_ms)))
+    }
+
+    fn recipients_due_at(&self) -> Timestamp {
         let every = Duration::from_millis(self.source.every_ms);
         match (self.tried_at, &self.failure) {
             (None, _) => self.set_at,
@@ -81,8 +93,9 @@ impl SourceRecord {
     /// Since when the list cannot be trusted, and why.
     #[must_use]
     pub fn fault(&self, now: Timestamp) -> Option<(Timestamp, String)> {
-        let is_late = now.since(self.due_at()) > LATE_AFTER;
-        let late = || is_late.then(|| (self.due_at(), "no node has fetched it in time".to_owned()));
+        let due_at = self.recipients_due_at();
+        let is_late = now.since(due_at) > LATE_AFTER;
+        let late = || is_late.then(|| (due_at, "no node has fetched it in time".to_owned()));
         self.failure.clone().or_else(late)
     }
 
@@ -90,6 +103,15 @@ impl SourceRecord {
     #[must_use]
     pub fn is_current(&self, now: Timestamp) -> bool {
         self.fetched_at.is_some() && self.fault(now).is_none()
+    }
+}
+
+/// SetPeopleFeed in the audit.
+pub(crate) fn feed_sentence(account: &str, may_remove: u64) -> String {
+    match (account, may_remove) {
+        ("", _) => "people: no longer taken from the directory".to_owned(),
+        (_, 0) => "people: taken from the directory".to_owned(),
+        _ => format!("people: taken from the directory, which may remove {may_remove}"),
     }
 }
 

@@ -1,13 +1,23 @@
 //! The sources of recipient lists.
 
-use holdfast_mail::Domain;
+use holdfast_mail::{Domain, Timestamp};
 
+use crate::customers::account::Account;
+use crate::customers::inbox::queries::reader_since;
 use crate::query::page_start;
 use crate::{KvError, KvRead, SourceRecord, row, tables};
 
 pub fn source(kv: &dyn KvRead, domain: &Domain) -> Result<Option<SourceRecord>, KvError> {
     let row = row::get(kv, &tables::source(domain))?;
     Ok(row.map(|row| SourceRecord::from_row(domain.clone(), row)))
+}
+
+/// The account in whose name the source changes the domain's people, while that account may read their mail.
+pub fn people_feeder(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Account>, KvError> {
+    match source(kv, domain)?.and_then(|it| it.people) {
+        Some(feed) => reader_since(kv, domain, &feed.account, Timestamp(feed.since_ms)),
+        None => Ok(None),
+    }
 }
 
 /// Sources by domain.

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use holdfast_decoder::lists::{ENTRIES_OCTETS_MAX, TOO_MANY_ENTRIES};
 use holdfast_recipient_files::paging::Gap;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::{Instant, timeout_at};
@@ -20,10 +21,15 @@ const SMALL_ENTRIES_MAX: usize = 5_000;
 
 static LARGE_FETCHES: Semaphore = Semaphore::const_new(32);
 
+/// Fetches that have more entries of people than [`FEW_PEOPLE_OCTETS_MAX`].
+static LARGE_FETCHES_OF_PEOPLE: Semaphore = Semaphore::const_new(4);
+const FEW_PEOPLE_OCTETS_MAX: usize = 1 << 20;
+
 pub(super) struct Budget {
     pub(super) deadline: Deadline,
     large_fetches: &'static Semaphore,
     slot: Option<SemaphorePermit<'static>>,
+    people_slot: Option<SemaphorePermit<'static>>,
 }
 
 #[derive(Clone, Copy)]
@@ -44,6 +50,7 @@ impl Budget {
             deadline: Deadline(Instant::now() + FETCH_TIME_MAX),
             large_fetches: &LARGE_FETCHES,
             slot: None,
+            people_slot: None,
         }
     }
 
@@ -55,6 +62,18 @@ impl Budget {
     /// Waits until the fetch may go on with so many names or records.
     pub(super) async fn reserve_entries(&mut self, entries: usize) {
         self.take_slot_if(entries > SMALL_ENTRIES_MAX).await;
+    }
+
+    /// Waits until the fetch may go on with these entries of people.
+    pub(super) async fn reserve_people(&mut self, entries: &[u8]) -> Result<(), String> {
+        if entries.len() > ENTRIES_OCTETS_MAX {
+            return Err(TOO_MANY_ENTRIES.to_owned());
+        }
+        self.reserve_octets(entries.len()).await;
+        if entries.len() > FEW_PEOPLE_OCTETS_MAX && self.people_slot.is_none() {
+            self.people_slot = LARGE_FETCHES_OF_PEOPLE.acquire().await.ok();
+        }
+        Ok(())
     }
 
     async fn take_slot_if(&mut self, is_large: bool) {

@@ -10,7 +10,7 @@ use holdfast_ledger::{
 use holdfast_mail::Timestamp;
 use tokio::time::timeout;
 
-use super::{Budget, FETCH_EVERY_DEFAULT, check, shown_url, store};
+use super::{Budget, FETCH_EVERY_DEFAULT, Wanted, check, people, shown_url, store};
 use crate::audit::COMMAND_TIME_MAX;
 use crate::domains::change::{self, Change};
 use crate::domains::names;
@@ -131,8 +131,10 @@ pub async fn fetch(
     // The fetch has its own task, so it continues if the person stops waiting.
     let fetching = tokio::spawn(async move {
         let mut budget = Budget::new();
-        let fetched = super::fetch(&cluster, &record, &mut budget).await;
-        store(&cluster, &person, &record, fetched, is_confirmed).await
+        let fetched = super::fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
+        let stored = store(&cluster, &person, &record, fetched, is_confirmed).await;
+        people::refresh(&cluster, &record, &mut budget, is_confirmed).await;
+        stored
     });
     let slow = |_| Error::in_doubt("the fetch is still running; the domain will show its result");
     let fetched = timeout(COMMAND_TIME_MAX, fetching).await.map_err(slow)?;

@@ -29,6 +29,8 @@ pub(super) struct Answer {
     pub(super) url: Uri,
     pub(super) octets: usize,
     pub(super) page: Page,
+    /// See [`List::entries`].
+    pub(super) entries: String,
 }
 
 pub(super) async fn all_pages(
@@ -46,6 +48,7 @@ pub(super) async fn all_pages(
     let mut pages = Pages::new(&query, is_declared_whole);
     let mut asked = HashSet::new();
     let mut octets = 0;
+    let mut entries = Vec::new();
     let deadline = budget.deadline;
     let end = loop {
         if asked.len() == PAGES_MAX
@@ -65,6 +68,7 @@ pub(super) async fn all_pages(
             budget
                 .reserve_entries(pages.names().max(pages.records()))
                 .await;
+            budget.reserve_people(&entries).await?;
             server.page(url, pages.form(), budget).await
         };
         let answer = match deadline.limit(asking).await {
@@ -79,6 +83,7 @@ pub(super) async fn all_pages(
             Err(too_slow) => break Some(too_slow),
         };
         octets += answer.octets;
+        entries.extend(answer.entries.into_bytes());
         let step = pages.add(answer.page);
         check_length(pages.names(), domain)?;
         let link = match step {
@@ -91,7 +96,8 @@ pub(super) async fn all_pages(
             _ => break Some(Gap::OtherServer),
         };
     };
-    pages.finish(end, domain).map_err(|why| why.to_string())
+    let list = pages.finish(end, domain).map_err(|why| why.to_string())?;
+    Ok(List { entries, ..list })
 }
 
 pub(super) fn is_same_server(one: &Uri, other: &Uri) -> bool {
@@ -155,6 +161,7 @@ mod tests {
                 url,
                 octets: body.len(),
                 page,
+                entries: String::new(),
             })
         }
     }

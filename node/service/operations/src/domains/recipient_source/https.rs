@@ -8,7 +8,7 @@ use axum::http::{HeaderMap, Request, Response, StatusCode, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::StreamExt as _;
-use holdfast_decoder::lists::Fetched;
+use holdfast_decoder::lists::{Fetched, PageOfPeople};
 use holdfast_ledger::Source;
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
 use super::follow::{self, Answer, Server, is_same_server};
-use super::{check_ip_literal, ended_before_answer, identity, trust};
+use super::{Wanted, check_ip_literal, ended_before_answer, identity, trust};
 
 /// Octets of a list: 100,000 addresses of 80 octets. Many lists are in memory at a time.
 const LIST_OCTETS_MAX: usize = 8 << 20;
@@ -63,6 +63,7 @@ pub(super) async fn fetch(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
+    wanted: Wanted,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let client = Client {
@@ -79,6 +80,7 @@ pub(super) async fn fetch(
         client,
         source,
         domain,
+        wanted,
     };
     follow::all_pages(&site, url(source)?, domain, source.whole, budget).await
 }
@@ -87,6 +89,7 @@ struct Site<'a> {
     client: Client<'a>,
     source: &'a Source,
     domain: &'a Domain,
+    wanted: Wanted,
 }
 
 impl Server for Site<'_> {
@@ -111,14 +114,25 @@ impl Server for Site<'_> {
         if is_html(&body) {
             return Err("the source answers with a web page, not a list".to_owned());
         }
-        let done = holdfast_decoder::run(self.domain.as_str(), job, &[&body]).await;
-        let page = done
-            .map_err(|why| format!("the list was not read: {why}"))?
+        let customer = self.domain.as_str();
+        let unread = |why| format!("the list was not read: {why}");
+        let page = holdfast_decoder::run(customer, job, &[&body])
+            .await
+            .map_err(unread)?
             .answer?;
+        let mut entries = String::new();
+        if self.wanted == Wanted::People {
+            let domain = self.domain.to_string();
+            entries = holdfast_decoder::run(customer, PageOfPeople { domain }, &[&body])
+                .await
+                .map_err(unread)?
+                .answer?;
+        }
         Ok(Answer {
             url,
             octets: body.len(),
             page,
+            entries,
         })
     }
 }

@@ -11,6 +11,7 @@ pub mod change;
 mod follow;
 mod https;
 mod ldap;
+mod people;
 mod schedule;
 
 use std::collections::BTreeSet;
@@ -21,6 +22,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, RECIPIENTS_MAX, Reply, Source, SourceRecord, query};
 use holdfast_mail::Domain;
 use holdfast_mail::ip::ip_scope::is_public;
+use holdfast_mail::printable::controls;
 use holdfast_net::tls::{Authorities, Identity, Trust};
 use holdfast_recipient_files::paging::{Gap, List};
 use holdfast_transport::http_client::Scope;
@@ -40,6 +42,13 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// The most records or LDAP entries in a fetch. It exceeds the limit of names, because many are not recipients.
 const ENTRIES_MAX: usize = 10 * RECIPIENTS_MAX;
+
+/// What a fetch asks the source for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wanted {
+    Recipients,
+    People,
+}
 
 /// Checks the settings of a source, without connecting to it.
 pub fn check(source: &Source) -> Result<(), String> {
@@ -167,22 +176,21 @@ async fn store(
     is_confirmed: bool,
 ) -> Result<Changed, Error> {
     let outcome = match fetched {
-        Ok(List { names, gap: None }) => {
-            replace(cluster, person, record, names, is_confirmed).await
-        }
+        Ok(List {
+            names, gap: None, ..
+        }) => replace(cluster, person, record, names, is_confirmed).await,
         Ok(List {
             names,
             gap: Some(gap),
+            ..
         }) => add(cluster, person, record, names, &gap).await,
         // The error can quote the server, so it may have control characters.
-        Err(why) => Err(Error::conflict(
-            with_advice(why).replace(char::is_control, " "),
-        )),
+        Err(why) => Err(Error::conflict(with_advice(why).replace(controls, " "))),
     };
     let error = outcome
         .as_ref()
         .err()
-        .map(|it| it.why.replace(char::is_control, " "));
+        .map(|it| it.why.replace(controls, " "));
     if let Some(why) = &error {
         tracing::warn!(domain = %record.domain, why, "a list of recipients was not fetched");
     }
@@ -208,6 +216,7 @@ async fn store(
 async fn fetch(
     cluster: &Cluster,
     record: &SourceRecord,
+    wanted: Wanted,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let domain = &record.domain;
@@ -222,9 +231,9 @@ async fn fetch(
     let mut partial = None;
     for source in servers(&record.source)? {
         let fetched = if is_directory(&source) {
-            ldap::fetch(resolver, scope, &source, domain, budget).await
+            ldap::fetch(resolver, scope, &source, domain, wanted, budget).await
         } else {
-            https::fetch(resolver, scope, &source, domain, budget).await
+            https::fetch(resolver, scope, &source, domain, wanted, budget).await
         };
         match fetched {
             Ok(list) if list.gap.as_ref().is_some_and(Gap::is_failure) => {
@@ -271,7 +280,7 @@ async fn add(
     }
     Err(Error::conflict(format!(
         "the list is not whole, so names were only added: {}",
-        gap.to_string().replace(char::is_control, " ")
+        gap.to_string().replace(controls, " ")
     )))
 }
 

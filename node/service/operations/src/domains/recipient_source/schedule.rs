@@ -14,7 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::{Budget, PROPOSAL_TIME_MAX, fetch, store};
+use super::{Budget, PROPOSAL_TIME_MAX, Wanted, fetch, people, store};
 use crate::Person;
 
 /// Fetches at a time. `budget.rs` bounds their memory.
@@ -87,11 +87,12 @@ async fn refresh(cluster: Cluster, record: SourceRecord) {
         return;
     }
     let mut budget = Budget::new();
-    let fetched = fetch(&cluster, &record, &mut budget).await;
+    let fetched = fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
     if !is_superseded(&cluster, &record).await {
         let person = Person::service(FETCHER, &cluster);
         let _recorded = store(&cluster, &person, &record, fetched, false).await;
     }
+    people::refresh(&cluster, &record, &mut budget, false).await;
 }
 
 /// Records the attempt first: if the fetch crashes this node, the next leader does not repeat it at once.

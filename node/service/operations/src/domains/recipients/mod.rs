@@ -219,6 +219,20 @@ async fn propose(
         added: change.add.len() as u64,
         removed: change.remove.len() as u64,
     };
+    stage(cluster, domain, import, &change, until).await?;
+    commit(cluster, person.gives(command), until)
+        .await
+        .map(drop)
+}
+
+/// Stores the names under the id of an import.
+pub(crate) async fn stage(
+    cluster: &Cluster,
+    domain: &Domain,
+    import: MessageId,
+    change: &Change,
+    until: Instant,
+) -> Result<(), Error> {
     let staged = (0..)
         .zip(pieces(&change.add, &change.remove))
         .map(|(piece, (add, remove))| Command::StageRecipients {
@@ -235,9 +249,7 @@ async fn propose(
         // A staged piece has no effect without the import.
         done(reply.map_err(|error| ProposeError::NotProposed(error.to_string()))?)?;
     }
-    commit(cluster, person.gives(command), until)
-        .await
-        .map(drop)
+    Ok(())
 }
 
 /// The names to add and to remove, in pieces that fit into a command.

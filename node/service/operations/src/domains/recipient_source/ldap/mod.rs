@@ -7,7 +7,8 @@ mod request;
 
 use std::time::Duration;
 
-use holdfast_decoder::lists::Directory;
+use holdfast_decoder::Failed;
+use holdfast_decoder::lists::{Directory, DirectoryOfPeople};
 use holdfast_ledger::Source;
 use holdfast_mail::Domain;
 use holdfast_net::dns::Resolver;
@@ -22,7 +23,9 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::budget::{ANSWER_TIME_MAX, Budget};
-use super::{ENTRIES_MAX, check_ip_literal, check_length, ended_before_answer, identity, trust};
+use super::{
+    ENTRIES_MAX, Wanted, check_ip_literal, check_length, ended_before_answer, identity, trust,
+};
 use request::Search;
 
 const TIMED_OUT: &str = "the directory does not answer in time";
@@ -34,7 +37,7 @@ const GREETING_TIME_MAX: Duration = Duration::from_secs(12);
 const BATCH_OCTETS: usize = 256 << 10;
 
 pub(super) fn check(source: &Source) -> Result<(), String> {
-    let search = Search::of(&source.url)?;
+    let search = Search::of(&source.url, Wanted::Recipients)?;
     let needs_tls = !source.key.is_empty()
         || !source.authority.is_empty()
         || !source.client_certificate.is_empty();
@@ -62,11 +65,12 @@ pub(super) async fn fetch(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
+    wanted: Wanted,
     budget: &mut Budget,
 ) -> Result<List, String> {
     let mut list = List::default();
     let deadline = budget.deadline;
-    let searching = search_host(resolver, scope, source, domain, budget, &mut list);
+    let searching = search_host(resolver, scope, source, domain, wanted, budget, &mut list);
     match deadline.limit(searching).await {
         Ok(searched) => searched?,
         Err(too_slow) => list.gap = Some(too_slow),
@@ -80,10 +84,11 @@ async fn search_host(
     scope: Scope<'_>,
     source: &Source,
     domain: &Domain,
+    wanted: Wanted,
     budget: &mut Budget,
     list: &mut List,
 ) -> Result<(), String> {
-    let search = Search::of(&source.url)?;
+    let search = Search::of(&source.url, wanted)?;
     let addresses = Addresses::of(resolver, scope, &search.host, search.port).await;
     let mut addresses = addresses.map_err(|error| error.to_string())?;
     let mut first_error = None;
@@ -195,8 +200,26 @@ async fn decode(batch: &[u8], domain: &Domain, what: &str) -> Result<directory::
         what: what.to_owned(),
     };
     let done = holdfast_decoder::run(domain.as_str(), job, &[batch]).await;
-    done.map_err(|why| format!("the directory's answer was not read: {why}"))?
-        .answer
+    done.map_err(unread)?.answer
+}
+
+/// Adds the entries in `batch` to the list.
+async fn decode_people(
+    batch: &[u8],
+    domain: &Domain,
+    list: &mut List,
+) -> Result<directory::Batch, String> {
+    let job = DirectoryOfPeople {
+        domain: domain.to_string(),
+    };
+    let done = holdfast_decoder::run(domain.as_str(), job, &[batch]).await;
+    let (part, entries) = done.map_err(unread)?.answer?;
+    list.entries.extend(entries.into_bytes());
+    Ok(part)
+}
+
+fn unread(why: Failed) -> String {
+    format!("the directory's answer was not read: {why}")
 }
 
 async fn names(
@@ -216,7 +239,12 @@ async fn names(
         if goes_on.map_err(|_| TIMED_OUT)?? && batch.len() < BATCH_OCTETS {
             continue;
         }
-        let part = decode(&std::mem::take(&mut batch), domain, "the search").await?;
+        let messages = std::mem::take(&mut batch);
+        let part = match search.wanted {
+            Wanted::Recipients => decode(&messages, domain, "the search").await?,
+            Wanted::People => decode_people(&messages, domain, list).await?,
+        };
+        budget.reserve_people(&list.entries).await?;
         list.names.extend(part.names);
         list.gap = list
             .gap
@@ -230,7 +258,7 @@ async fn names(
         if !cookie.is_empty() {
             id += 1;
             send(&mut stream, &search.page(id, &cookie)).await?;
-        } else if list.names.is_empty() && list.gap.is_none() {
+        } else if list.names.is_empty() && list.entries.is_empty() && list.gap.is_none() {
             return Err(format!(
                 "the directory shows no address of {domain}; check the base DN and the login"
             ));

@@ -7,6 +7,8 @@ use ldap3::asn1::{
 };
 use url::Url;
 
+use crate::domains::recipient_source::Wanted;
+
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 
 /// Entries in a page. OpenLDAP allows 500 by default.
@@ -30,7 +32,14 @@ const ATTRIBUTES: [&str; 11] = [
     "zimbraMailAlias",
 ];
 
+/// What a search for people asks for besides: names, private addresses, groups, and the marks of a disabled account.
+const OF_PEOPLE: &str = "displayName cn \
+    otherMailbox mozillaSecondEmail zimbraPrefPasswordRecoveryAddress \
+    objectClass uid member uniqueMember memberUid memberOf rfc822MailMember mgrpRFC822MailMember \
+    userAccountControl nsAccountLock pwdAccountLockedTime loginDisabled accountStatus zimbraAccountStatus suspended";
+
 pub(super) struct Search {
+    pub(super) wanted: Wanted,
     pub(super) host: String,
     pub(super) port: u16,
     pub(super) is_ldaps: bool,
@@ -38,7 +47,7 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn of(url: &str) -> Result<Self, String> {
+    pub(super) fn of(url: &str, wanted: Wanted) -> Result<Self, String> {
         let wrong = || {
             "the source is not a URL such as ldaps://dc1.example.org/dc=example,dc=org".to_owned()
         };
@@ -69,6 +78,9 @@ impl Search {
         } else {
             &asked.attrs
         };
+        let further = OF_PEOPLE
+            .split(' ')
+            .filter(|name| wanted == Wanted::People && !attributes.contains(name));
         let operation = vec![
             octets(asked.base.as_bytes()),
             enumerated(asked.scope as i64),
@@ -85,11 +97,14 @@ impl Search {
             sequence(
                 attributes
                     .iter()
+                    .copied()
+                    .chain(further)
                     .map(|name| octets(name.as_bytes()))
                     .collect(),
             ),
         ];
         Ok(Self {
+            wanted,
             host: host.trim_matches(['[', ']']).to_owned(),
             port: url.port().unwrap_or(usual_port),
             is_ldaps,

@@ -1,0 +1,188 @@
+//! What a file or a source changes in the stored people.
+//!
+//! A list replaces the kinds of facts that it has, and leaves the others. So a file of users and a file of groups
+//! complete each other, and a directory without private addresses keeps the typed ones.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_ledger::customers::inbox::CATCH_ALL;
+use holdfast_recipient_files::people::People;
+
+use super::roster::{Access, Roster};
+use super::typed::{Domains, display_name, local_part};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// A file. A person sees the result before it is saved.
+    Upload { removes_missing: bool },
+    /// A source's list that has all people.
+    WholeSource,
+    /// A source's list that may lack people and groups.
+    PartOfSource,
+}
+
+/// A list with only valid names and addresses.
+pub(super) struct Import {
+    pub(super) people: People,
+    /// The names that no inbox can have, and those in domains whose inboxes are off.
+    pub(super) unusable: BTreeSet<String>,
+}
+
+impl Import {
+    pub(super) fn checked(mut people: People, domains: &Domains) -> Self {
+        let mut unusable = BTreeSet::new();
+        let mut note = |name: &String, is_usable: bool| {
+            unusable.extend((!is_usable).then(|| name.clone()));
+            is_usable
+        };
+        let is_mailbox = |name: &String| local_part(&domains.own, name).as_ref() == Some(name);
+        people
+            .persons
+            .retain(|name, _| note(name, is_mailbox(name)));
+        people.aliases.retain(|alias, members| {
+            members.retain(|name| note(name, is_mailbox(name)));
+            let is_valid = domains.alias(alias).is_ok_and(|it| it == *alias);
+            note(alias, is_valid && is_importable(alias, domains))
+        });
+        for (mailbox, person) in &mut people.persons {
+            person.name = person.name.as_deref().map(display_name);
+            match person.private.take().map(|it| domains.private(&it)) {
+                Some(Ok(address)) => person.private = Some(address),
+                Some(Err(_)) => _ = people.incomplete.insert(mailbox.clone()),
+                None => {}
+            }
+        }
+        Self { people, unusable }
+    }
+
+    /// A list of only groups lacks no person.
+    fn lacks(&self, mailbox: &str) -> bool {
+        !self.people.persons.is_empty() && !self.people.persons.contains_key(mailbox)
+    }
+
+    pub(super) fn missing(&self, before: &Roster) -> Vec<String> {
+        before
+            .0
+            .keys()
+            .filter(|it| self.lacks(it))
+            .cloned()
+            .collect()
+    }
+
+    pub(super) fn merged(&self, before: &Roster, origin: Origin, domains: &Domains) -> Roster {
+        let mut after = before.clone();
+        if matches!(
+            origin,
+            Origin::WholeSource
+                | Origin::Upload {
+                    removes_missing: true
+                }
+        ) {
+            after.0.retain(|mailbox, _| !self.lacks(mailbox));
+        }
+        self.set_persons(&mut after, origin);
+        self.take_addresses(&mut after, origin, domains);
+        self.give_addresses(&mut after, before);
+        after
+    }
+
+    fn set_persons(&self, after: &mut Roster, origin: Origin) {
+        let persons = &self.people.persons;
+        let is_source = !matches!(origin, Origin::Upload { .. });
+        let has_private = persons.values().any(|it| it.private.is_some());
+        // Some directories have the attribute only in disabled accounts.
+        let has_states = is_source || persons.values().any(|it| it.is_disabled.is_some());
+        for (mailbox, person) in persons {
+            let member = after.0.entry(mailbox.clone()).or_default();
+            if let Some(name) = &person.name {
+                member.name.clone_from(name);
+            }
+            if has_states {
+                member.is_disabled = person.is_disabled == Some(true);
+            }
+            let may_clear = if is_source {
+                member.private.is_from_source
+            } else {
+                has_private
+            };
+            if person.private.is_some() || may_clear {
+                member.set_private(person.private.clone().unwrap_or_default(), is_source);
+            }
+        }
+    }
+
+    /// Removes the aliases and groups that the list decides on. [`Self::give_addresses`] returns those that stay.
+    fn take_addresses(&self, after: &mut Roster, origin: Origin, domains: &Domains) {
+        let People {
+            persons,
+            aliases,
+            groups,
+            ..
+        } = &self.people;
+        let is_partial = origin == Origin::PartOfSource;
+        let has_all = |has_some: bool| {
+            !persons.is_empty() && !is_partial && (has_some || origin == Origin::WholeSource)
+        };
+        let has_all_aliases = has_all(aliases.keys().any(|it| !groups.contains(it)));
+        let has_all_groups = has_all(!groups.is_empty());
+        for (mailbox, member) in &mut after.0 {
+            let is_listed = !self.lacks(mailbox);
+            member.addresses.retain(|alias, access| {
+                let is_taken = if aliases.contains_key(alias) {
+                    !access.is_group || is_listed && !is_partial
+                } else if persons.contains_key(alias) {
+                    // A shared mailbox is an account, and no directory says who reads it.
+                    !access.is_group
+                } else if access.is_group {
+                    is_listed && has_all_groups
+                } else {
+                    is_listed && has_all_aliases
+                };
+                !(is_taken && is_importable(alias, domains))
+            });
+        }
+    }
+
+    fn give_addresses(&self, after: &mut Roster, before: &Roster) {
+        let holders = before.holders();
+        let owners = BTreeMap::from_iter(holders.iter().filter_map(|(alias, all)| {
+            let (owner, _) = all.iter().find(|(_, access)| !access.is_group)?;
+            Some((*alias, *owner))
+        }));
+        for (alias, members) in &self.people.aliases {
+            let is_group = self.people.groups.contains(alias)
+                || members.len() > 1
+                || after.0.contains_key(alias);
+            // Only an administrator lets several people write under one address.
+            let old = holders.get(alias.as_str());
+            let may_answer =
+                old.is_some_and(|all| all.values().any(|it| *it == Access::group(true)));
+            let access = if is_group {
+                Access::group(may_answer)
+            } else {
+                Access::OWN
+            };
+            for name in members {
+                // A group may still name a person who has left.
+                let member = if self.people.persons.is_empty() {
+                    let mailbox = owners.get(name.as_str()).copied().unwrap_or(name);
+                    Some(after.0.entry(mailbox.to_owned()).or_default())
+                } else {
+                    after.0.get_mut(name)
+                };
+                if let Some(member) = member {
+                    member.addresses.insert(alias.clone(), access);
+                }
+            }
+        }
+    }
+}
+
+fn is_importable(alias: &str, domains: &Domains) -> bool {
+    !alias.starts_with(CATCH_ALL) && domains.of_alias(alias).is_some()
+}
+
+/// Whether the list looks like a failed export.
+pub(super) fn loses_most(missing: usize, before: &Roster) -> bool {
+    missing > before.0.len() / 2
+}

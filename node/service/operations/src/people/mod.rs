@@ -1,0 +1,90 @@
+//! Changes to a domain's people: from a file (`upload.rs`), a form (`edit.rs`), or the domain's source (`feed.rs`).
+//!
+//! Each way reads the stored people as a [`Roster`], and changes a copy. `store.rs` checks that the copy fits, and
+//! commits the difference. `merge.rs` decides what a file or a source may change.
+
+mod edit;
+pub(crate) mod feed;
+mod merge;
+mod roster;
+mod store;
+mod typed;
+mod upload;
+
+use holdfast_context::Cluster;
+use holdfast_decoder::Failed;
+use holdfast_decoder::lists::{Export, People, PeopleInput};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::{KvRead, RECIPIENTS_MAX, query};
+use holdfast_mail::Domain;
+
+use crate::{Error, Fix, Person};
+pub use edit::{Group, GroupForm, PersonForm};
+pub use roster::Roster;
+use store::Draft;
+pub use typed::{local_part, mailbox};
+pub use upload::{Changed, Choices, Proposal};
+
+/// An account that changes the people of a domain. It needs the right to read the domain's mail.
+#[derive(Clone, Copy)]
+pub struct Editor<'a> {
+    pub cluster: &'a Cluster,
+    pub person: &'a Person,
+    pub account: &'a Account,
+    pub domain: &'a Domain,
+}
+
+impl Editor<'_> {
+    fn check_right(self) -> Result<(), Error> {
+        let refusal = query::reading_refusal(&self.cluster.view(), self.domain, self.account)?;
+        refusal.map_or(Ok(()), |it| Err(it.into()))
+    }
+
+    /// Runs `change` on a copy of the current people, on a thread that may block.
+    async fn draft<T: Send + 'static>(
+        self,
+        change: impl FnOnce(&dyn KvRead, Draft) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.cluster.read_barrier().await;
+        self.check_right()?;
+        let (domain, account) = (self.domain.clone(), self.account.clone());
+        let read = move |view: &dyn KvRead| {
+            Draft::read(view, &domain, &account).map(|draft| change(view, draft))
+        };
+        self.cluster.read_long(read).await?
+    }
+
+    async fn decode(
+        self,
+        customer: &str,
+        input: PeopleInput,
+        octets: &[u8],
+    ) -> Result<Export, Error> {
+        self.check_right()?;
+        let job = People {
+            domain: self.domain.to_string(),
+            others: Vec::from_iter(
+                self.account
+                    .domains
+                    .iter()
+                    .filter(|it| *it != self.domain)
+                    .map(Domain::to_string),
+            ),
+            names_max: RECIPIENTS_MAX,
+            input,
+        };
+        match holdfast_decoder::run(customer, job, &[octets]).await {
+            Ok(done) => done.answer.map_err(Error::wrong),
+            Err(Failed::TooCostly) => Err(Error::wrong(
+                "the list takes too much memory or time to read",
+            )),
+            Err(why @ (Failed::Busy | Failed::Broken(_))) => {
+                tracing::warn!(domain = %self.domain, %why, "a list of people was not read");
+                Err(Error::unavailable("the list cannot be read at the moment").with(Fix::TryAgain))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

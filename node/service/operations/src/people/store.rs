@@ -1,0 +1,282 @@
+//! Checks that a change of people and recipients fits, and commits it.
+
+use std::collections::BTreeSet;
+
+use holdfast_cluster::{ProposeError, now, random_id};
+use holdfast_ledger::customers::account::Account;
+use holdfast_ledger::customers::inbox::{self, Entry};
+use holdfast_ledger::{Command, KvError, KvRead, RECIPIENTS_MAX, Reply, level, query};
+use holdfast_mail::readable::grouped;
+use holdfast_mail::{Domain, MessageId};
+use holdfast_recipient_files::{Difference, EVERYONE};
+
+use super::Editor;
+use super::roster::Roster;
+use super::typed::Domains;
+use crate::audit::{commit, deadline, done};
+use crate::domains::recipients;
+use crate::{Error, Fix};
+
+/// Bounds the size of a `SetInboxNames`, since each inbox can have a hundred aliases.
+const PEOPLE_PER_PIECE: usize = 50;
+
+/// The stored people, and what they become.
+pub(super) struct Draft {
+    pub(super) domains: Domains,
+    pub(super) before: Roster,
+    pub(super) after: Roster,
+    pub(super) recipients: recipients::Change,
+    /// The cluster has [`level::PEOPLE_LIST`].
+    pub(super) has_list_level: bool,
+}
+
+/// A change that fits. Only [`Draft::finish`] makes one.
+pub(super) struct Change {
+    entries: Vec<Entry>,
+    recipients: recipients::Change,
+    /// The version of the people that the change rests on. `None`: the cluster's level has none.
+    version: Option<u64>,
+    /// The version of the source that asks for the change. 0: a person does.
+    pub(super) source: u64,
+}
+
+impl Draft {
+    pub(super) fn read(
+        view: &dyn KvRead,
+        domain: &Domain,
+        account: &Account,
+    ) -> Result<Self, KvError> {
+        let mut readable = Vec::new();
+        for other in &account.domains {
+            if query::reading_refusal(view, other, account)?.is_none() {
+                readable.push(other.clone());
+            }
+        }
+        let before = Roster::read(view, domain)?;
+        Ok(Self {
+            domains: Domains {
+                own: domain.clone(),
+                all: account.domains.clone(),
+                readable,
+            },
+            after: before.clone(),
+            before,
+            recipients: recipients::Change::default(),
+            has_list_level: query::level(view)? >= level::PEOPLE_LIST,
+        })
+    }
+
+    /// Changes no list that has a source. Mail for the names outside `remove` is accepted as before.
+    pub(super) fn change_recipients(
+        &mut self,
+        view: &dyn KvRead,
+        add: &BTreeSet<String>,
+        remove: &BTreeSet<String>,
+    ) -> Result<(), KvError> {
+        let domain = &self.domains.own;
+        if query::source(view, domain)?.is_some() {
+            return Ok(());
+        }
+        let listed = BTreeSet::from_iter(query::recipients(view, domain, None, usize::MAX)?);
+        let Difference {
+            mut added, removed, ..
+        } = Difference::of(&listed, add, remove, false);
+        // An empty list accepts all names, and recipients are more than people.
+        if listed.is_empty() && !added.is_empty() && query::policy(view, domain)?.listed_only {
+            added.insert(0, EVERYONE.to_owned());
+        }
+        (self.recipients.add, self.recipients.remove) = (added, removed);
+        Ok(())
+    }
+
+    pub(super) fn misfit(&self, view: &dyn KvRead) -> Result<Option<String>, KvError> {
+        let added = self.recipients.add.len() as u64;
+        let names = query::recipients_count(view, &self.domains.own)? + added;
+        let of_recipients = (added > 0 && names > RECIPIENTS_MAX as u64).then(|| {
+            let [names, most] = [names, RECIPIENTS_MAX as u64].map(grouped);
+            format!("the domain would have {names} recipients, and at most {most} fit")
+        });
+        Ok(self.after.misfit().or(of_recipients))
+    }
+
+    pub(super) fn finish(self, view: &dyn KvRead) -> Result<Change, Error> {
+        if let Some(why) = self.misfit(view)? {
+            return Err(Error::wrong(why));
+        }
+        Ok(Change {
+            entries: self.after.changes_from(&self.before),
+            recipients: self.recipients,
+            version: self
+                .has_list_level
+                .then_some(query::people_version(view, &self.domains.own)?),
+            source: 0,
+        })
+    }
+}
+
+impl Editor<'_> {
+    /// Stages the change in parts that have no effect. One command then switches to it.
+    pub(super) async fn store(self, change: Change) -> Result<(), Error> {
+        if change.entries.is_empty() && change.recipients.is_empty() {
+            return Ok(());
+        }
+        let Some(version) = change.version else {
+            return self.store_in_pieces(change).await;
+        };
+        self.settle(true).await?;
+        let import = MessageId::new(now(), random_id());
+        let switch = Command::ImportPeople {
+            domain: self.domain.clone(),
+            import,
+            account: self.account.name.clone(),
+            version,
+            source: change.source,
+            people: change.entries.len() as u64,
+            clear: false,
+            added: change.recipients.add.len() as u64,
+            removed: change.recipients.remove.len() as u64,
+        };
+        let details = details(&change);
+        for entries in inbox::parts(change.entries) {
+            let domain = self.domain.clone();
+            self.prepare(Command::StagePeople {
+                domain,
+                import,
+                version,
+                entries,
+            })
+            .await?;
+        }
+        recipients::stage(
+            self.cluster,
+            self.domain,
+            import,
+            &change.recipients,
+            deadline(),
+        )
+        .await?;
+        let says = switch.sentence() + &details;
+        commit(self.cluster, self.person.says(says, switch), deadline()).await?;
+        if let Err(error) = self.settle(false).await {
+            tracing::debug!(domain = %self.domain, %error, "the sweep will settle the saved people");
+        }
+        Ok(())
+    }
+
+    /// Proposes a command without a visible effect. So its failure leaves no doubt.
+    async fn prepare(self, command: Command) -> Result<Reply, Error> {
+        let reply = self.cluster.propose(command, deadline()).await;
+        done(reply.map_err(|error| ProposeError::NotProposed(error.to_string()))?)
+    }
+
+    /// Moves staged people to their rows. `discard` also deletes an unfinished upload.
+    async fn settle(self, discard: bool) -> Result<(), Error> {
+        let mut has_more = !query::are_people_settled(&self.cluster.view(), self.domain)?;
+        while has_more {
+            let domain = self.domain.clone();
+            let reply = self
+                .prepare(Command::SettlePeople { domain, discard })
+                .await?;
+            has_more = matches!(reply, Reply::Swept { more: true });
+        }
+        Ok(())
+    }
+
+    /// Saves with the commands of versions before [`level::PEOPLE_LIST`]. Each takes effect by itself, so an error says
+    /// whether a part is saved.
+    async fn store_in_pieces(self, change: Change) -> Result<(), Error> {
+        let partly = |error: Error| {
+            Error::unfinished(format!("only a part is saved: {}", error.brief())).with(Fix::GoOn)
+        };
+        let mut has_begun = !change.recipients.is_empty();
+        if has_begun {
+            recipients::change(self.cluster, self.person, self.domain, change.recipients).await?;
+        }
+        for piece in change.entries.chunks(PEOPLE_PER_PIECE) {
+            for command in self.released_commands(piece)? {
+                let saved = self.person.execute(self.cluster, command).await;
+                saved.map_err(|error| if has_begun { partly(error) } else { error })?;
+                has_begun = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// These commands store no name and no state, so a disabled person loses the private address.
+    fn released_commands(self, entries: &[Entry]) -> Result<Vec<Command>, KvError> {
+        let view = self.cluster.view();
+        let mut commands = Vec::new();
+        let (mut names, mut addresses) = (Vec::new(), Vec::new());
+        for entry in entries {
+            let is_out = entry.is_removed || entry.is_disabled;
+            if is_out || entry.confirms_private {
+                names.push(entry.name.clone());
+                addresses.push(if is_out {
+                    String::new()
+                } else {
+                    entry.private.clone()
+                });
+            }
+            if let Some(old) = query::inbox(&view, self.domain, &entry.name)?
+                && !old.keys.is_empty()
+                && (is_out
+                    || old
+                        .private
+                        .as_ref()
+                        .is_some_and(|it| it.address != entry.private))
+            {
+                commands.push(Command::RevokeInboxKeys {
+                    domain: self.domain.clone(),
+                    name: entry.name.clone(),
+                    hashes: old.keys.iter().map(|it| it.hash).collect(),
+                });
+            }
+        }
+        if !names.is_empty() {
+            let (domain, account) = (self.domain.clone(), self.account.name.clone());
+            commands.insert(
+                0,
+                Command::SetPrivateAddresses {
+                    domain,
+                    account,
+                    names,
+                    addresses,
+                },
+            );
+        }
+        commands.push(Command::SetInboxNames {
+            domain: self.domain.clone(),
+            names: entries.iter().map(|it| it.name.clone()).collect(),
+            aliases: entries.iter().map(|it| it.aliases.join(" ")).collect(),
+            writes_as: entries.iter().map(|it| it.writes_as.join(" ")).collect(),
+        });
+        Ok(commands)
+    }
+}
+
+/// The mailboxes for the audit, the gravest changes first.
+fn details(
+    Change {
+        entries,
+        recipients,
+        ..
+    }: &Change,
+) -> String {
+    let kind = |entry: &Entry| match entry {
+        _ if entry.is_removed => "removed",
+        _ if entry.confirms_private && !entry.private.is_empty() => "private address set for",
+        _ => "saved",
+    };
+    let lists = ["private address set for", "removed", "saved"].map(|wanted| {
+        let names = entries.iter().filter(|it| kind(it) == wanted);
+        let names = Vec::from_iter(names.map(|it| it.name.as_str()));
+        (!names.is_empty()).then(|| format!("; {wanted} {}", names.join(", ")))
+    });
+    let (added, removed) = (recipients.add.len(), recipients.remove.len());
+    let counts =
+        (added + removed > 0).then(|| format!("; recipients: {added} added, {removed} removed"));
+    counts
+        .into_iter()
+        .chain(lists.into_iter().flatten())
+        .collect()
+}

@@ -1,0 +1,276 @@
+//! An uploaded file: first a proposal, then one change of people and recipients.
+//!
+//! No node keeps a proposal. The browser sends the parsed file back, and it is checked again.
+
+use std::collections::BTreeSet;
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast_decoder::lists::{Export, PeopleInput};
+use holdfast_ledger::{KvRead, Refusal, query};
+use holdfast_mail::address::to_unicode;
+use holdfast_mail::readable::grouped;
+use holdfast_recipient_files::EVERYONE;
+
+use super::Editor;
+use super::merge::{Import, Origin, loses_most};
+use super::roster::{Member, Roster};
+use super::store::Draft;
+use crate::Error;
+use crate::domains::recipients;
+
+/// The most names in a note.
+const NAMED_MAX: usize = 20;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Choices {
+    /// Remove the people that the file lacks.
+    pub removes_missing: bool,
+    /// Also remove their addresses from the list of recipients.
+    pub removes_recipients: bool,
+}
+
+/// What a file would change, if the missing people are removed.
+#[derive(Debug, Default)]
+pub struct Proposal {
+    /// This and the next field are the arguments of [`Editor::save`].
+    pub upload: String,
+    pub version: String,
+    pub joining: Vec<String>,
+    pub missing: Vec<String>,
+    pub changed: Vec<Changed>,
+    pub unchanged: usize,
+    /// The people who are not disabled, and have no private address afterwards.
+    pub without_private: usize,
+    pub disabled: usize,
+    pub new_recipients: usize,
+    /// The names that [`Choices::removes_recipients`] removes.
+    pub missing_recipients: usize,
+    /// More than half of the people are missing.
+    pub loses_most: bool,
+    /// Why the file cannot be saved.
+    pub misfit: Option<String>,
+    /// Sentences about what is left out.
+    pub notes: Vec<String>,
+}
+
+#[derive(Debug)]
+pub struct Changed {
+    pub mailbox: String,
+    pub what: String,
+    pub loses_links: bool,
+}
+
+impl Editor<'_> {
+    /// Reads a file in `customer`'s turn at the decoders, and saves nothing.
+    pub async fn propose(self, customer: &str, file: &[u8]) -> Result<Proposal, Error> {
+        if file.is_empty() {
+            return Err(Error::wrong("choose a file first"));
+        }
+        let export = self.decode(customer, PeopleInput::File, file).await?;
+        self.draft(move |view, draft| proposal(view, draft, export))
+            .await
+    }
+
+    pub async fn save(
+        self,
+        customer: &str,
+        upload: &str,
+        version: &str,
+        choices: Choices,
+    ) -> Result<(), Error> {
+        // The decoder names the error of a damaged form.
+        let upload = URL_SAFE_NO_PAD.decode(upload).unwrap_or_default();
+        let export = self
+            .decode(customer, PeopleInput::Proposed, &upload)
+            .await?;
+        drop(upload);
+        let seen = version.to_owned();
+        let change = self.draft(move |view, mut draft| {
+            if version_of(&draft.before) != seen {
+                return Err(Refusal::PeopleChanged.into());
+            }
+            apply(view, &mut draft, export, choices)?;
+            draft.finish(view)
+        });
+        self.store(change.await?).await
+    }
+}
+
+fn version_of(roster: &Roster) -> String {
+    BuildHasherDefault::<DefaultHasher>::default()
+        .hash_one(roster)
+        .to_string()
+}
+
+fn apply(
+    view: &dyn KvRead,
+    draft: &mut Draft,
+    export: Export,
+    choices: Choices,
+) -> Result<Import, Error> {
+    let import = Import::checked(export.people, &draft.domains);
+    let origin = Origin::Upload {
+        removes_missing: choices.removes_missing,
+    };
+    draft.after = import.merged(&draft.before, origin, &draft.domains);
+    let mut names = BTreeSet::new();
+    for name in export.recipients.iter().filter(|it| *it != EVERYONE) {
+        names.insert(
+            recipients::parse(name, &draft.domains.own)
+                .map_err(Error::wrong)?
+                .to_lowercase(),
+        );
+    }
+    let mut left = BTreeSet::new();
+    if choices.removes_recipients {
+        left = draft.after.names_left_from(&draft.before);
+        left.retain(|it| !import.people.aliases.contains_key(it));
+        names.retain(|it| !left.contains(it));
+    }
+    draft.change_recipients(view, &names, &left)?;
+    Ok(import)
+}
+
+fn proposal(view: &dyn KvRead, mut draft: Draft, export: Export) -> Result<Proposal, Error> {
+    let upload = URL_SAFE_NO_PAD.encode(serde_json::to_vec(&export).map_err(Error::broken)?);
+    let all = Choices {
+        removes_missing: true,
+        removes_recipients: true,
+    };
+    let import = apply(view, &mut draft, export, all)?;
+    let missing = import.missing(&draft.before);
+    let mut proposal = Proposal {
+        upload,
+        version: version_of(&draft.before),
+        loses_most: loses_most(missing.len(), &draft.before),
+        missing,
+        new_recipients: draft
+            .recipients
+            .add
+            .iter()
+            .filter(|it| *it != EVERYONE)
+            .count(),
+        missing_recipients: draft.recipients.remove.len(),
+        misfit: draft.misfit(view)?,
+        notes: notes(view, &draft, &import)?,
+        ..Proposal::default()
+    };
+    for (mailbox, new) in &draft.after.0 {
+        proposal.disabled += usize::from(new.is_disabled);
+        proposal.without_private += usize::from(!new.is_disabled && new.private.address.is_empty());
+        match draft.before.0.get(mailbox) {
+            None => proposal.joining.push(mailbox.clone()),
+            Some(old) if old == new => proposal.unchanged += 1,
+            Some(old) => proposal.changed.push(Changed {
+                mailbox: mailbox.clone(),
+                what: difference(old, new),
+                loses_links: new.loses_links(old),
+            }),
+        }
+    }
+    // A page shows only the first ones.
+    proposal.changed.sort_by_key(|it| !it.loses_links);
+    Ok(proposal)
+}
+
+fn difference(old: &Member, new: &Member) -> String {
+    let mut parts = Vec::new();
+    if old.is_disabled != new.is_disabled {
+        parts.push(
+            if new.is_disabled {
+                "disabled"
+            } else {
+                "enabled"
+            }
+            .to_owned(),
+        );
+    }
+    if old.private != new.private {
+        parts.push(match new.private.address.as_str() {
+            "" => "no private address".to_owned(),
+            address => format!("private address {}", to_unicode(address)),
+        });
+    }
+    if old.name != new.name {
+        parts.push(format!("name {}", new.name));
+    }
+    for (alias, access) in &new.addresses {
+        let verb = match old.addresses.get(alias) {
+            Some(had) if had == access => continue,
+            None => "gets",
+            Some(_) if access.may_write => "may write as",
+            Some(_) => "only reads",
+        };
+        parts.push(format!("{verb} {}", to_unicode(alias)));
+    }
+    let lost = old
+        .addresses
+        .keys()
+        .filter(|it| !new.addresses.contains_key(*it));
+    parts.extend(lost.map(|alias| format!("loses {}", to_unicode(alias))));
+    parts.join(", ")
+}
+
+fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String>, Error> {
+    let members = import.people.aliases.values().flatten();
+    let held = draft.after.holders();
+    let strangers =
+        members.filter(|it| !draft.after.0.contains_key(*it) && !held.contains_key(it.as_str()));
+    let strangers = BTreeSet::from_iter(strangers.cloned());
+    let lists = [
+        (
+            "Left out are members and groups without an address of yours, and private addresses that are not one outside address. Look at the rows of",
+            &import.people.incomplete,
+        ),
+        (
+            "Left out are names that an inbox cannot have, and addresses in domains whose inboxes are off:",
+            &import.unusable,
+        ),
+        (
+            "Left out are members of groups who have no row of their own:",
+            &strangers,
+        ),
+    ];
+    let mut notes = Vec::from_iter(
+        lists
+            .iter()
+            .filter(|(_, names)| !names.is_empty())
+            .map(|(text, names)| format!("{text} {}.", some_of(names))),
+    );
+    let domain = &draft.domains.own;
+    let facts = [
+        (
+            draft.recipients.add.iter().any(|it| it == EVERYONE),
+            "Mail for all other names stays accepted: your list of recipients was empty, and gets the entry *.",
+        ),
+        (
+            query::source(view, domain)?.is_some(),
+            "Your recipients come from your directory, so this file does not change them.",
+        ),
+        (
+            query::people_feeder(view, domain)?.is_some(),
+            "Your directory also keeps the people up to date. Where the file differs, the directory wins.",
+        ),
+        (
+            !draft.has_list_level,
+            "Names are not stored until your provider has finished an upgrade. A disabled person loses the private address.",
+        ),
+    ];
+    notes.extend(
+        facts
+            .into_iter()
+            .filter(|(is_true, _)| *is_true)
+            .map(|(_, text)| text.to_owned()),
+    );
+    Ok(notes)
+}
+
+fn some_of(names: &BTreeSet<String>) -> String {
+    let first = Vec::from_iter(names.iter().take(NAMED_MAX).map(|it| to_unicode(it))).join(", ");
+    match names.len().saturating_sub(NAMED_MAX) {
+        0 => first,
+        more => format!("{first} and {} more", grouped(more as u64)),
+    }
+}

@@ -1,0 +1,66 @@
+//! Finds the people in an export: the name, aliases and private address of each, disabled accounts, and the members of
+//! groups.
+//!
+//! A wrong guess would give a person's mail to another one. So only the title of a column, or the name of an attribute,
+//! says what an address is for (`field.rs`). The manager's address in a row is no alias.
+//!
+//! Each format is first read as entries (`entry.rs`). They are joined afterwards (`owners.rs`), because a group and its
+//! members may be on different pages of a source.
+
+mod entry;
+mod field;
+mod owners;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_mail::Domain;
+use serde::{Deserialize, Serialize};
+
+use crate::Unusable;
+pub use entry::{Entry, entries};
+pub use owners::join;
+
+/// People, aliases and members of groups in one file.
+pub(crate) const ENTRIES_MAX: usize = 100_000;
+
+/// Names are local parts. One in another domain of the customer is a whole address.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct People {
+    /// By mailbox. Empty: the file has only groups.
+    pub persons: BTreeMap<String, Person>,
+    /// Each alias or group, with the mailboxes that get its mail.
+    pub aliases: BTreeMap<String, BTreeSet<String>>,
+    /// The keys of `aliases` that are addresses of groups.
+    pub groups: BTreeSet<String>,
+    /// The names with a member, a group or a private address that cannot be used.
+    pub incomplete: BTreeSet<String>,
+}
+
+/// `None`: the file does not have this fact.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Person {
+    pub name: Option<String>,
+    pub private: Option<String>,
+    pub is_disabled: Option<bool>,
+}
+
+impl People {
+    /// # Errors
+    /// The list is too long to be sent to a node.
+    pub fn check_size(&self) -> Result<(), Unusable> {
+        let members: usize = self.aliases.values().map(|it| it.len().max(1)).sum();
+        let others = self.groups.len().max(self.incomplete.len());
+        if others.max(self.persons.len() + members) > ENTRIES_MAX {
+            return Err(Unusable::TooManyPeople);
+        }
+        Ok(())
+    }
+}
+
+/// Reads the people of `domain`. `others`: the customer's other domains, in which they may have aliases.
+///
+/// # Errors
+/// The file is neither text nor a workbook, too large, or says nothing of people.
+pub fn read(file: &[u8], domain: &Domain, others: &[Domain]) -> Result<People, Unusable> {
+    join(&entries(file)?, domain, others)
+}
