@@ -103,7 +103,7 @@ async fn keep_mailing(cluster: &Cluster, portal_url: Option<&str>) {
                 Ok(None) => tokio::task::yield_now().await,
                 Err(error) => {
                     tracing::warn!(%error, %domain, "automatic mail about an outage was not sent");
-                    break;
+                    turns.charge(MAILS_PER_STEP);
                 }
             }
         }
@@ -184,10 +184,14 @@ impl Turns {
         self.waiting.pop_front()
     }
 
-    /// A step without mail counts as one, because it costs an entry in the log.
     fn put_back(&mut self, domain: Domain, mails: usize) {
-        self.mails_left = self.mails_left.saturating_sub(mails.max(1));
+        self.charge(mails);
         self.waiting.push_back(domain);
+    }
+
+    /// A step without mail counts as one, because it costs an entry in the log.
+    fn charge(&mut self, mails: usize) {
+        self.mails_left = self.mails_left.saturating_sub(mails.max(1));
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_context::Cluster;
@@ -25,6 +26,18 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Below `level::MAILING_LIMITS`, each node counts the mails to an address itself.
 #[derive(Default)]
 struct MailedHere(Mutex<RateLimit<(Domain, Purpose, Mailbox)>>);
+
+/// A lock for each domain whose links this node is mailing. A double click then mails no link twice.
+#[derive(Default)]
+struct Locks(Mutex<BTreeMap<Domain, Arc<tokio::sync::Mutex<()>>>>);
+
+impl Locks {
+    fn of(&self, domain: &Domain) -> Arc<tokio::sync::Mutex<()>> {
+        let mut locks = self.0.lock();
+        locks.retain(|_, lock| Arc::strong_count(lock) > 1);
+        locks.entry(domain.clone()).or_default().clone()
+    }
+}
 
 /// Who gets a link from an administrator.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -61,9 +74,12 @@ pub async fn mail(
     whom: Whom,
     lifetime: LinkLifetime,
 ) -> Result<Mailed, Error> {
+    let lock = cluster.cache::<Locks>().of(domain).lock_owned().await;
+    cluster.read_barrier().await;
     let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
     let (person, domain) = (person.clone(), domain.clone());
     let mailing = tokio::spawn(async move {
+        let _lock = lock;
         let mailer = Mailer {
             cluster: &cluster,
             portal_url: &portal_url,
@@ -126,6 +142,9 @@ fn select(
     for name in mailboxes(view, domain, whom, now)? {
         match check(cluster, view, domain, &name, Purpose::Link, &mut limits)? {
             Ok(address) => allowed.push((name, address)),
+            Err(Refusal::NoLinkByMail) => {
+                mailed.leave_out(&name, "the page of each person says what is needed first")
+            }
             Err(refusal) => mailed.leave_out(&name, refusal.what()),
         }
     }

@@ -197,7 +197,7 @@ pub(super) fn due_run(
     let next = match (stage, reach.up) {
         _ if !is_chosen(kv, domain, row)? => Stage::Ended,
         (_, true) if uptime < BACK_AFTER => return Ok(None),
-        // During a pause, the mail stays here, and people still need their inboxes.
+        // During a pause, the mail stays here, and people still need their inboxes. Its end restarts the uptime.
         (_, true) if policy.pause().is_some() => return Ok(None),
         (_, true) if row.tells_return && uptime < RETURN_AGE_MAX => Stage::TellingReturn,
         (_, true) => Stage::Ended,
