@@ -250,6 +250,27 @@ macro_rules! with_customer_commands { ($($earlier:tt)*) => { with_inbox_commands
     body: None; repeat: Repeat::Safe;
     apply: |tx| source::apply::record(tx, domain, *version, error);
 
+    /// The account lets this version of the source change the domain's people. An empty account ends that.
+    SetPeopleFeed = "set_people_feed" {
+        domain: Domain,
+        version: u64,
+        account: String,
+        may_remove: u64,
+    }
+    body: None; repeat: Repeat::Never;
+    audit of domain: source::feed_sentence(account, *may_remove);
+    apply: |tx| source::apply::set_feed(tx, domain, *version, account, *may_remove);
+
+    /// The result of fetching people from this version of the source. An empty error: they are up to date.
+    RecordPeopleFeed = "record_people_feed" {
+        domain: Domain,
+        version: u64,
+        error: String,
+        missing: u64,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| source::apply::record_feed(tx, domain, *version, error, *missing);
+
     /// Add a DKIM key, which signs nothing yet. A late duplicate proposal would restore a deleted key.
     AddSigningKey = "add_signing_key" {
         domain: Domain,

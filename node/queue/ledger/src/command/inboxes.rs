@@ -18,7 +18,7 @@ macro_rules! with_inbox_commands { ($($earlier:tt)*) => { define_commands! { $($
     ImportPeople = "import_people" {
         domain: Domain,
         import: MessageId,
-        /// Links go to the staged private addresses only while this account may read the mail.
+        /// Links go to new and confirmed private addresses only while this account may read the mail.
         account: String,
         version: u64,
         /// The version of the source that has given the people. 0: a person has.

@@ -59,7 +59,8 @@ from_values! { values;
     Entry => Some(Self {
         name: values.text(), display_name: values.text(), aliases: Vec::from_values(values)?,
         groups: Vec::from_values(values)?, writes_as: Vec::from_values(values)?, private: values.text(),
-        is_disabled: values.flag(), is_from_source: values.flag(), is_removed: values.flag()
+        is_disabled: values.flag(), is_from_source: values.flag(), is_removed: values.flag(),
+        confirms_private: values.flag()
     });
     Remark => Some(Self {
         subject: values.text(), of: values.text(), found: values.text(), fix: values.text(), at_ms: values.number()

@@ -96,7 +96,7 @@ fields! {
     }
     Entry {
         Self: PEOPLE_LIST(name, display_name, aliases, groups, writes_as, private, is_disabled, is_from_source,
-            is_removed);
+            is_removed, confirms_private);
     }
     Brand { Self: PROVIDERS(name, colour, contact, logo_type, logo_hash); }
     ZoneCheck { Self: EVENTS(domain, members, zone = zone.as_ref().map_or(FIRST, Zone::needs)); }

@@ -102,8 +102,8 @@ pub(crate) fn token(id: &[u8; 16]) -> Vec<u8> {
     [TOKENS, id].concat()
 }
 
-pub(crate) fn mailed(domain: &Domain, digest: u64) -> Vec<u8> {
-    [&of_domain(MAILED, domain)[..], &digest.to_be_bytes()].concat()
+pub(crate) fn mailed(domain: &Domain, day: u64, digest: u64) -> Vec<u8> {
+    [&of_domain(MAILED, domain)[..], &day.to_be_bytes(), &digest.to_be_bytes()].concat()
 }
 
 /// The prefix of a month's usage.

@@ -81,7 +81,7 @@
 //! | 7e   | retired          | domain 00            | `RetiredRow`        | its finished mail goes, or the name gets a record again |
 //! | 7f   | set aside        | domain 00 key        | the row of that key | the domain is no longer retired |
 //! | 79   | allowances       | domain 00            | `AllowanceRow`      | RemoveDomain |
-//! | 7d   | mailed           | domain 00 digest     | `MailedRow`         | the domain mails on a later day, or RemoveDomain |
+//! | 7d   | mailed           | domain 00 day digest | `MailedRow`         | the domain mails on a later day, or RemoveDomain |
 //! | 40   | accounts         | name                 | `AccountRow`        | it is removed |
 //! | 41   | token ids        | token id             | `TokenOfRow`        | it, or its account, is removed |
 //! | 43   | sent             | account              | `SentRow`           | it is removed |

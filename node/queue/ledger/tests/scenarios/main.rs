@@ -28,7 +28,7 @@
 //! recipients DOMAIN [clear] [add NAME,…] [remove NAME,…]
 //! stage IMPORT PIECE for DOMAIN [add NAME,…] [remove NAME,…]
 //! import IMPORT for DOMAIN [clear] [added N] [removed N]
-//! person IMPORT for DOMAIN version N NAME [removed] [disabled] [called|private|alias|group WORD …]
+//! person IMPORT for DOMAIN version N NAME [removed] [disabled] [confirmed] [called|private|alias|group WORD …]
 //! cache DOMAIN NAME|none yes|no   forget DOMAIN NAME,…|all
 //! observe DOMAIN by NODE up|WHY-NOT
 //! policy DOMAIN [recipients any|listed|verify] [yes|no TIME] [delimiter CHAR|none] [hold|delay|probation|keep-finished|keep-delivered TIME] [bytes|messages|sends N] [full later|never] [probe TIME] [ping yes|no] [sender-check mark|off|refuse]
@@ -65,7 +65,7 @@
 //! ? zone|outages|announced DOMAIN   ? notices   ? sent DOMAIN|operator
 //! ? bills DOMAIN MONTH   ? orders   ? rights ACCOUNT   ? source|own-usage DOMAIN   ? list-in-doubt DOMAIN   ? keys DOMAIN
 //! ? inboxes|waiting-outside DOMAIN   ? inbox-has|key-ends|marks DOMAIN INBOX [WHAT …]   ? progress MESSAGE
-//! ? people DOMAIN   ? person ADDRESS   ? alias-has DOMAIN INBOX ADDRESS …
+//! ? people|people-feed DOMAIN   ? person ADDRESS   ? alias-has DOMAIN INBOX ADDRESS …
 //! ? stored DOMAIN   ? to merge
 //! ? pause|server-change|colleagues|automatic-links|outage-step DOMAIN
 //! ? total   ? domains   ? queued domains   ? members   ? bodies   ? damaged   ? cluster   ? now   ? tombstones

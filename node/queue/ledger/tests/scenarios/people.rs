@@ -20,6 +20,7 @@ pub(crate) fn command(stage: &mut Stage, verb: &str, words: &[&str]) -> Option<C
         match fact.as_str() {
             "removed" => entry.is_removed = true,
             "disabled" => entry.is_disabled = true,
+            "confirmed" => entry.confirms_private = true,
             "called" => entry.display_name = facts.next()?,
             "private" => entry.private = facts.next()?,
             "alias" => entry.aliases.push(facts.next()?),

@@ -76,12 +76,16 @@ pub(super) fn write(row: &mut proto::InboxRow, entry: Entry, upload: &proto::Peo
     if entry.is_disabled {
         row.keys.clear();
     }
-    let private = (!entry.private.is_empty()).then(|| PrivateAddress {
-        address: entry.private,
-        account: upload.account.clone(),
-        since_ms: upload.at_ms,
-    });
-    set_private(row, private);
+    // Another change must not revive an address whose account has lost its right.
+    let is_kept = |old: &PrivateAddress| old.address == entry.private && !entry.confirms_private;
+    if !row.private.as_ref().is_some_and(is_kept) {
+        let private = (!entry.private.is_empty()).then(|| PrivateAddress {
+            address: entry.private,
+            account: upload.account.clone(),
+            since_ms: upload.at_ms,
+        });
+        set_private(row, private);
+    }
     row.is_listed = true;
     row.display_name = entry.display_name;
     row.aliases = entry.aliases;

@@ -203,6 +203,7 @@ impl Inbox {
             is_disabled: self.is_disabled,
             is_from_source: self.is_from_source,
             is_removed: false,
+            confirms_private: false,
         }
     }
 

@@ -103,6 +103,8 @@ pub(crate) fn copy_domain(
             tx.kv.put(&key, &value);
         }
     }
+    // The account that gave its consent is not copied.
+    crate::customers::source::apply::end_feed(tx.kv, name)?;
     let Some((plan, extra_steps)) = query::subscription(tx.kv, name)? else {
         return Ok(());
     };
