@@ -38,12 +38,15 @@ pub(crate) fn set(
 }
 
 pub(crate) fn begin(tx: &mut Tx<'_>, domain: &Domain, version: u64) -> Result<Reply, KvError> {
+    let has_feeder = query::people_feeder(tx.kv, domain)?.is_some();
     change(tx.kv, domain, version, |row| {
         if row.is_fetching {
             fail(row, tx.now, "the last fetch did not come to an end");
         }
         (row.tried_at_ms, row.is_fetching) = (tx.now.0, true);
         row.attempts = row.attempts.saturating_add(1);
+        // A consent does not return with the account's right.
+        row.people.take_if(|_| !has_feeder);
         if let Some(feed) = &mut row.people {
             feed.is_due = false;
         }
