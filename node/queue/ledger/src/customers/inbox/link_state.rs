@@ -15,6 +15,7 @@ pub enum LinkState {
     /// A browser has used a link that is still valid.
     InUse,
     Revoked,
+    /// Also if the account that gave the address may no longer read the mail.
     NoPrivateAddress,
     /// The mail with the last link was refused, or has expired.
     Bounced,
@@ -89,7 +90,7 @@ pub fn link_state(
         LinkState::InUse
     } else if inbox.is_revoked {
         LinkState::Revoked
-    } else if inbox.private.is_none() {
+    } else if query::link_sender(kv, domain, inbox)?.is_none() {
         LinkState::NoPrivateAddress
     } else if inbox.bounce().is_some() {
         LinkState::Bounced
