@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_ledger::customers::inbox::{ALIASES_MAX, CATCH_ALL, INBOXES_MAX};
-use holdfast_ledger::{KvRead, query};
+use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
 
 use super::Editor;
@@ -11,6 +11,9 @@ use super::roster::{Access, Roster};
 use super::store::Draft;
 use super::typed::{self, Domains};
 use crate::Error;
+
+/// Attempts to save a form while others change the same domain's people.
+const ATTEMPTS_MAX: usize = 3;
 
 /// A person as typed. Commas, spaces or lines separate the addresses in a list.
 #[derive(Clone, Debug, Default)]
@@ -44,22 +47,21 @@ impl Editor<'_> {
     /// Returns the person's mailbox.
     pub async fn set_person(self, form: PersonForm) -> Result<String, Error> {
         let mailbox = typed::mailbox(self.domain, &form.mailbox)?;
-        let change = self.draft(move |view, mut draft| {
+        let saving = self.edit(move |view, draft| {
             draft.after.set_person(&form, &draft.domains)?;
             let is_empty = [&form.private, &form.aliases, &form.groups].iter().all(|it| it.trim().is_empty());
             if form.is_new && is_empty && !draft.has_list_level {
                 return Err(Error::wrong("a person needs a private address, an alias or a group until your provider has finished an upgrade"));
             }
-            admit_new_names(view, &mut draft)?;
-            draft.finish(view)
+            admit_new_names(view, draft)
         });
-        self.store(change.await?).await?;
+        saving.await?;
         Ok(mailbox)
     }
 
     pub async fn remove_person(self, mailbox: &str, removes_recipients: bool) -> Result<(), Error> {
         let mailbox = typed::mailbox(self.domain, mailbox)?;
-        let change = self.draft(move |view, mut draft| {
+        let saving = self.edit(move |view, draft| {
             draft.after.0.remove(&mailbox).ok_or_else(|| unknown(&mailbox))?;
             if removes_recipients {
                 if query::source(view, &draft.domains.own)?.is_some() {
@@ -68,20 +70,37 @@ impl Editor<'_> {
                 let left = draft.after.names_left_from(&draft.before);
                 draft.change_recipients(view, &BTreeSet::new(), &left)?;
             }
-            draft.finish(view)
+            Ok(())
         });
-        self.store(change.await?).await
+        saving.await
     }
 
     pub async fn set_group(self, form: GroupForm) -> Result<(), Error> {
-        let change = self.draft(move |view, mut draft| {
+        let saving = self.edit(move |view, draft| {
             draft
                 .after
                 .set_group(&form, &draft.domains, draft.has_list_level)?;
-            admit_new_names(view, &mut draft)?;
-            draft.finish(view)
+            admit_new_names(view, draft)
         });
-        self.store(change.await?).await
+        saving.await
+    }
+
+    async fn edit(
+        self,
+        change: impl Fn(&dyn KvRead, &mut Draft) -> Result<(), Error> + Clone + Send + 'static,
+    ) -> Result<(), Error> {
+        for _ in 0..ATTEMPTS_MAX {
+            let change = change.clone();
+            let drafted = self.draft(move |view, mut draft| {
+                change(view, &mut draft)?;
+                draft.finish(view)
+            });
+            match self.store(drafted.await?).await {
+                Err(error) if error.reason == Some(Refusal::PeopleChanged) => {}
+                outcome => return outcome,
+            }
+        }
+        Err(Refusal::PeopleChanged.into())
     }
 }
 

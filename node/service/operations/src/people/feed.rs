@@ -4,7 +4,7 @@
 //! whole and has at least half of them.
 
 use holdfast_decoder::lists::PeopleInput;
-use holdfast_ledger::{Command, Refusal, query};
+use holdfast_ledger::{Command, Refusal, is_collapse, query};
 use holdfast_mail::readable::grouped;
 use holdfast_recipient_files::paging::{Gap, List};
 
@@ -126,6 +126,7 @@ pub(super) fn fed(
         Origin::WholeSource
     };
     let mut after = import.merged(before, origin, domains);
+    let doubt = doubt.or(keep_private_addresses(before, &mut after));
     let Some(misfit) = after.misfit() else {
         return (after, doubt);
     };
@@ -139,4 +140,25 @@ pub(super) fn fed(
     });
     let misfit = Shortfall::new(format!("no person or address was added: {misfit}"));
     (after, doubt.or(Some(misfit)))
+}
+
+/// Undoes the loss of most private addresses. Its usual cause is a login that may no longer read them, and it would end
+/// the links of all these people.
+fn keep_private_addresses(before: &Roster, after: &mut Roster) -> Option<Shortfall> {
+    let given = before.0.values().filter(|it| it.private.is_from_source);
+    let cleared = Vec::from_iter(after.0.iter_mut().filter_map(|(mailbox, new)| {
+        let old = &before.0.get(mailbox)?.private;
+        (old.is_from_source && new.private.address.is_empty()).then_some((old, new))
+    }));
+    let number = cleared.len() as u64;
+    if !is_collapse(given.count() as u64, number, 0, 0) {
+        return None;
+    }
+    for (old, new) in cleared {
+        new.private.clone_from(old);
+    }
+    let number = grouped(number);
+    Some(Shortfall::new(format!(
+        "the directory no longer shows {number} private addresses, so they were kept"
+    )))
 }

@@ -91,7 +91,7 @@ impl Import {
         let is_source = !matches!(origin, Origin::Upload { .. });
         let has_private = persons.values().any(|it| it.private.is_some());
         // Some directories have the attribute only in disabled accounts.
-        let has_states = is_source || persons.values().any(|it| it.is_disabled.is_some());
+        let has_states = persons.values().any(|it| it.is_disabled.is_some());
         for (mailbox, person) in persons {
             let member = after.0.entry(mailbox.clone()).or_default();
             if let Some(name) = &person.name {
@@ -120,11 +120,10 @@ impl Import {
             ..
         } = &self.people;
         let is_partial = origin == Origin::PartOfSource;
-        let has_all = |has_some: bool| {
-            !persons.is_empty() && !is_partial && (has_some || origin == Origin::WholeSource)
-        };
-        let has_all_aliases = has_all(aliases.keys().any(|it| !groups.contains(it)));
-        let has_all_groups = has_all(!groups.is_empty());
+        let has_all = !persons.is_empty() && !is_partial;
+        let has_aliases = aliases.keys().any(|it| !groups.contains(it));
+        let has_all_aliases = has_all && (has_aliases || origin == Origin::WholeSource);
+        let has_all_groups = has_all && !groups.is_empty();
         for (mailbox, member) in &mut after.0 {
             let is_listed = !self.lacks(mailbox);
             member.addresses.retain(|alias, access| {
@@ -167,6 +166,7 @@ impl Import {
                 let member = if self.people.persons.is_empty() {
                     let mailbox = owners.get(name.as_str()).copied().unwrap_or(name);
                     Some(after.0.entry(mailbox.to_owned()).or_default())
+                        .filter(|_| mailbox != alias)
                 } else {
                     after.0.get_mut(name)
                 };

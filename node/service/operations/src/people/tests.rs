@@ -135,8 +135,35 @@ fn a_source_clears_only_the_private_addresses_that_it_gave() {
         fed(before, &import(&file), None, 0, &domains()).0
     };
     let first = feed(&staff(), "c@home.example");
-    assert_eq!(lines(&first), ["ann a@home.example", "cy c@home.example"]);
-    assert_eq!(lines(&feed(&first, "")), ["ann a@home.example", "cy"]);
+    assert_eq!(
+        lines(&first),
+        ["ann a@home.example (sales)", "cy c@home.example"]
+    );
+    assert_eq!(
+        lines(&feed(&first, "")),
+        ["ann a@home.example (sales)", "cy"]
+    );
+}
+
+#[test]
+fn a_source_that_hides_most_private_addresses_ends_no_link() {
+    let feed = |before: &Roster, shown: usize| {
+        let private = |at| if at < shown { "p@home.example" } else { "" };
+        let rows = String::from_iter((0..20).map(|at| format!("\nP,p{at}@@,{}", private(at))));
+        fed(
+            before,
+            &import(&format!("Name,Email,Private{rows}")),
+            None,
+            0,
+            &domains(),
+        )
+        .0
+    };
+    let all = feed(&Roster::default(), 20);
+    assert_eq!(
+        [9, 10].map(|shown| feed(&all, shown).changes_from(&all).len()),
+        [0, 10]
+    );
 }
 
 #[test]
@@ -151,7 +178,7 @@ fn a_list_that_does_not_fit_is_known_before_any_command_and_still_removes_a_leav
     after.0.remove("p1");
     assert_eq!(after.misfit(), None);
     let (after, shortfall) = fed(&staff(), &import, None, 0, &domains());
-    assert_eq!(lines(&after), ["ann a@home.example", "cy"]);
+    assert_eq!(lines(&after), ["ann a@home.example (sales)", "cy"]);
     assert!(shortfall.unwrap().why.contains("10,001"));
 }
 

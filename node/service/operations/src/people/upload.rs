@@ -221,7 +221,7 @@ fn notes(view: &dyn KvRead, draft: &Draft, import: &Import) -> Result<Vec<String
     let strangers = BTreeSet::from_iter(strangers.cloned());
     let lists = [
         (
-            "Left out are members and groups without an address of yours, and private addresses that are not one outside address. Look at the rows of",
+            "Left out are members and groups without an address of yours, aliases that are another's mailbox, and private addresses that are not one outside address. Look at the rows of",
             &import.people.incomplete,
         ),
         (

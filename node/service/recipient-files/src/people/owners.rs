@@ -124,6 +124,11 @@ impl Customer<'_> {
                     .map(|key| (key.to_lowercase(), name)),
             );
         }
+        // People can often edit their own entries, so an alias never takes the mailbox of an active colleague or group.
+        let active = named
+            .iter()
+            .filter(|(_, it)| it.is_disabled() != Some(true));
+        let active = BTreeSet::from_iter(active.map(|(name, _)| name));
         let resolve = |text: &str| match keys.get(&text.trim().to_lowercase()) {
             Some(name) => vec![(*name).clone()],
             None => Vec::from_iter(self.names(text)),
@@ -141,6 +146,7 @@ impl Customer<'_> {
                     .flat_map(|it| it.split(';'))
                     .filter(|it| !it.trim().is_empty())
             };
+            let mut is_incomplete = false;
             // In a directory, further values of `mail` are aliases.
             let has_key = entry.has(Field::Key);
             let further = entry.values(Field::Mailbox(Rank::Mail)).filter(|_| has_key);
@@ -149,9 +155,12 @@ impl Customer<'_> {
                 .chain(further)
                 .flat_map(|it| self.names(it))
             {
-                add(&alias, name);
+                if alias != *name && active.contains(&alias) {
+                    is_incomplete = true;
+                } else {
+                    add(&alias, name);
+                }
             }
-            let mut is_incomplete = false;
             for members in parts(Field::Members).map(resolve) {
                 is_incomplete |= members.is_empty();
                 members.iter().for_each(|member| add(name, member));
