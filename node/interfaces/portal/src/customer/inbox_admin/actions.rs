@@ -6,7 +6,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Redirect, Response};
 use holdfast_ledger::customers::inbox::{
-    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_OCTETS_MAX, is_name,
+    ALIASES_MAX, INBOXES_MAX, LinkState, NAME_OCTETS_MAX, PeopleCounts, is_name,
 };
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
@@ -76,6 +76,7 @@ impl Action<'_> {
             "make" => return self.print().await,
             "file" => return self.download().await,
             "mail" => return self.mail(Whom::NotMailed).await,
+            "ask-again" => return self.ask_before_mailing_again().await,
             "again" => return self.mail(Whom::NotInUse).await,
             "mail-one" if is_name(&name) => return self.mail(Whom::Only(name)).await,
             "ask" => return self.ask(&TURN_OFF).await,
@@ -169,11 +170,32 @@ impl Action<'_> {
         render(&page)
     }
 
-    async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
+    async fn counts(&self) -> Result<PeopleCounts, Problem> {
         let cluster = &self.portal.cluster;
         let (domain, now) = (self.domain.clone(), cluster.time());
         let counts = cluster.read_long(move |view| query::people_counts(view, &domain, now));
-        let effect = match counts.await?.of(LinkState::InUse) {
+        Ok(counts.await?)
+    }
+
+    async fn ask_before_mailing_again(&self) -> Result<Response, Problem> {
+        let counts = self.counts().await?;
+        let waiting = people(counts.of(LinkState::Mailed) + counts.of(LinkState::NotMailed));
+        let effect = "Each person who has not opened their inbox gets a new link, unless the last one has bounced. Earlier \
+                      links stay valid.";
+        render(&Question {
+            frame: self.frame(),
+            title: format!("Mail a link to {waiting}?"),
+            sentences: vec![effect.to_owned()],
+            messages: Vec::new(),
+            path: "inboxes",
+            fields: self.fields.again(&[("do", "again".to_owned())]),
+            yes: "Mail again".to_owned(),
+            back: "inboxes".to_owned(),
+        })
+    }
+
+    async fn ask(&self, ending: &Ending) -> Result<Response, Problem> {
+        let effect = match self.counts().await?.of(LinkState::InUse) {
             0 => "All links end for good. None of them is in use.".to_owned(),
             number => format!(
                 "All links end for good. This signs out {} at once.",

@@ -3,8 +3,8 @@
 use askama::Template;
 use axum::extract::Query;
 use axum::response::Response;
-use holdfast_ledger::KvError;
 use holdfast_ledger::customers::inbox::CATCH_ALL;
+use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
 use holdfast_operations::people::{Group, GroupForm, Roster, local_part};
@@ -51,6 +51,8 @@ struct Page {
     form: GroupForm,
     /// Empty: the group is new.
     version: String,
+    /// The domain's source feeds its people.
+    is_fed: bool,
     problem: String,
 }
 
@@ -106,6 +108,7 @@ impl Page {
             title: "Add a group".to_owned(),
             form: GroupForm::default(),
             version: String::new(),
+            is_fed: query::people_feeder(&admin.portal.cluster.view(), &admin.domain)?.is_some(),
             problem: String::new(),
         };
         if group.is_some() || address == CATCH_ALL {
@@ -150,7 +153,9 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
     admin.portal.cluster.read_barrier().await;
     let page = Page::read(&admin, &form.address).await?;
     let saved = match fields.get("version") {
-        _ if form.members.is_empty() => Err(Problem::Wrong("name at least one member".to_owned())),
+        _ if !form.members.contains(char::is_alphanumeric) => {
+            Err(Problem::Wrong("name at least one member".to_owned()))
+        }
         version if version == page.version => {
             let saved = admin.editor().set_group(form.clone()).await;
             saved.map_err(Problem::from)

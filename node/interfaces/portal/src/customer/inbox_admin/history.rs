@@ -109,18 +109,33 @@ pub(super) async fn show(
 
 /// The lines for the newest of `events`, and where the next page begins.
 fn first_page(events: &[TraceEvent], has_older: bool) -> (Vec<Line>, Option<u64>) {
-    let runs = events[..events.len().min(ENTRIES_MAX)].chunk_by(are_together);
-    let parts = runs.flat_map(|run| match run.len() {
-        ..=UNFOLDED_MAX => run.chunks(1),
-        all => run.chunks(all),
-    });
-    let parts = Vec::from_iter(parts.take(PAGE_LINES));
-    let shown: usize = parts.iter().map(|part| part.len()).sum();
-    // The next page has the last millisecond of this one again, so that no entry falls between them.
-    let last = events[..shown].last();
-    let older = last.filter(|_| has_older || shown < events.len());
-    let lines = parts.into_iter().filter_map(line).collect();
-    (lines, older.map(|event| event.at_ms + 1))
+    let runs = whole_milliseconds(events, ENTRIES_MAX).chunk_by(are_together);
+    let lengths = runs.flat_map(parts).take(PAGE_LINES).map(<[_]>::len);
+    let shown = whole_milliseconds(events, lengths.sum());
+    let lines = shown
+        .chunk_by(are_together)
+        .flat_map(parts)
+        .filter_map(line);
+    let last = shown
+        .last()
+        .filter(|_| has_older || shown.len() < events.len());
+    (lines.collect(), last.map(|event| event.at_ms))
+}
+
+/// The first `number` events, and the others of the last one's millisecond. The next page begins before that time.
+fn whole_milliseconds(events: &[TraceEvent], number: usize) -> &[TraceEvent] {
+    let last = events.iter().take(number).next_back();
+    let last_ms = last.map_or(0, |event| event.at_ms);
+    &events[..events.partition_point(|event| event.at_ms >= last_ms)]
+}
+
+/// The events of each line of a run that belongs together.
+fn parts(run: &[TraceEvent]) -> impl Iterator<Item = &[TraceEvent]> {
+    run.chunks(if run.len() > UNFOLDED_MAX {
+        run.len()
+    } else {
+        1
+    })
 }
 
 fn are_together(newer: &TraceEvent, older: &TraceEvent) -> bool {
@@ -183,7 +198,15 @@ mod tests {
         assert_eq!(lines[0].what, "Made 400 links");
         assert_eq!(lines[0].inboxes.len(), 400);
         assert_eq!(lines[1].what, "Made a link for p100");
-        assert_eq!((lines.len(), older), (PAGE_LINES, Some(53)));
+        assert_eq!((lines.len(), older), (PAGE_LINES, Some(52)));
         assert_eq!(first_page(&all[0], false).1, None);
+    }
+
+    #[test]
+    fn a_busy_millisecond_is_on_one_page() {
+        let mut all = vec![events(READ, "ann", 9..10); 2 * PAGE_LINES].concat();
+        all.extend(events(READ, "ann", 1..9));
+        let (lines, older) = first_page(&all, false);
+        assert_eq!((lines.len(), older), (2 * PAGE_LINES, Some(9)));
     }
 }

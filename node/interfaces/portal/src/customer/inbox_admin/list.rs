@@ -51,6 +51,8 @@ pub(super) struct Page {
     has_list: bool,
     /// The primary is down, or delivery is paused.
     is_away: bool,
+    is_suspended: bool,
+    has_private_address: bool,
     verdict: Option<Check>,
     pub(super) result: String,
     pub(super) problem: String,
@@ -139,6 +141,7 @@ impl Page {
         let page = portal.cluster.read_long(move |view| {
             let policy = query::policy(view, &domain)?;
             page.reading = policy.reading;
+            page.is_suspended = policy.suspended.is_some();
             page.keeps_readable = policy.keep_readable;
             if page.shows_people() {
                 page.table = Table::read(view, &domain, filter, now)?;
@@ -180,6 +183,7 @@ impl Page {
     ) -> Result<(), KvError> {
         for inbox in query::each_inbox(view, domain) {
             let inbox = inbox?;
+            self.has_private_address |= inbox.private.is_some();
             // A requested link cannot be prolonged before it is used.
             let keys = inbox.keys.iter();
             for key in keys.filter(|it| !it.is_requested || it.used_at.is_some()) {
@@ -235,6 +239,18 @@ impl Page {
             .any(|state| self.table.number_in(state) > 0)
     }
 
+    /// Why links would not be mailed automatically, although that is chosen.
+    fn obstacle(&self) -> Option<&'static str> {
+        let choice = self.automatic.filter(|it| it.after.is_some())?;
+        if self.is_suspended {
+            Some("Your domain is suspended")
+        } else if !self.has_private_address {
+            Some("No person has a private address")
+        } else {
+            (!choice.was_up).then_some("We have not reached your server yet")
+        }
+    }
+
     fn waits(&self) -> Vec<Wait> {
         let after = self.automatic.as_ref().and_then(|it| it.after);
         let chosen = after.map_or(0, |after| after.as_secs() / 60);
@@ -276,6 +292,7 @@ mod tests {
             keeps_readable: true,
             has_list: true,
             is_away: true,
+            has_private_address: true,
             result: result("mail", 350),
             table: Table {
                 filter: Filter::default(),

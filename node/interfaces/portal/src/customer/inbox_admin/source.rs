@@ -6,8 +6,9 @@ use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::recipient_source::shown_url;
 
 use super::{Admin, people, redirect};
-use crate::customer::session::Posted;
-use crate::page::{Problem, for_customers};
+use crate::customer::question::Question;
+use crate::customer::session::{Fields, Posted};
+use crate::page::{Problem, for_customers, render};
 
 pub(super) struct Source {
     pub(super) url: String,
@@ -62,6 +63,7 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
     let fields = &posted.fields;
     let verb = fields.get("do");
     match verb {
+        "ask" => return ask_before_removal(&admin, fields),
         "follow" => {
             let (version, missing) = (fields.number("source")?, fields.number("missing")?);
             admin.editor().follow_source(version, missing).await?;
@@ -70,4 +72,19 @@ pub(super) async fn change(admin: Admin, posted: Posted) -> Result<Response, Pro
         _ => return Err(Problem::damaged_form()),
     }
     Ok(redirect(&admin.domain, &format!("?done={verb}")))
+}
+
+fn ask_before_removal(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
+    let missing = people(fields.number("missing")?);
+    let effect = "The people whom your directory lacks are removed, and their links end for good. No mail is lost.";
+    render(&Question {
+        frame: admin.frame(),
+        title: format!("Remove {missing}?"),
+        sentences: vec![effect.to_owned()],
+        messages: Vec::new(),
+        path: "inboxes/source",
+        fields: fields.again(&[("do", "follow".to_owned())]),
+        yes: format!("Remove {missing}"),
+        back: "inboxes".to_owned(),
+    })
 }
