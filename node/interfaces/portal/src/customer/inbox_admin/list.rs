@@ -53,6 +53,8 @@ pub(super) struct Page {
     is_away: bool,
     is_suspended: bool,
     has_private_address: bool,
+    /// See [`mailboxes::is_described`].
+    keeps_people: bool,
     verdict: Option<Check>,
     pub(super) result: String,
     pub(super) problem: String,
@@ -183,6 +185,7 @@ impl Page {
     ) -> Result<(), KvError> {
         for inbox in query::each_inbox(view, domain) {
             let inbox = inbox?;
+            self.keeps_people |= mailboxes::is_described(&inbox);
             self.has_private_address |= inbox.private.is_some();
             // A requested link cannot be prolonged before it is used.
             let keys = inbox.keys.iter();
@@ -190,8 +193,8 @@ impl Page {
                 let validity = Validity::of(view, domain, key, now)?;
                 self.validity = self.validity.into_iter().chain(validity).min();
             }
-            let is_unconfirmed = query::link_sender(view, domain, &inbox)?.is_none()
-                && query::link_state(view, domain, &inbox, now)? == LinkState::NotMailed;
+            let is_unconfirmed = inbox.private.is_some()
+                && query::link_state(view, domain, &inbox, now)? == LinkState::NoPrivateAddress;
             self.unconfirmed += u64::from(is_unconfirmed);
         }
         Ok(())
@@ -224,8 +227,7 @@ impl Page {
 
     /// `380 links`, for the people who have none yet.
     fn links_to_mail(&self) -> Option<String> {
-        let waiting = self.table.number_in(LinkState::NotMailed);
-        let number = waiting.saturating_sub(self.unconfirmed);
+        let number = self.table.number_in(LinkState::NotMailed);
         (number > 0).then(|| count(number, "link"))
     }
 
@@ -337,7 +339,7 @@ mod tests {
         let mut page = company(5);
         page.unconfirmed = 2;
         let html = page.render().unwrap();
-        assert!(html.contains(">Mail 3 links<") && html.contains("to 2 people"));
+        assert!(html.contains(">Mail 5 links<") && html.contains("to 2 people"));
         assert!(!company(0).render().unwrap().contains("value=\"mail\""));
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_decoder::lists::Uploaded;
-use holdfast_ledger::customers::inbox::{INBOXES_MAX, LinkState, is_name};
+use holdfast_ledger::customers::inbox::{INBOXES_MAX, Inbox, LinkState, is_name};
 use holdfast_ledger::{KvError, KvRead, Seq, State, query};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::mail_search;
@@ -90,6 +90,11 @@ pub(super) fn proposed(
     }
 }
 
+/// Whether more is known of a person than a link tells. A domain with such a person keeps a list of its people.
+pub(super) fn is_described(inbox: &Inbox) -> bool {
+    inbox.private.is_some() || !inbox.display_name.is_empty() || inbox.is_from_source
+}
+
 fn unreached(view: &dyn KvRead, domain: &Domain, now: Timestamp) -> Result<Vec<String>, KvError> {
     let mut names = Vec::new();
     for inbox in query::each_inbox(view, domain) {
@@ -150,6 +155,11 @@ fn recipients(
         names.remove(alias);
     }
     names.extend(receivers);
+    // A person who has left usually stays a recipient, and still gets mail.
+    if inboxes.iter().any(is_described) {
+        let people = BTreeSet::from_iter(inboxes.iter().map(|it| it.name.as_str()));
+        names.retain(|name| people.contains(name.as_str()));
+    }
     for inbox in &inboxes {
         let state = query::link_state(view, domain, inbox, now)?;
         if matches!(

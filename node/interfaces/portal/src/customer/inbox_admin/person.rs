@@ -29,7 +29,8 @@ struct Page {
     frame: Frame,
     /// The cluster's feature level.
     level: u32,
-    has_list: bool,
+    /// The domain has a list of recipients that no source replaces.
+    has_own_list: bool,
     form: PersonForm,
     /// Empty: the person is new.
     version: String,
@@ -91,7 +92,8 @@ impl Page {
         };
         let (mailbox, now) = (mailbox.to_owned(), cluster.time());
         let page = admin.read(move |view, domain| {
-            page.has_list = query::has_named_recipients(view, domain)?;
+            page.has_own_list = query::has_named_recipients(view, domain)?
+                && query::source(view, domain)?.is_none();
             if !mailbox.is_empty()
                 && let Some(inbox) = query::inbox(view, domain, &mailbox)?
                 && let Some(form) = Roster::read(view, domain)?.form(&mailbox)

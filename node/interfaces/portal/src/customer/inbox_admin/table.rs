@@ -107,6 +107,8 @@ pub(super) struct Row {
     /// Aliases and groups.
     pub(super) addresses: String,
     pub(super) private: String,
+    /// The private address is from an account that may no longer read.
+    pub(super) is_unconfirmed: bool,
     pub(super) label: Label,
 }
 
@@ -118,6 +120,7 @@ impl Row {
             mailbox: inbox.name.clone(),
             path: person_path(domain, &inbox.name),
             name: shown(&inbox.display_name),
+            is_unconfirmed: private.is_some() && state == LinkState::NoPrivateAddress,
             addresses: some_of(&aliases, ADDRESSES_SHOWN),
             private: private.map_or_else(String::new, |it| shown(&to_unicode(&it.address))),
             label: Label::of(state),
