@@ -33,7 +33,7 @@ pub(super) async fn mailbox_of(
     if query::inbox(&portal.cluster.view(), &domain, address.local())?.is_some() {
         return Ok(Some(typed.to_owned()));
     }
-    let widest = enclosing_networks(client.0).last();
+    let widest = enclosing_networks(client.0).next();
     let network = widest.map(|(it, _)| it.to_string()).unwrap_or_default();
     let turn = async {
         let of_client = CLIENTS.wait(&network).await;
