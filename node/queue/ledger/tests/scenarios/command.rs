@@ -494,7 +494,7 @@ impl Stage {
             match *option {
                 ["writer", inbox] => {
                     writer = Some(Box::new(holdfast_mail::Writer {
-                        inbox: holdfast_mail::Address::from_stored(inbox).unwrap(),
+                        inbox: Address::from_stored(inbox).unwrap(),
                         disclosed: 1,
                     }));
                 }
