@@ -103,7 +103,12 @@ pub(crate) fn token(id: &[u8; 16]) -> Vec<u8> {
 }
 
 pub(crate) fn mailed(domain: &Domain, day: u64, digest: u64) -> Vec<u8> {
-    [&of_domain(MAILED, domain)[..], &day.to_be_bytes(), &digest.to_be_bytes()].concat()
+    [
+        &of_domain(MAILED, domain)[..],
+        &day.to_be_bytes(),
+        &digest.to_be_bytes(),
+    ]
+    .concat()
 }
 
 /// The prefix of a month's usage.

@@ -99,10 +99,15 @@ impl Stage {
                 })
                 .collect(),
             ["people-feed", name] => {
-                let feed = query::source(kv, &domain(name)).unwrap().and_then(|it| it.people);
+                let feed = query::source(kv, &domain(name))
+                    .unwrap()
+                    .and_then(|it| it.people);
                 let feeder = query::people_feeder(kv, &domain(name)).unwrap();
                 Vec::from_iter(feed.zip(feeder).map(|(feed, by)| {
-                    format!("by {}, {} missing, may remove {}", by.name, feed.missing, feed.may_remove)
+                    format!(
+                        "by {}, {} missing, may remove {}",
+                        by.name, feed.missing, feed.may_remove
+                    )
                 }))
             }
             ["source", name] => (query::source(kv, &domain(name)).unwrap().iter())

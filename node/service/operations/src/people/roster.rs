@@ -202,7 +202,8 @@ impl Member {
     /// Whether the change from `old` ends the person's links.
     pub(super) fn loses_links(&self, old: &Self) -> bool {
         let had = &old.private.address;
-        self.is_disabled && !old.is_disabled || !had.is_empty() && !had.eq_ignore_ascii_case(&self.private.address)
+        self.is_disabled && !old.is_disabled
+            || !had.is_empty() && !had.eq_ignore_ascii_case(&self.private.address)
     }
 
     fn entry(&self, mailbox: &str, old: Option<&Self>) -> Entry {
