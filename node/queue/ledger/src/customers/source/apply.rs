@@ -4,7 +4,7 @@
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
-use super::{PeopleFeed, is_sound};
+use super::is_sound;
 use crate::customers::order;
 use crate::mail::queue::message_rows::shortened;
 use crate::{Kv, KvError, Refusal, Reply, Source, Tx, query, refuse, row, tables};
@@ -86,12 +86,12 @@ pub(crate) fn set_feed(
     if let Some(refusal) = query::reading_refusal(tx.kv, domain, &account)? {
         return refuse(refusal);
     }
-    let feed = PeopleFeed {
+    let feed = proto::PeopleFeed {
         account: account.name,
         since_ms: tx.now.0,
         is_due: true,
         may_remove,
-        ..PeopleFeed::default()
+        ..proto::PeopleFeed::default()
     };
     change(tx.kv, domain, version, |row| row.people = Some(feed))
 }

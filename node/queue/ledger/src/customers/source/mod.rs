@@ -13,7 +13,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::query::time;
 
-pub use proto::{PeopleFeed, Source};
+pub use proto::Source;
 
 /// The audit's name for scheduled fetches. No account has such a name.
 pub const FETCHER: &str = "recipient source";
@@ -52,7 +52,7 @@ pub struct SourceRecord {
     /// Since when fetches fail, and why the last one did.
     pub failure: Option<(Timestamp, String)>,
     /// `query::people_feeder` says whether this consent still counts.
-    pub people: Option<PeopleFeed>,
+    pub people: Option<proto::PeopleFeed>,
 }
 
 impl SourceRecord {
