@@ -1,6 +1,6 @@
 //! What has become of each person's link.
 
-use holdfast_mail::{Domain, Envelope, Timestamp};
+use holdfast_mail::{Domain, Envelope, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use super::{Inbox, Key, rows};
@@ -139,7 +139,8 @@ pub(crate) fn record_if_link(
     envelope: &Envelope,
     ending: &Ending,
 ) -> Result<(), KvError> {
-    if envelope.account.is_none() {
+    // Links have the null sender, so other mail needs no look-up.
+    if envelope.reverse_path != ReversePath::Null {
         return Ok(());
     }
     let id = envelope.id.to_bytes();
