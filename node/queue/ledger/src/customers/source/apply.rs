@@ -45,10 +45,12 @@ pub(crate) fn begin(tx: &mut Tx<'_>, domain: &Domain, version: u64) -> Result<Re
         }
         (row.tried_at_ms, row.is_fetching) = (tx.now.0, true);
         row.attempts = row.attempts.saturating_add(1);
-        // A consent does not return with the account's right.
-        row.people.take_if(|_| !has_feeder);
         if let Some(feed) = &mut row.people {
             feed.is_due = false;
+            // A consent does not return with the account's right. Its record stays, so that the customer is told.
+            if !has_feeder {
+                feed.account.clear();
+            }
         }
     })
 }
