@@ -176,6 +176,11 @@ fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
                 .map(|to| session.ask(&format!("RCPT TO:<{to}>"))[..3].to_owned()),
             ["550", "250", "250", "452", "250"]
         );
+        // A long list does not end the session before the accepted recipients have the message.
+        for number in 0..310 {
+            let reply = session.ask(&format!("RCPT TO:<r{number}@far.test>"));
+            assert!(reply.starts_with("452"), "{reply}");
+        }
         session.ask("QUIT");
         assert_eq!(
             [FRIEND, FRIEND, FRIEND].map(|to| write(to, 10).code),

@@ -34,12 +34,12 @@ pub const EXCUSED_COMMANDS_MAX: usize = 10_000;
 /// trying many.
 pub const REJECTED_RECIPIENTS_MAX: usize = 100;
 
-/// Recipients deferred (4xx) in one session, without those beyond [`RECIPIENTS_MAX`]. An honest sender whose mail
+/// Recipients deferred (4xx) in one session, without those that were only too many. An honest sender whose mail
 /// waits for a primary has hundreds, and tries again later. A client that guesses addresses does not stop without a
 /// limit.
 pub const DEFERRED_RECIPIENTS_MAX: usize = 300;
 
-/// Recipients beyond [`RECIPIENTS_MAX`] in one session. A mailing list server that sends all its recipients at once
+/// Recipients in one session that get "too many" (452). A mailing list server that sends all its recipients at once
 /// still reaches those that were accepted before the limit (RFC 5321 section 4.5.3.1.10). Without this second
 /// limit, a client that ignores the rejections would continue for ever.
 pub const SURPLUS_RECIPIENTS_MAX: usize = 10_000;

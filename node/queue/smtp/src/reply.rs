@@ -38,6 +38,10 @@ impl Reply {
         }
     }
 
+    pub(crate) fn is_too_many_recipients(&self) -> bool {
+        self.code == 452 && self.status == Some(Status::new(4, 5, 3))
+    }
+
     /// A reply without enhanced status.
     #[must_use]
     pub fn plain(code: u16, text: impl Into<String>) -> Self {

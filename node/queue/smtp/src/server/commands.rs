@@ -304,16 +304,8 @@ impl Session {
         } else if self.transaction.content.is_some() {
             self.error(sequence("content has begun"));
         } else if self.transaction.recipients >= RECIPIENTS_MAX {
-            // RFC 5321 section 4.5.3.1.10: after 452 the client sends the other recipients in another transaction. A
-            // client that continues here occupies a connection slot.
-            self.surplus_recipients += 1;
-            if self.surplus_recipients > SURPLUS_RECIPIENTS_MAX {
-                let text = "far too many recipients, closing; send them in several messages";
-                self.say(Reply::new(421, 7, 0, text));
-            } else {
-                let text = "too many recipients, send the others separately";
-                self.say(Reply::new(452, 5, 3, text));
-            }
+            let text = "too many recipients, send the others separately";
+            self.answer_rcpt(Reply::new(452, 5, 3, text));
         } else if !self.transaction.smtputf8 && !recipient.address.as_str().is_ascii() {
             self.answer_rcpt(Reply::new(553, 6, 7, "the address needs SMTPUTF8 at MAIL"));
         } else {
@@ -327,7 +319,22 @@ impl Session {
         }
     }
 
+    /// RFC 5321 section 4.5.3.1.10: after this 452 the client sends the other recipients in another transaction. A
+    /// client that continues for ever would occupy a connection slot.
+    fn answer_surplus(&mut self, reply: Reply) {
+        self.surplus_recipients += 1;
+        if self.surplus_recipients > SURPLUS_RECIPIENTS_MAX {
+            let text = "far too many recipients, closing; send them in several messages";
+            self.say(Reply::new(421, 7, 0, text));
+        } else {
+            self.say(reply);
+        }
+    }
+
     pub(super) fn answer_rcpt(&mut self, reply: Reply) {
+        if reply.is_too_many_recipients() {
+            return self.answer_surplus(reply);
+        }
         self.rejected_recipients += usize::from(reply.code >= 500);
         self.deferred_recipients += usize::from((400..500).contains(&reply.code));
         self.say(reply);
