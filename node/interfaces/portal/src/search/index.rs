@@ -14,6 +14,7 @@ use holdfast_mail::{Domain, MessageId, Summary};
 use parking_lot::{Mutex, MutexGuard};
 
 use super::words::{Text, Words};
+use crate::inbox::turns::Turns;
 
 /// A block ends with this many messages, or when [`BATCH_OCTETS`] were read for it.
 const BLOCK_MAX: usize = 2_048;
@@ -32,7 +33,11 @@ const OCTETS_MAX: usize = 48 << 20;
 const AGE_MAX: Duration = Duration::from_secs(30 * 60);
 
 #[derive(Default)]
-pub(crate) struct Index(Mutex<HashMap<Domain, Blocks>>);
+pub(crate) struct Index {
+    domains: Mutex<HashMap<Domain, Blocks>>,
+    /// A domain's long searches take turns, so that they share new blocks and occupy only one thread.
+    pub(super) turns: Turns,
+}
 
 struct Blocks {
     /// Keyed by the last position of each block.
@@ -130,7 +135,7 @@ impl Index {
     }
 
     fn domains(&self) -> MutexGuard<'_, HashMap<Domain, Blocks>> {
-        self.0.lock()
+        self.domains.lock()
     }
 }
 
@@ -198,10 +203,9 @@ impl Entry {
             None => query::finished_at(view, domain, seq)?,
         };
         if let Some(id) = open.or(finished.as_ref().map(|mail| mail.message))
-            && let Some(envelope) = query::envelope(view, id)?
+            && let Some(envelope) = query::envelope_texts(view, id)?
         {
-            let to = envelope.recipients.iter().map(|to| to.address.as_str());
-            let addresses = to.chain([envelope.reverse_path.as_str()]).collect();
+            let addresses = envelope.addresses.iter().map(String::as_str).collect();
             return Ok(Some(Self::of(envelope.summary.as_deref(), addresses)));
         }
         Ok(finished.map(|mail| {
@@ -244,8 +248,13 @@ impl Entry {
 
 /// The hash does not depend on case, quoting, extension and domain.
 fn mailbox_hash(address: &str) -> u32 {
-    let name = address.split(['+', '@']).next().unwrap_or_default();
-    let mut name = name.to_lowercase();
-    name.retain(|c| !matches!(c, '"' | '\\'));
+    let local = address.split_once('@').map_or(address, |(local, _)| local);
+    let mut name = local
+        .split_once('+')
+        .map_or(local, |(name, _)| name)
+        .to_lowercase();
+    if name.starts_with('"') {
+        name.retain(|c| !matches!(c, '"' | '\\'));
+    }
     BuildHasherDefault::<DefaultHasher>::default().hash_one(name) as u32
 }

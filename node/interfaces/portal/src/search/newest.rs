@@ -46,17 +46,24 @@ impl Search<'_> {
             mail: Vec::new(),
             next: Some(before.unwrap_or(Seq(u64::MAX))),
         };
+        let start = found.next;
         while let Some(before) = found.next
             && !found.is_full(limit)
             && (self.inbox.is_none() || found.recipient_octets() < INBOX_OCTETS_MAX)
             && Instant::now() < until
         {
+            let turn = if found.next == start {
+                None
+            } else {
+                Some(portal.index.turns.wait(self.domain.as_str()).await)
+            };
             let (rows, next) = self.step(
                 &portal.cluster.view(),
                 &portal.index,
                 before,
                 limit - found.mail.len(),
             )?;
+            drop(turn);
             for row in rows {
                 let summary = rows::summary(portal, &row, until + TIME_MAX).await?;
                 if self.has_words(&row, &summary) {

@@ -1,6 +1,6 @@
 //! Single messages.
 
-use holdfast_mail::{BodyRef, Envelope, MessageId, NodeId, Timestamp};
+use holdfast_mail::{BodyRef, Envelope, MessageId, NodeId, Summary, Timestamp};
 use holdfast_proto::ledger as proto;
 
 use crate::mail::accept::fingerprints::{Bucket, last_attempt_id};
@@ -19,6 +19,28 @@ pub fn message(kv: &dyn KvRead, message: MessageId) -> Result<Option<(Seq, Envel
         Some(row) => Ok(Some((Seq(row.seq), envelope_of(&key, row)?))),
         None => Ok(None),
     }
+}
+
+/// The texts of an envelope that a search compares.
+pub struct EnvelopeTexts {
+    pub summary: Option<Box<Summary>>,
+    /// The recipients and the sender.
+    pub addresses: Vec<String>,
+}
+
+/// This is quicker than [`envelope`], because it parses no address.
+pub fn envelope_texts(
+    kv: &dyn KvRead,
+    message: MessageId,
+) -> Result<Option<EnvelopeTexts>, KvError> {
+    let row: Option<proto::MessageRow> = row::get(kv, &tables::message(message))?;
+    Ok(row.and_then(|row| row.envelope).map(|envelope| {
+        let recipients = envelope.recipients.into_iter().map(|to| to.address);
+        EnvelopeTexts {
+            summary: envelope.summary.map(wire::summary_from),
+            addresses: recipients.chain([envelope.reverse_path]).collect(),
+        }
+    }))
 }
 
 /// The stored size of a message's envelope. A command that changes the message reads about this much.
