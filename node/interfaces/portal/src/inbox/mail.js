@@ -127,7 +127,7 @@ const wordsOf = (text) => text.toLowerCase().normalize("NFD").replace(/[\u0300-\
 
 async function fetchContacts(url) {
   const { colleagues, senders } = await (await fetch(url)).json();
-  const contact = (note) => (text) => ({ text, note, words: wordsOf(text) });
+  const contact = (note) => (text) => ({ text, note, words: wordsOf(text), names: wordsOf(text.slice(0, text.lastIndexOf("@"))) });
   return [...colleagues.map(contact("Your company")), ...senders.map(contact("Has written to you"))];
 }
 
@@ -174,10 +174,13 @@ function suggestAddresses(input, contacts) {
     const all = await contacts();
     const typed = input.value.slice(startOfLast(input.value));
     const wanted = wordsOf(typed);
-    const fits = ({ words }) => wanted.every((start) => words.some((word) => word.startsWith(start)));
+    const fits = (words) => wanted.every((start) => words.some((word) => word.startsWith(start)));
+    const matches = all.filter(({ text, words }) => fits(words) && !input.value.includes(text));
+    // All colleagues share a domain, so a match in the name comes first.
+    matches.sort((one, other) => fits(other.names) - fits(one.names));
     const isTyping = document.activeElement === input && wanted.length > 0 && !typed.includes(">");
     // Enter takes the first suggestion for a name. It never replaces an address with a similar one.
-    show(isTyping ? all.filter(fits).slice(0, SUGGESTIONS_MAX) : [], typed.includes("@") ? -1 : 0);
+    show(isTyping ? matches.slice(0, SUGGESTIONS_MAX) : [], typed.includes("@") ? -1 : 0);
   });
   input.addEventListener("keydown", (event) => {
     if (list.hidden || event.isComposing) return;
