@@ -228,7 +228,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         wait_for_many(PEOPLE, "links", || {
             world.received().iter().filter(is_link).count()
         });
-        pass(&sandbox, "8h");
+        pass(&sandbox, "6h");
         sandbox.settle();
         assert_eq!(world.received().iter().filter(is_link).count(), PEOPLE);
 
@@ -255,7 +255,6 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         second.expect("Lunch?");
 
         // In the morning the administrator sees who lacks a link, and adds a missing address.
-        sign_in(&admin, &n1);
         reload_until(&admin, &format!("{table}?state=bounced"), "Tom Thiel");
         reload_until(&admin, &table, "Nora Nagel");
         let count = |state| admin.read(&format!("a[data-state={state}] strong"));
