@@ -118,7 +118,7 @@ impl Action<'_> {
     }
 
     async fn page(&self) -> Result<Page, Problem> {
-        Page::read(self.portal, self.who, self.domain, Filter::default(), None).await
+        Page::of(self.portal, self.who, self.domain, Filter::default(), None).await
     }
 
     async fn lifetime(&self) -> Result<LinkLifetime, Problem> {

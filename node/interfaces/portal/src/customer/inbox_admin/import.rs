@@ -25,7 +25,7 @@ struct Page {
 }
 
 impl Page {
-    fn read(admin: &Admin) -> Result<Self, Problem> {
+    fn of(admin: &Admin) -> Result<Self, Problem> {
         Ok(Self {
             frame: admin.frame(),
             source: Source::read(&admin.portal.cluster.view(), &admin.domain)?,
@@ -100,7 +100,7 @@ fn headline(joining: usize, changed: usize, missing: &[String]) -> String {
 }
 
 pub(super) async fn show(admin: Admin) -> Result<Response, Problem> {
-    render(&Page::read(&admin)?)
+    render(&Page::of(&admin)?)
 }
 
 pub(super) async fn change(
@@ -114,7 +114,7 @@ pub(super) async fn change(
         _ => propose(&admin, fields, &memory).await,
     };
     done.or_else(|problem| {
-        let page = Page::read(&admin)?;
+        let page = Page::of(&admin)?;
         Refused::of(problem)?.show(|problem| Page { problem, ..page })
     })
 }

@@ -95,7 +95,7 @@ pub(super) async fn show(
     if parameters.fill.is_some() {
         memory.enlarge(INBOXES.memory).await?;
     }
-    let mut page = Page::read(&portal, &who, &domain, filter, parameters.fill).await?;
+    let mut page = Page::of(&portal, &who, &domain, filter, parameters.fill).await?;
     page.result = result(&parameters.done, parameters.n);
     render(&page)
 }
@@ -123,7 +123,7 @@ pub(super) fn result(done: &str, mailed: u64) -> String {
 }
 
 impl Page {
-    pub(super) async fn read(
+    pub(super) async fn of(
         portal: &Portal,
         who: &SignedIn,
         domain: &Domain,

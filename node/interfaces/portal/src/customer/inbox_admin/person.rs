@@ -83,7 +83,7 @@ impl Stored {
 
 impl Page {
     /// The form is empty if no person has this mailbox.
-    async fn read(admin: &Admin, mailbox: &str) -> Result<Self, KvError> {
+    async fn of(admin: &Admin, mailbox: &str) -> Result<Self, KvError> {
         let cluster = &admin.portal.cluster;
         let mut page = Self {
             frame: admin.frame(),
@@ -130,7 +130,7 @@ pub(super) async fn show(
     admin: Admin,
     Query(parameters): Query<Parameters>,
 ) -> Result<Response, Problem> {
-    let mut page = Page::read(&admin, &parameters.mailbox).await?;
+    let mut page = Page::of(&admin, &parameters.mailbox).await?;
     if page.stored.is_none() && !parameters.mailbox.is_empty() {
         return Err(Problem::NotFound);
     }
@@ -163,7 +163,7 @@ async fn save(admin: &Admin, fields: &Fields) -> Result<Response, Problem> {
         is_disabled: fields.get("disabled") == "yes",
     };
     admin.portal.cluster.read_barrier().await;
-    let page = Page::read(admin, if form.is_new { "" } else { &form.mailbox }).await?;
+    let page = Page::of(admin, if form.is_new { "" } else { &form.mailbox }).await?;
     let saved = if page.version == fields.get("version") {
         let saved = admin.editor().set_person(form.clone()).await;
         saved.map_err(Problem::from)
