@@ -40,7 +40,7 @@ pub use token::{NewToken, TokenError, bearer};
 /// would take more than [`SIGN_IN_TIME_MAX`].
 static HASHES: Pool = Pool::new(2, 400);
 
-/// The timeout of a sign-in, including the wait for other sign-ins and for a quorum.
+/// How long a sign-in waits for the hashes of other sign-ins, and then for a quorum.
 const SIGN_IN_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// A failed sign-in is answered this long after its beginning. Otherwise the time would show whether the account
@@ -147,12 +147,12 @@ impl Authenticator {
         attempt: &Attempt<'_>,
         new: Option<&[u8]>,
     ) -> Result<Account, NotSignedIn> {
-        let until = Instant::now() + SIGN_IN_TIME_MAX;
         let name = account_name(attempt.name);
         let belongs_here =
             |it: &Account| it.role.is_some() == (attempt.interface == Interface::Console);
         let account = self.find_account(cluster, &name)?.filter(belongs_here);
-        let good = self.is_right(until, account.as_ref(), attempt).await?;
+        let good = self.is_right(account.as_ref(), attempt).await?;
+        let until = Instant::now() + SIGN_IN_TIME_MAX;
         let Some(account) = account else {
             // The failure of an existing account waits for a quorum, too.
             while !cluster.has_quorum() {
@@ -249,9 +249,8 @@ impl Authenticator {
     }
 
     pub async fn hash(&self, password: &str) -> Result<String, NotSignedIn> {
-        let until = Instant::now() + SIGN_IN_TIME_MAX;
         let password = password.to_owned();
-        run_hash(until, move || password::hash(&password))
+        run_hash(move || password::hash(&password))
             .await?
             .map_err(NotSignedIn::Unable)
     }
@@ -278,16 +277,12 @@ impl Authenticator {
     /// Verifies the password. This takes the same time whether the account exists or not.
     async fn is_right(
         &self,
-        until: Instant,
         account: Option<&Account>,
         attempt: &Attempt<'_>,
     ) -> Result<bool, NotSignedIn> {
         let password = attempt.password.to_owned();
         let hash = account.map(|account| account.password.clone());
-        run_hash(until, move || {
-            password::is_right(&password, hash.as_deref())
-        })
-        .await
+        run_hash(move || password::is_right(&password, hash.as_deref())).await
     }
 }
 
@@ -301,12 +296,19 @@ fn busy() -> NotSignedIn {
     NotSignedIn::Unable("too many accounts are signing in".to_owned())
 }
 
+/// Only the wait for a thread has a time limit. A hash that has begun is finished, however slow the machine is.
 async fn run_hash<T: Send + 'static>(
-    until: Instant,
     hash: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, NotSignedIn> {
-    let hashed = tokio::time::timeout_at(until, HASHES.run(hash)).await;
-    hashed.ok().and_then(Result::ok).ok_or_else(busy)
+    let (begin, begun) = tokio::sync::oneshot::channel::<()>();
+    let hashed = HASHES.run(move || {
+        drop(begin);
+        hash()
+    });
+    tokio::select! {
+        hashed = hashed => hashed.map_err(|_| busy()),
+        Err(_) = tokio::time::timeout(SIGN_IN_TIME_MAX, begun) => Err(busy()),
+    }
 }
 
 async fn delay_failure<T>(
