@@ -8,7 +8,7 @@ use serde_json::json;
 use super::customer::{answered, codes_in, fill_in, get, insist, move_in, value_of};
 use super::desk::Desk;
 use crate::harness::{Node, wait_for};
-use crate::story::{Secure, Web};
+use crate::story::{OpenPage, Secure, Web};
 
 pub const NOISY: &str = "noisy.test";
 const NAME: &str = "nick";
@@ -48,7 +48,7 @@ impl Neighbour {
         let program = web(node).with_token(&self.token);
         let admin = web(node).try_sign_in(NAME, PASSWORD);
         let announce =
-            |admin: &Web| [(); 4].map(|()| admin.announce(&page("/recipients"), 30 << 20));
+            |admin: &Web| [(); 4].map(|()| admin.announce(&page("/recipients"), 30 << 20, 0));
         let _idle = admin.as_ref().map(announce);
         let names = json!({"add": vec!["a"; 2_000_000]}).to_string();
         thread::scope(|scope| {
@@ -128,9 +128,9 @@ impl Neighbour {
         web(node).with_cookie(entered.cookie().expect("a session"))
     }
 
-    /// The person begins forms that never end, opens these messages, and writes with long fields.
+    /// The person announces forms that never come, opens these messages, and writes with long fields.
     pub fn misuse_link(link: &Web, messages: &[String]) {
-        let _idle = [(); 16].map(|()| link.announce("/inbox/write", 8 << 20));
+        let _idle = [(); 16].map(|()| link.announce("/inbox/write", 8 << 20, 0));
         for id in messages {
             for part in ["", "/html"] {
                 drop(get(link, &format!("/inbox/mail/{id}{part}")));
@@ -143,6 +143,12 @@ impl Neighbour {
             "/inbox/write",
             &[("to", &to), ("references", &references)],
         ));
+    }
+
+    /// The person begins large forms, which take room at the node. The person's further forms wait behind them.
+    #[must_use]
+    pub fn stall_uploads(link: &Web) -> [OpenPage; 16] {
+        [(); 16].map(|()| link.announce("/inbox/write", 8 << 20, 100_000))
     }
 
     /// Messages that are small, and costly to read. Returns their ids.

@@ -189,11 +189,11 @@ impl Web {
         OpenPage { client, said }
     }
 
-    /// Announces a form of this length, and sends only its first 100 kB.
-    pub(crate) fn announce(&self, path: &str, octets: usize) -> OpenPage {
+    /// Announces a form of this length, and sends only `sent` octets of it.
+    pub(crate) fn announce(&self, path: &str, octets: usize, sent: usize) -> OpenPage {
         let head = self.request("POST", path, FORM, "");
         let head = head.replace("Content-Length: 0", &format!("Content-Length: {octets}"));
-        let (client, _) = self.ask(&(head + &"a".repeat(100_000)));
+        let (client, _) = self.ask(&(head + &"a".repeat(sent)));
         OpenPage {
             client,
             said: Arc::default(),

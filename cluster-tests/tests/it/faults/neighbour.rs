@@ -75,11 +75,12 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
             store_within_a_quota(desk, &neighbour, &nodes[1]);
             fill_the_disks(desk, nodes);
             disks.iter().for_each(|disk| disk.make_room());
-            let colleagues = company.move_large_files(|| {
+            let (colleagues, _stalled) = company.move_large_files(|| {
                 // Each round asks the next node.
                 nodes.iter().for_each(|_| misbehave());
+                let stalled = Neighbour::stall_uploads(&link);
                 // They come last, because they use up the customer's rate of changes.
-                scope.spawn(|| neighbour.fill_the_audit(desk, 10))
+                (scope.spawn(|| neighbour.fill_the_audit(desk, 10)), stalled)
             });
             let changes = colleagues.join().expect("the colleagues");
             drop(end);
