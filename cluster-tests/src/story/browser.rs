@@ -14,6 +14,15 @@ use serde_json::{Value, json};
 
 use crate::harness::{PATIENCE, free_port, wait_for, wait_without_failing};
 
+/// Without these, each window starts processes for an address bar and for extensions, which no test sees.
+const NO_EXTRAS: [&str; 4] = [
+    "--disable-features=WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,WebUIReloadButton,\
+     PreloadTopChromeWebUI,SpareRendererForSitePerProcess,RenderDocument,OptimizationHints,Translate",
+    "--disable-extensions",
+    "--disable-component-update",
+    "--disable-component-extensions-with-background-pages",
+];
+
 /// The folder for pictures of pages, to look at after the tests.
 fn pictures() -> PathBuf {
     let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
@@ -61,10 +70,17 @@ impl Browser {
     /// Opens a new window, with width and height in pixels.
     #[must_use]
     pub fn open(&self, (width, height): (u32, u32), scripts: bool) -> Page<'_> {
-        let mut options = json!({"args": [
-            "--headless=new", "--no-sandbox", "--disable-gpu", "--hide-scrollbars",
-            "--disable-dev-shm-usage", format!("--window-size={width},{height}"),
-        ]});
+        let size = format!("--window-size={width},{height}");
+        let mut arguments = vec![
+            "--headless=new",
+            "--no-sandbox",
+            "--disable-gpu",
+            "--hide-scrollbars",
+            "--disable-dev-shm-usage",
+            &size,
+        ];
+        arguments.extend(NO_EXTRAS);
+        let mut options = json!({"args": arguments});
         if !scripts {
             options["prefs"] = json!({"profile.managed_default_content_settings.javascript": 2});
         }
@@ -325,7 +341,7 @@ impl Page<'_> {
 
     /// Writes a picture of the page from its top to its end.
     pub fn whole_picture(&self, name: &str) {
-        let whole = json!({"captureBeyondViewport": true});
+        let whole = json!({"captureBeyondViewport": true, "optimizeForSpeed": true});
         write_picture(
             name,
             &self.send_command("Page.captureScreenshot", &whole)["data"],
@@ -357,7 +373,7 @@ impl Page<'_> {
             for (const details of closed) details.open = true;
             const cut = [...new Set([...cutAtFirst, ...cutNow()])].slice(0, 3);
             for (const details of closed) details.open = false;
-            return axe.run().then((result) => [
+            return axe.run({resultTypes: ['violations']}).then((result) => [
                 ...result.violations.flatMap((rule) =>
                     rule.nodes.map((node) => `${rule.id} at ${node.html}: ${node.failureSummary}`)),
                 ...cut.map((it) => `beyond the screen: ${it.outerHTML.slice(0, 100)}`),

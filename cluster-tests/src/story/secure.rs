@@ -7,6 +7,14 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
+/// A TLS client that checks no certificate. Loading the system's authorities would take nine tenths of its start.
+pub(super) fn s_client(to: SocketAddr) -> Command {
+    let mut command = Command::new("openssl");
+    command.args(["s_client", "-quiet", "-connect", &to.to_string()]);
+    command.args(["-no-CAfile", "-no-CApath", "-no-CAstore"]);
+    command
+}
+
 /// A session after STARTTLS.
 pub struct Secure {
     pub(super) lines: BufReader<ChildStdout>,
@@ -38,9 +46,8 @@ impl Secure {
     }
 
     fn connect_with(to: SocketAddr, options: &[&str]) -> Self {
-        let mut client = Command::new("openssl")
-            .args(["s_client", "-quiet", "-starttls", "smtp"])
-            .args(["-connect", &to.to_string()])
+        let mut client = s_client(to)
+            .args(["-starttls", "smtp"])
             .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -2,12 +2,14 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr};
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Stdio};
 use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
 use serde_json::Value;
+
+use super::secure::s_client;
 
 /// A client.
 #[derive(Clone, Debug)]
@@ -247,8 +249,7 @@ impl Web {
     }
 
     fn ask(&self, request: &str) -> (Child, BufReader<ChildStdout>) {
-        let mut command = Command::new("openssl");
-        command.args(["s_client", "-quiet", "-connect", &self.to.to_string()]);
+        let mut command = s_client(self.to);
         if let Some(from) = self.from {
             command.args(["-bind", &SocketAddr::new(from, 0).to_string()]);
         }

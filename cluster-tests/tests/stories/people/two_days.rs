@@ -258,7 +258,7 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         reload_until(&admin, &format!("{table}?state=bounced"), "Tom Thiel");
         reload_until(&admin, &table, "Nora Nagel");
         let count = |state| admin.read(&format!("a[data-state={state}] strong"));
-        let states = ["in-use", "mailed", "bounced", "no-address", "blocked"];
+        let states = ["in-use", "mailed", "bounced", "no-address", "disabled"];
         assert_eq!(states.map(count), ["2", "398", "1", "1", "1"]);
         look(&admin, "02-people");
         let [all, rows] = ["body", "tbody"].map(|part| admin.read(part).split_whitespace().count());
