@@ -225,9 +225,9 @@ impl List<'_> {
     }
 
     async fn add_previews(&self, entries: &mut [Entry]) -> Result<(), Problem> {
-        let ids = Vec::from_iter(entries.iter().map(|entry| entry.line.id));
+        let lines = Vec::from_iter(entries.iter().map(|entry| &entry.line));
         let previews = Reader::of_visitor(self.visitor)
-            .previews(self.portal, self.memory.customer(), &ids)
+            .previews(self.portal, self.memory.customer(), &lines)
             .await?;
         for (entry, preview) in entries.iter_mut().zip(previews) {
             entry.first_line = preview.first_line;
@@ -238,6 +238,23 @@ impl List<'_> {
         Ok(())
     }
 
+    /// The alias by which the message has come, unless it is also addressed to the mailbox.
+    fn alias(&self, row: &Row) -> Option<String> {
+        if self.visitor.inbox.aliases.is_empty() {
+            return None;
+        }
+        let recipients = row.recipients();
+        let mailbox = self.visitor.address.as_str();
+        if recipients.iter().any(|to| to.eq_ignore_ascii_case(mailbox)) {
+            return None;
+        }
+        let alias = recipients
+            .iter()
+            .filter_map(|to| holdfast_mail::Address::from_stored(to).ok())
+            .find(|to| self.visitor.is_named(to))?;
+        Some(format!("{}@", alias.local().to_lowercase()))
+    }
+
     fn entry(
         &self,
         row: &Row,
@@ -246,19 +263,13 @@ impl List<'_> {
         is_read: bool,
         is_answered: bool,
     ) -> Result<Entry, KvError> {
-        let envelope = query::envelope(&self.portal.cluster.view(), row.id())?;
+        let envelope = match row {
+            Row::Open(open) => Some(open.envelope.clone()),
+            Row::Finished(_) => {
+                query::envelope(&self.portal.cluster.view(), row.id())?.map(Arc::new)
+            }
+        };
         let sent = sent.filter(|_| self.folder == Folder::Sent);
-        let to = Vec::from_iter(
-            row.recipients()
-                .iter()
-                .filter_map(|it| holdfast_mail::Address::from_stored(it).ok()),
-        );
-        let is_direct = to.iter().any(|recipient| {
-            recipient
-                .as_str()
-                .eq_ignore_ascii_case(self.visitor.address.as_str())
-        });
-        let alias = to.iter().find(|it| !is_direct && self.visitor.is_named(it));
         let link = with_parameter(&format!("/inbox/mail/{}", row.id()), "q", self.typed);
         Ok(Entry {
             line: Line::personal(row, summary, now()),
@@ -267,9 +278,7 @@ impl List<'_> {
                 && sent.is_none()
                 && self.portal.cluster.level() >= holdfast_ledger::level::PEOPLE,
             is_answered,
-            alias: alias
-                .map(|it| format!("{}@", it.local().to_lowercase()))
-                .unwrap_or_default(),
+            alias: self.alias(row).unwrap_or_default(),
             sent,
             first_line: String::new(),
             trust: envelope.map_or(Trust::Unproven, |it| trust(&it, summary)),

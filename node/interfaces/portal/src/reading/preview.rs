@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout, timeout_at};
 
 use super::{Opened, Reader, not_read};
 use crate::Portal;
+use crate::customer::mail::Line;
 use crate::inbox::turns::Turns;
 use crate::page::Problem;
 
@@ -60,34 +61,39 @@ struct Cache {
 }
 
 impl Reader {
-    /// A preview for each of `ids`. It is empty if the message has no content, or is not decoded in time.
+    /// A preview for each line of this reader's own list. It is empty if the message has no content, or is not decoded
+    /// in time. The list has checked whose the lines are, so a cached preview needs no read of the ledger.
     pub(crate) async fn previews(
         &self,
         portal: &Arc<Portal>,
         customer: &str,
-        ids: &[MessageId],
+        lines: &[&Line],
     ) -> Result<Vec<Preview>, Problem> {
         let until = Instant::now() + WAIT_MAX;
-        let mut previews = vec![Preview::default(); ids.len()];
-        for (id, preview) in ids.iter().zip(&mut previews) {
-            tokio::task::yield_now().await;
-            let opened = match self.open_unrecorded(portal, *id) {
-                Err(Problem::NotFound) => continue,
-                opened => opened?,
-            };
-            self.note_preview(portal, &opened);
-            if let Some(cached) = portal.previews.cached(*id) {
+        let mut previews = vec![Preview::default(); lines.len()];
+        for (line, preview) in lines.iter().zip(&mut previews) {
+            if !line.has_content {
+                continue;
+            }
+            if let Some(cached) = portal.previews.cached(line.id) {
                 *preview = cached;
             } else if Instant::now() < until {
+                let opened = match self.open_unrecorded(portal, line.id) {
+                    Err(Problem::NotFound) => continue,
+                    opened => opened?,
+                };
                 let made = timeout_at(until, make(portal.clone(), customer, opened)).await;
                 *preview = made.ok().flatten().unwrap_or_default();
             }
         }
+        if previews.iter().any(|it| !it.first_line.is_empty()) {
+            self.note_previews(portal);
+        }
         Ok(previews)
     }
 
-    fn note_preview(&self, portal: &Portal, opened: &Opened) {
-        for domain in &opened.owners {
+    fn note_previews(&self, portal: &Portal) {
+        for (domain, _) in self.domains() {
             let person = &self.person;
             let key = (domain.clone(), person.who.clone(), person.from.clone());
             if RateLimit::within(&portal.previews.recorded, key, RECORDED_EVERY, 1) {
