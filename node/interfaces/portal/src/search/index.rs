@@ -18,8 +18,8 @@ use crate::inbox::turns::Turns;
 
 /// A block ends with this many messages, or when [`BATCH_OCTETS`] were read for it.
 const BLOCK_MAX: usize = 2_048;
-/// A block that is filled to less than this part is not cached, because reading it again is quick.
-const CACHED_FROM_PART: usize = 8;
+/// A block that is filled to less than this part is small. It is read again with the next new mail, and replaced.
+const SMALL_PART: usize = 8;
 /// Rows of a queue that are read at a time.
 const ROWS_AT_ONCE: usize = 64;
 
@@ -52,7 +52,8 @@ pub(crate) struct Block {
     pub(crate) first: Seq,
     /// Sorted by position.
     texts: Vec<(Seq, Entry)>,
-    is_worth_caching: bool,
+    is_small: bool,
+    octets: usize,
 }
 
 /// What the index knows of one message.
@@ -78,27 +79,28 @@ impl Index {
                 return Ok(block.clone());
             }
             let below = blocks.all.range(..at).next_back();
-            lowest = below.map_or(lowest, |(last, _)| Seq(last.0 + 1));
+            lowest = match below {
+                Some((_, block)) if block.is_small => block.first,
+                Some((last, _)) => Seq(last.0 + 1),
+                None => lowest,
+            };
         }
         let block = Arc::new(Block::read(view, domain, lowest, at)?);
-        if block.is_worth_caching {
-            self.insert(domain, at, block.clone());
-        }
+        self.insert(domain, at, block.clone());
         Ok(block)
     }
 
+    /// Whether a long part of the domain's mail is cached.
     pub(crate) fn has(&self, domain: &Domain) -> bool {
-        self.domains().contains_key(domain)
+        let domains = self.domains();
+        let blocks = domains.get(domain);
+        blocks.is_some_and(|it| it.all.values().any(|block| !block.is_small))
     }
 
     /// Caches `block`, and evicts the least recently used other domains to make room. If this domain alone fills the
     /// index, the block is not cached.
     fn insert(&self, domain: &Domain, last: Seq, block: Arc<Block>) {
-        let octets: usize = block
-            .texts
-            .iter()
-            .map(|(_, text)| size_of::<Seq>() + text.octets())
-            .sum();
+        let octets = block.octets;
         let mut domains = self.domains();
         while domains.values().map(|it| it.octets).sum::<usize>() + octets > OCTETS_MAX {
             let others = domains.iter().filter(|(name, _)| *name != domain);
@@ -117,6 +119,13 @@ impl Index {
             made_at: now,
             used_at: now,
         });
+        while let Some((&end, old)) = blocks.all.range(block.first..).next()
+            && end < last
+            && old.is_small
+        {
+            blocks.octets -= old.octets;
+            blocks.all.remove(&end);
+        }
         // Another request may have read this range meanwhile.
         let next = blocks.all.range(block.first..).next();
         if next.is_none_or(|(_, next)| last < next.first) {
@@ -144,7 +153,7 @@ impl Block {
     fn read(view: &dyn KvRead, domain: &Domain, lowest: Seq, last: Seq) -> Result<Self, KvError> {
         let states = [State::OPEN, State::FINISHED].concat();
         let batch = Metered::new(view);
-        let mut texts = Vec::new();
+        let mut texts = Vec::<(Seq, Entry)>::new();
         let mut first = Seq(last.0 + 1);
         while texts.len() < BLOCK_MAX && !batch.is_full() {
             let mut positions = query::positions(view, domain, &states, first, ROWS_AT_ONCE)?;
@@ -167,12 +176,15 @@ impl Block {
         }
         texts.reverse();
         texts.shrink_to_fit();
-        let is_worth_caching = texts.len() >= BLOCK_MAX / CACHED_FROM_PART
-            || batch.octets() >= BATCH_OCTETS / CACHED_FROM_PART;
+        let is_small =
+            texts.len() < BLOCK_MAX / SMALL_PART && batch.octets() < BATCH_OCTETS / SMALL_PART;
+        let entries = texts.iter().map(|(_, it)| size_of::<Seq>() + it.octets());
+        let octets = size_of::<Self>() + entries.sum::<usize>();
         Ok(Self {
             first,
             texts,
-            is_worth_caching,
+            is_small,
+            octets,
         })
     }
 

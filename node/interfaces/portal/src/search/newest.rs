@@ -242,6 +242,29 @@ mod tests {
     }
 
     #[test]
+    fn an_unchanged_short_list_reads_no_envelope_of_another_inbox() {
+        let mut kv = ledger();
+        let (index, domain) = (Index::default(), domain());
+        let inbox = Inbox::new("to650", Vec::new());
+        let search = Search {
+            domain: &domain,
+            states: &State::OPEN,
+            only_missed: false,
+            words: Words::default(),
+            inbox: Some(&inbox),
+        };
+        for numbers in [3..100, 100..101] {
+            accept(&mut kv, numbers);
+            let [first, again] = [(); 2].map(|()| {
+                let view = Metered::new(&kv);
+                search.step(&view, &index, Seq(u64::MAX), 50).unwrap();
+                view.octets()
+            });
+            assert!(first > 5_000 && again < 200, "{first} {again}");
+        }
+    }
+
+    #[test]
     fn large_envelopes_are_read_in_small_steps_and_only_once_for_other_inboxes() {
         let mut kv = ledger();
         let to = |local: String| {
