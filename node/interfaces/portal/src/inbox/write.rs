@@ -25,7 +25,7 @@ use crate::customer::session::Fields;
 use crate::page::{Frame, Problem, bytes, for_customers, render, with_parameter};
 use crate::reading::Reader;
 use crate::web::cost::{Cost, FieldSizes, Input, Payer, Rate, Revocations, Size};
-use crate::web::{Reservation, TruncatedFields};
+use crate::web::{Reservation, TruncatedFields, bulk};
 
 /// The limit for all attachments together. In base64 that is about 25 MB, which most servers accept.
 const FILES_OCTETS_MAX: usize = 18_000_000;
@@ -223,7 +223,7 @@ async fn submit(
         references: form.references.clone(),
         along,
     };
-    let composed = holdfast_decoder::run(memory.customer(), draft, &contents).await?;
+    let composed = bulk::decode(memory, draft, contents.concat().into()).await?;
     let (disclosed, blind) = recipients(&composed.answer.map_err(Problem::Wrong)?)?;
     let is_from_shared = !blind.is_empty() && visitor.shares(&portal.cluster.view(), from)?;
     let written = Written {

@@ -30,6 +30,7 @@ use crate::customer::session::SignedIn;
 use crate::inbox::Visitor;
 use crate::page::{Frame, Problem, with_parameter};
 use crate::search::rows::Row;
+use crate::web::bulk::in_own_task;
 use crate::web::cost::Payer;
 use crate::web::{Reservation, Routes};
 use crate::{Portal, search};
@@ -229,7 +230,7 @@ impl ContentSearch<'_> {
 
 impl Opened {
     /// Extracts `what` from the message in a decoder process. The request keeps memory for the result and one copy.
-    pub(crate) async fn decode<T: Take>(
+    pub(crate) async fn decode<T: Take + 'static>(
         &self,
         portal: &Portal,
         memory: &Reservation,
@@ -250,13 +251,14 @@ impl Opened {
             inside: self.inside.clone(),
             what,
         };
-        let ready = match holdfast_decoder::begin(memory.customer(), job, &[&content]).await {
+        let customer = memory.customer().to_owned();
+        let asking = async move { holdfast_decoder::begin(&customer, job, &[&content[..]]).await };
+        let ready = match in_own_task(asking).await? {
             Err(Failed::TooCostly) => return Ok(Err(Unreadable::Costly)),
             ready => ready?,
         };
-        drop(content);
         decoding.finish(2 * ready.octets()).await?;
-        let Done { answer, output } = ready.take().await?;
+        let Done { answer, output } = in_own_task(ready.take()).await??;
         Ok(answer
             .map(|answer| Done { answer, output })
             .map_err(Unreadable::Complex))

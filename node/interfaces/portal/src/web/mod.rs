@@ -1,6 +1,7 @@
 //! What all sites share: the HTTPS server, the limits of routes, forms, cookies and errors.
 
 mod budget;
+pub(crate) mod bulk;
 mod client;
 mod connections;
 pub(crate) mod cost;

@@ -10,7 +10,7 @@ use holdfast_operations::mail_search;
 use holdfast_operations::people::{local_part, mailbox};
 
 use crate::page::Problem;
-use crate::web::Reservation;
+use crate::web::{Reservation, bulk};
 
 /// The newest queued messages whose recipients are proposed.
 const PROPOSED_FROM: usize = 5_000;
@@ -30,7 +30,7 @@ pub(super) async fn pasted(
         domain: domain.to_string(),
         names_max: INBOXES_MAX,
     };
-    let found = holdfast_decoder::run(memory.customer(), job, &[text.as_bytes()])
+    let found = bulk::decode(memory, job, text.to_owned().into())
         .await?
         .answer
         .map_err(Problem::Wrong)?;

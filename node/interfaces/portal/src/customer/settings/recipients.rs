@@ -22,7 +22,7 @@ use holdfast_recipient_files::{Difference, EVERYONE};
 use crate::Portal;
 use crate::customer::session::{Fields, Posted, SignedIn};
 use crate::page::{Frame, Problem, count, render};
-use crate::web::Reservation;
+use crate::web::{Reservation, bulk};
 
 /// Names on the page. The download has all.
 const SHOWN_MAX: usize = 500;
@@ -292,7 +292,7 @@ async fn asked(domain: &Domain, fields: &Fields, memory: &Reservation) -> Result
             domain: domain.to_string(),
             names_max: RECIPIENTS_MAX,
         };
-        let found = holdfast_decoder::run(memory.customer(), job, &[&file]).await?;
+        let found = bulk::decode(memory, job, file).await?;
         let found = found.answer.map_err(Problem::Wrong)?;
         asked.add.extend(found.names);
         asked.left_out.extend(found.left_out);

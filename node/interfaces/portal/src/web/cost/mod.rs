@@ -19,6 +19,7 @@ use holdfast_net::rate_limit::RateLimit;
 use parking_lot::Mutex;
 
 use super::budget::Budget;
+use super::bulk::in_own_task;
 use super::shares::{Limits, Share, Shares};
 use super::transfer::{PIECE_OCTETS, Received, keep_until_sent, receive, spool_response};
 use super::{Client, Fields, Problem, Spool};
@@ -212,7 +213,7 @@ impl Meter {
 
     /// Receives a request's body. A large one comes into memory when it is complete, and has its share.
     async fn input(
-        &self,
+        self: &Arc<Self>,
         body: Body,
         input: Input,
         party: &Party,
@@ -220,7 +221,9 @@ impl Meter {
         let (Input::Json(size) | Input::Form(size, _)) = input else {
             return Ok((Bytes::new(), InputMemory::Needed(0)));
         };
-        match receive(body, size, &self.spool, party).await? {
+        let (meter, sender) = (self.clone(), party.clone());
+        let receiving = async move { receive(body, size, &meter.spool, &sender).await };
+        match in_own_task(receiving).await?? {
             Received::Small(all) => {
                 let copies = size.copies * all.len() as u64;
                 Ok((all, InputMemory::Needed(copies)))
