@@ -78,7 +78,7 @@ fn served(reply: io::Result<Reply>, code: u16) -> Reply {
 }
 
 impl Company {
-    /// All people get a link, and open it.
+    /// All people get a link, and open it, a hundred at a time.
     #[must_use]
     pub fn move_in(desk: &Desk, node: &Node) -> Self {
         have_address(ADDRESS);
@@ -99,14 +99,21 @@ impl Company {
             let make = [("do", "make"), ("names", &part.join("\n")), ("hours", "8")];
             let sheet = fill_in(&admin, &inboxes, &make).expect("a sheet").body;
             let codes = codes_in(&sheet);
-            for address in part {
-                let browser = format!("{:032}", people.len());
-                let code = codes[address.as_str()];
-                let fields = [("code", code), ("address", address), ("browser", &browser)];
+            let enter = |address: &str| {
+                let browser = "1".repeat(32);
+                let fields = [
+                    ("code", codes[address]),
+                    ("address", address),
+                    ("browser", &browser),
+                ];
                 let mut tab = Tab::new(ADDRESS, portal);
                 served(tab.send_form("/inbox/enter", &fields), 303);
-                people.push(tab.another());
-            }
+                tab.another()
+            };
+            thread::scope(|scope| {
+                let entering = Vec::from_iter(part.iter().map(|it| scope.spawn(move || enter(it))));
+                people.extend(entering.into_iter().map(|it| it.join().expect("a session")));
+            });
         }
         Self {
             node: node.clone(),

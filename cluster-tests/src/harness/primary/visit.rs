@@ -11,7 +11,7 @@ use super::block::{Point, TARPIT};
 use super::{Behaviour, Block, End, Reply, SENDERS, Script, Shared, Transaction, say, stall_while};
 use crate::harness::network::node_at;
 use crate::harness::sender::letter::{
-    FULL, GHOST, PRIVATE, answered, is_spam, opened, reported, traced_id,
+    FULL, GHOST, PRIVATE, answered, is_spam, opened, reported, traced_id, written_id,
 };
 use crate::history::{Answer, Digest, Event, Framing};
 use crate::random::Random;
@@ -171,7 +171,7 @@ impl Script for Visit {
         if let Some(private) = mail.recipients.iter().find(|to| to.starts_with(PRIVATE)) {
             self.record(Event::PersonMailed {
                 private: private.clone(),
-                id: traced_id(&mail.text),
+                id: written_id(&mail.text),
             });
         } else if is_report {
             self.record_bounced(&mail);

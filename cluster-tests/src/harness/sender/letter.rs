@@ -171,6 +171,13 @@ pub(crate) fn traced_id(arrived: &[u8]) -> Option<String> {
     )
 }
 
+/// The id of a message that the cluster has written itself. It has no `Received` line.
+pub(crate) fn written_id(arrived: &[u8]) -> Option<String> {
+    let text = String::from_utf8_lossy(arrived);
+    let (_, behind) = text.split_once("\r\nMessage-ID: <")?;
+    Some(behind.split_once('@')?.0.to_owned())
+}
+
 /// Splits a message from a primary into its attempt and the bytes after the lines that the cluster adds.
 pub(crate) fn opened(arrived: &[u8]) -> (Option<AttemptId>, &[u8]) {
     let mut rest = arrived;

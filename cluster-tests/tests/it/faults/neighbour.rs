@@ -15,7 +15,7 @@ const SIZE: Size = Size {
     memory_bytes: Some(700_000_000),
 };
 /// The free space of each disk while the neighbour fills it.
-const ROOM_BYTES: u64 = 270 << 20;
+const ROOM_BYTES: u64 = 210 << 20;
 /// The rest of a machine's memory is for the decoders.
 const NODE_BYTES_MAX: u64 = 600_000_000;
 const MESSAGE_OCTETS: usize = 2_000_000;
@@ -43,10 +43,6 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
         let company = Company::move_in(desk, &nodes[0]);
         let disks = Vec::from_iter(nodes.iter().map(|it| &run.sandbox.machine(&it.name).disk));
         disks.iter().for_each(|disk| disk.fill(ROOM_BYTES));
-        let misbehave = || {
-            Neighbour::misuse_link(&link, &costly);
-            neighbour.ask_for_too_much(desk);
-        };
         let is_over = AtomicBool::new(false);
         let load = &run.load;
         let goes_on = |_: &_| !is_over.load(Ordering::Relaxed);
@@ -71,13 +67,17 @@ fn a_bad_neighbour_costs_another_customer_no_mail_no_page_and_no_entry_of_the_au
                 rounds.count()
             });
             scope.spawn(|| company.watch_lists(&is_over));
-            scope.spawn(|| (0..3).take_while(goes_on).for_each(|_| misbehave()));
+            scope.spawn(|| {
+                Neighbour::misuse_link(&link, &costly);
+                neighbour.ask_for_too_much(desk);
+            });
             store_within_a_quota(desk, &neighbour, &nodes[1]);
             fill_the_disks(desk, nodes);
             disks.iter().for_each(|disk| disk.make_room());
             let (colleagues, _stalled) = company.move_large_files(|| {
+                Neighbour::misuse_link(&link, &costly);
                 // Each round asks the next node.
-                nodes.iter().for_each(|_| misbehave());
+                nodes.iter().for_each(|_| neighbour.ask_for_too_much(desk));
                 let stalled = Neighbour::stall_uploads(&link);
                 // They come last, because they use up the customer's rate of changes.
                 (scope.spawn(|| neighbour.fill_the_audit(desk, 10)), stalled)

@@ -224,6 +224,13 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
             "{}",
             notice.text
         );
+        open(
+            &first,
+            &n2,
+            &wait_for("a link", || links_for(&world, "p1").pop()),
+        );
+        first.expect("Lunch?");
+        look(&first, "03-list");
         let is_link = |it: &&Received| it.subject() == LINK;
         wait_for_many(PEOPLE, "links", || {
             world.received().iter().filter(is_link).count()
@@ -233,9 +240,6 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
         assert_eq!(world.received().iter().filter(is_link).count(), PEOPLE);
 
         // One person, on two devices. The second one also has a colleague's inbox.
-        open(&first, &n2, &links_for(&world, "p1")[0]);
-        first.expect("Lunch?");
-        look(&first, "03-list");
         for name in ["unknown", "ben", "dora", "person.1"] {
             second.go(&format!("{n1}/inbox/enter"));
             second.expect("Open your inbox");
