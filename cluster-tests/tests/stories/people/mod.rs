@@ -4,6 +4,7 @@ mod colleagues;
 mod customers_mail;
 mod decoders;
 pub(crate) mod inbox;
+mod letters;
 mod link_limits;
 mod signing;
 mod two_days;
