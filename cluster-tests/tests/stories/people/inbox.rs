@@ -3,8 +3,6 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use holdfast_cluster_tests::harness::{Sandbox, in_its_own_world, wait_for};
 use holdfast_cluster_tests::story::{
     Browser, Mailbox, Page, Received, Reply, Rspamd, Secure, Web, Zone, need_programs, pass,
@@ -12,11 +10,11 @@ use holdfast_cluster_tests::story::{
 };
 use serde_json::json;
 
+use super::letters::{PDF, offer, with_file};
 use crate::customer::portal::{Api, LAPTOP, PHONE};
 use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account, apart, portal, sign_in};
 
 const KIM: &str = "kim@example.test";
-const PDF: &[u8] = b"%PDF-1.4\n% \xe2\xe3\xcf\xd3 the offer\n%%EOF\n";
 const INBOXES: &str = "/d/example.test/inboxes";
 
 /// Sends this content through a mail service. Returns the message's id.
@@ -31,27 +29,6 @@ pub(crate) fn post(sandbox: &Sandbox, to: &[&str], content: &str) -> String {
     let reply = session.ask(&format!("{}\r\n.", content.replace('\n', "\r\n")));
     assert!(reply.starts_with("250"), "{reply}");
     reply.split(' ').nth(3).expect("an id").to_owned()
-}
-
-pub(crate) fn with_file(header: &str, html: &str, file: &str, content: &[u8]) -> String {
-    format!(
-        "{header}\nMIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=b\n\n\
-         --b\nContent-Type: text/html; charset=iso-8859-1\nContent-Transfer-Encoding: base64\n\n{}\n\
-         --b\n{file}\nContent-Transfer-Encoding: base64\n\n{}\n--b--",
-        STANDARD.encode(html.chars().map(|c| c as u8).collect::<Vec<_>>()),
-        STANDARD.encode(content)
-    )
-}
-
-fn offer() -> String {
-    with_file(
-        "From: Riverside Shipyard <orders@shipyard.test>\nTo: Joe Doe <joe@example.test>\nCc: kim@example.test\n\
-         Subject: =?ISO-8859-1?Q?Our_offer_for_the_F=E4hre?=\nMessage-ID: <offer-1@shipyard.test>",
-        "<h2 style=\"color:#146\">Offer 2027-114</h2><p>Dear Mr Doe,</p><p>we can overhaul the F\u{e4}hre in March.</p>\
-         <table border=1 cellpadding=6><tr><td>Hull</td><td>48,000</td></tr></table><img src=\"https://shipyard.test/seen.gif\">",
-        "Content-Type: application/pdf\nContent-Disposition: attachment; filename=\"Offer 114.pdf\"",
-        PDF,
-    )
 }
 
 /// Takes the page as a picture, light and dark, on a phone and a laptop. It ends as a phone's.
