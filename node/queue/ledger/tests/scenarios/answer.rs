@@ -1,16 +1,14 @@
-//! Answers the questions about the state.
+//! Answers a question. Those about mail, plans and accounts are here, and the others in the file of their noun.
 
 use std::fmt::Write as _;
 
 use holdfast_ledger::customers::allowance::{self, Allowance};
-use holdfast_ledger::mail::domain::names;
-use holdfast_ledger::members::{drill, readiness};
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Amount, KvRead, Member, Policy, Seq, Usage, query};
-use holdfast_mail::{Address, Domain};
+use holdfast_ledger::{Amount, KvRead, Seq, Usage, query};
+use holdfast_mail::Domain;
 
 use crate::Stage;
-use crate::words::{domain, node, padded, since, yes_no};
+use crate::words::{domain, padded, since, yes_no};
 
 impl Stage {
     pub(crate) fn answer(&mut self, question: &str, out: &mut String) {
@@ -33,6 +31,8 @@ impl Stage {
             .or_else(|| self.people_answers(&words))
             .or_else(|| self.signing_answers(&words))
             .or_else(|| self.self_service_answers(&words))
+            .or_else(|| self.member_answers(&words))
+            .or_else(|| self.domain_answers(&words))
         {
             return lines;
         }
@@ -48,15 +48,6 @@ impl Stage {
                 .iter()
                 .map(Domain::to_string)
                 .collect(),
-            ["stored", name] => {
-                let name = Domain::parse(name).expect(name);
-                vec![names::stored(kv, &name).unwrap().to_string()]
-            }
-            ["to", "merge"] => names::to_merge(kv)
-                .unwrap()
-                .iter()
-                .map(|(stored, own)| format!("{stored} into {own}"))
-                .collect(),
             ["queued", name] => self.queue(query::queued(kv, &domain(name), None, all).unwrap()),
             ["refused", name] => self.queue(query::refused(kv, &domain(name), all).unwrap()),
             ["suspended", name] => {
@@ -70,47 +61,6 @@ impl Stage {
                     "{} messages, {} bytes at {hosts} hosts",
                     queued.messages, queued.bytes
                 )]
-            }
-            ["recipients", name] => query::recipients(kv, &domain(name), None, all).unwrap(),
-            ["importing" | "list-in-doubt", name] => {
-                let primary_may_have_it = query::is_list_in_doubt(kv, &domain(name), self.clock);
-                vec![yes_no(primary_may_have_it.unwrap())]
-            }
-            ["takes", text] => {
-                let address = Address::from_stored(text).expect(text);
-                let of = address.domain().expect(text);
-                vec![yes_no(
-                    query::takes_mail_for(kv, of, address.local()).unwrap(),
-                )]
-            }
-            ["status", text] => {
-                let address = Address::from_stored(text).expect(text);
-                let of = address.domain().expect(text);
-                let status = query::recipient_status(kv, of, address.local(), self.clock);
-                vec![format!("{:?}", status.unwrap())]
-            }
-            ["cached", name] => query::cached_answers(kv, &domain(name), None, all)
-                .unwrap()
-                .iter()
-                .map(|(name, answer)| format!("{name} {}", yes_no(answer.takes)))
-                .collect(),
-            ["route", name] => vec![format!("{:?}", query::route(kv, &domain(name)).unwrap())],
-            ["reach", name] => query::reach(kv, &domain(name))
-                .unwrap()
-                .iter()
-                .map(|reach| {
-                    let state = reach.down.as_deref().unwrap_or("up");
-                    format!(
-                        "{state} since {}, at {}",
-                        since(reach.since),
-                        since(reach.at)
-                    )
-                })
-                .collect(),
-            ["pickup-acl", name, "from", client] => {
-                let pickup_acl = query::pickup_acl(kv, &domain(name)).unwrap();
-                let may = pickup_acl.include(client.parse().expect(client));
-                vec![if may { "may" } else { "may not" }.to_owned()]
             }
             ["plans"] => query::plans(kv)
                 .unwrap()
@@ -169,17 +119,6 @@ impl Stage {
                     .flat_map(|domain| query::usage(kv, domain, month).unwrap())
                     .map(|usage| usage_line(&usage))
                     .collect()
-            }
-            ["policy", name] => {
-                let fields = |policy: Policy| -> Vec<String> {
-                    let text = format!("{policy:?}");
-                    let text = text.trim_start_matches("Policy { ").trim_end_matches(" }");
-                    text.split(", ").map(str::to_owned).collect()
-                };
-                let mut own = fields(query::policy(kv, &domain(name)).unwrap());
-                own.retain(|field| !fields(Policy::default()).contains(field));
-                own.push("otherwise the defaults".to_owned());
-                own
             }
             ["health", name] => {
                 let health = query::health(kv, &domain(name)).unwrap();
@@ -286,48 +225,6 @@ impl Stage {
                 })
                 .into_iter()
                 .collect(),
-            ["readiness"] => {
-                let stored = readiness::stored(kv).unwrap();
-                let checked = stored
-                    .checked_at
-                    .map(|at| format!("checked at {}", since(at)));
-                let backup = stored
-                    .backup_at
-                    .map(|at| format!("backup at {}", since(at)));
-                let remarks = stored.remarks.into_iter();
-                let remarks = remarks.map(|it| format!("{} of {}", it.subject, it.of));
-                checked.into_iter().chain(backup).chain(remarks).collect()
-            }
-            ["drills"] => drill::drills(kv)
-                .unwrap()
-                .into_iter()
-                .map(|drill| {
-                    let events: Vec<_> = drill.events.iter().map(|e| e.what.as_str()).collect();
-                    format!(
-                        "{:?} of {:?} since {}, [{}], {}",
-                        drill.plan.kind(),
-                        drill.plan.nodes,
-                        since(drill.began_at),
-                        events.join(", "),
-                        match &drill.report {
-                            Some(report) => format!("{:?}: {}", report.verdict(), report.why),
-                            None if drill.is_under_way(self.clock) => "under way".to_owned(),
-                            None => "without an end".to_owned(),
-                        }
-                    )
-                })
-                .collect(),
-            ["schedules"] => drill::schedules(kv)
-                .unwrap()
-                .into_iter()
-                .map(|(name, schedule)| {
-                    format!(
-                        "{name}: {:?} every {} ms",
-                        schedule.kind(),
-                        schedule.every_ms
-                    )
-                })
-                .collect(),
             ["account", name] => query::account(kv, name)
                 .unwrap()
                 .map(|account| {
@@ -384,16 +281,6 @@ impl Stage {
                 })
                 .into_iter()
                 .collect(),
-            ["domain", name] => query::domain(kv, &domain(name))
-                .unwrap()
-                .iter()
-                .map(record_line)
-                .collect(),
-            ["domains"] => query::domains(kv, None, all)
-                .unwrap()
-                .iter()
-                .map(record_line)
-                .collect(),
             ["envelope", name] => query::envelope(kv, self.messages[*name])
                 .unwrap()
                 .iter()
@@ -405,24 +292,6 @@ impl Stage {
                     query::is_cancelled(kv, self.messages[*name]).unwrap(),
                 )]
             }
-            ["member", id] => query::members(kv)
-                .unwrap()
-                .iter()
-                .filter(|member| member.id == node(id))
-                .map(|it| format!("{} {} {}", it.name, it.smtp_name, it.cluster_address))
-                .collect(),
-            ["members"] => query::members(kv)
-                .unwrap()
-                .iter()
-                .map(|member| format!("{} {}", member.id, member.name))
-                .collect(),
-            ["former", "names"] => query::former_names(kv).unwrap(),
-            ["removed", "as", name] => vec![
-                query::removed_as(kv, name)
-                    .unwrap()
-                    .map_or_else(|| "none".to_owned(), |node| node.to_string()),
-            ],
-            ["removed", id] => vec![yes_no(query::is_removed(kv, node(id)).unwrap())],
             ["damaged"] => (query::damaged(kv, None, all).unwrap().into_iter())
                 .map(|(id, at)| format!("{} since {}", self.called(id), since(at)))
                 .collect(),
@@ -431,81 +300,11 @@ impl Stage {
                 .iter()
                 .map(|body| format!("{} {} bytes", self.called(body.id), body.len))
                 .collect(),
-            ["cluster"] => query::cluster(kv)
-                .unwrap()
-                .map(|cluster| String::from_utf8(cluster.ca_certificate).unwrap())
-                .into_iter()
-                .collect(),
-            ["rotation"] => query::rotation(kv)
-                .unwrap()
-                .map(|rotation| {
-                    let names = |members: &[Member]| {
-                        let names: Vec<_> = members.iter().map(|m| m.name.clone()).collect();
-                        names.join(" ")
-                    };
-                    format!(
-                        "{} not trusted by [{}] not used by [{}]",
-                        String::from_utf8(rotation.certificate).unwrap(),
-                        names(&rotation.not_trusting),
-                        names(&rotation.not_using)
-                    )
-                })
-                .into_iter()
-                .collect(),
-            ["grants"] => query::all_granted(kv)
-                .unwrap()
-                .into_iter()
-                .map(|granted| format!("{} {}", granted.name, granted.role))
-                .collect(),
-            ["acme"] => {
-                let mut lines = Vec::new();
-                if let Some(acme) = query::acme(kv).unwrap() {
-                    let tried = acme.tried_at.map_or("never".to_owned(), since);
-                    lines.push(format!(
-                        "{} {:?} account {} tries {} at {tried} {}",
-                        acme.directory.url,
-                        acme.directory.contacts,
-                        yes_no(acme.credentials.is_some()),
-                        acme.tries,
-                        acme.why
-                    ));
-                    lines.extend(acme.portal_names.iter().map(|it| format!("portal {it}")));
-                    if let Some(left_out) = &acme.left_out {
-                        let at = since(holdfast_mail::Timestamp(left_out.since_ms));
-                        lines.push(format!("left out since {at}: {}", left_out.why));
-                    }
-                    let next = acme.next_key.iter();
-                    lines.extend(
-                        next.map(|it| format!("next key {} at {}", it.key, since(it.use_at))),
-                    );
-                }
-                // No query lists them, so this reads the table (see `src/tables/mod.rs`).
-                for (key, _) in kv.scan(&[0x5a], &[], all).unwrap() {
-                    let token = String::from_utf8_lossy(&key[1..]).into_owned();
-                    let answer = query::acme_answer(kv, &token).unwrap().unwrap();
-                    lines.push(format!("{token} is answered {answer}"));
-                }
-                if let Some((issued, at)) = query::ordered(kv).unwrap() {
-                    let names = issued.names.join(" ");
-                    lines.push(format!(
-                        "issued by {} for {names} at {}",
-                        issued.directory,
-                        since(at)
-                    ));
-                }
-                lines
-            }
             ["now"] => vec![since(query::now(kv).unwrap())],
             // No query lists tombstones and tokens, so this reads the tables (see `src/tables/mod.rs`).
             ["tombstones"] => vec![kv.scan(&[0x33], &[], all).unwrap().len().to_string()],
             ["staged"] => vec![kv.scan(&[0x2d], &[], all).unwrap().len().to_string()],
             ["invitations"] => vec![kv.scan(&[0x12], &[], all).unwrap().len().to_string()],
-            ["level"] => vec![query::level(kv).unwrap().to_string()],
-            ["on", "duty"] => query::on_duty(kv)
-                .unwrap()
-                .iter()
-                .map(ToString::to_string)
-                .collect(),
             words => {
                 (self.about_ends(words)).unwrap_or_else(|| panic!("no such question: {question}"))
             }
@@ -557,21 +356,6 @@ impl Stage {
             })
             .collect()
     }
-}
-
-fn record_line(record: &query::DomainRecord) -> String {
-    let query::DomainRecord {
-        name,
-        primary,
-        created_at,
-        ..
-    } = record;
-    format!(
-        "{name} at {}:{}, since {}",
-        primary.host,
-        primary.port,
-        since(*created_at)
-    )
 }
 
 pub(crate) fn usage_line(usage: &Usage) -> String {

@@ -1,21 +1,15 @@
-//! Reads the commands.
+//! Reads a command. Those about mail, plans and accounts are here, and the others in the file of their noun.
 
-use holdfast_ledger::members::drill;
-use holdfast_ledger::members::drill::{
-    DrillEvent, DrillPlan, DrillReport, DrillSchedule, DrillVerdict,
-};
 use holdfast_ledger::{
-    ClientInfo, Command, Disposal, Member, Observation, Origin, Outcome, PickupAcl, Primary,
-    ReportFate, ReportOutcome, Role, Route, RouteTls, Seq, State, Verdict, level,
+    Command, Disposal, Origin, Outcome, ReportFate, ReportOutcome, Seq, State, Verdict,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, Authentication, BodyRef, Envelope, Network, NodeId, Notify, Proof, Recipient,
-    ReversePath, Timestamp,
+    Address, Authentication, BodyRef, Envelope, NodeId, Notify, Proof, Recipient, ReversePath,
 };
 
-use crate::changes::{account_change, acme_change, change, plan_change};
-use crate::words::{START, at, domain, epoch, listed, millis, node, padded};
+use crate::changes::{account_change, plan_change};
+use crate::words::{domain, epoch, listed, millis, node, padded};
 use crate::{Stage, plain, provider};
 
 impl Stage {
@@ -25,52 +19,12 @@ impl Stage {
         if let Some(command) = self
             .notice_command(verb, &words)
             .or_else(|| provider::command(verb, &words))
+            .or_else(|| self.member_command(line, verb, &words))
+            .or_else(|| self.domain_command(line, verb, &words))
         {
             return command;
         }
         match (verb, words.as_slice()) {
-            ("bootstrap", [name]) => bootstrap(member(1, name), level::NEWEST),
-            ("bootstrap", [name, "as", id]) => bootstrap(member(node(id).0, name), level::NEWEST),
-            ("bootstrap", [name, "at", "level", level]) => {
-                bootstrap(member(1, name), level.parse().expect(line))
-            }
-            ("drain" | "undrain", [id]) => Command::SetDrained {
-                node: node(id),
-                drained: verb == "drain",
-            },
-            ("raise", ["to", level, "by", ids]) => Command::RaiseLevel {
-                level: level.parse().expect(line),
-                members: ids.split(',').map(node).collect(),
-            },
-            ("domain", ["remove", name]) => Command::RemoveDomain {
-                domain: domain(name),
-            },
-            ("merge", [from, "into", into]) => Command::MergeDomain {
-                from: domain(from),
-                into: domain(into),
-            },
-            ("domain", [how @ ("add" | "change" | "set"), name, server]) => Command::SetDomain {
-                domain: domain(name),
-                primary: primary(server),
-                must_be_new: *how == "add",
-                must_exist: *how == "change",
-            },
-            (
-                "domain",
-                [
-                    how @ ("add" | "change" | "set"),
-                    name,
-                    server,
-                    "route",
-                    words @ ..,
-                ],
-            ) => Command::SetPrimary {
-                domain: domain(name),
-                primary: primary(server),
-                route: route(words),
-                must_be_new: *how == "add",
-                must_exist: *how == "change",
-            },
             ("accept", [name, "to", to, options @ ..]) => self.accept(name, to, options),
             ("receive", [name, "to", to, "as", letters, options @ ..]) => Command::Receive {
                 origin: Origin {
@@ -101,20 +55,6 @@ impl Stage {
                     envelope,
                 }
             }
-            ("invite", [token, "secret", secret, "until", time]) => Command::Invite {
-                token_id: padded(token),
-                secret_hash: padded(secret),
-                expires_at: at(time),
-            },
-            ("redeem", [token, "secret", secret, "as", name]) => Command::Redeem {
-                token_id: padded(token),
-                secret_hash: padded(secret),
-                member: member(0, name),
-            },
-            ("leave", [id]) => Command::RemoveMember { node: node(id) },
-            ("member", [id, "is", name]) => Command::ChangeMember {
-                member: member(node(id).0, name),
-            },
             ("acquire", [name, "by", id, "for", time]) => Command::AcquireLease {
                 domain: domain(name),
                 node: node(id),
@@ -147,61 +87,6 @@ impl Stage {
                     outcomes,
                 }
             }
-            ("recipients", [name, options @ ..]) => Command::SetRecipients {
-                domain: domain(name),
-                add: names_behind("add", options),
-                remove: names_behind("remove", options),
-                clear: options.first() == Some(&"clear"),
-            },
-            ("stage", [import, piece, "for", name, options @ ..]) => Command::StageRecipients {
-                domain: domain(name),
-                import: self.name(import, self.clock),
-                piece: piece.parse().expect(line),
-                add: names_behind("add", options),
-                remove: names_behind("remove", options),
-            },
-            ("import", [import, "for", name, options @ ..]) => {
-                let number = |word| match names_behind(word, options).first() {
-                    Some(number) => number.parse().expect(line),
-                    None => 0,
-                };
-                Command::ImportRecipients {
-                    domain: domain(name),
-                    import: self.name(import, self.clock),
-                    clear: options.first() == Some(&"clear"),
-                    added: number("added"),
-                    removed: number("removed"),
-                }
-            }
-            ("policy", [name, options @ ..]) => Command::SetPolicy {
-                domain: domain(name),
-                change: change(options),
-            },
-            ("cache", [name, who, says]) => Command::CacheAnswer {
-                domain: domain(name),
-                name: who.trim_start_matches("none").to_owned(),
-                node: NodeId(1),
-                takes: *says == "yes",
-                reply: "as it says".to_owned(),
-            },
-            ("observe", [name, "by", node, what]) => Command::Observe {
-                node: self::node(node),
-                seen: vec![Observation {
-                    domain: domain(name),
-                    down: (*what != "up").then(|| (*what).to_owned()),
-                }],
-            },
-            ("forget", [name, names]) => Command::ForgetAnswers {
-                domain: domain(name),
-                names: match *names {
-                    "all" => vec![],
-                    names => names.split(',').map(str::to_owned).collect(),
-                },
-            },
-            ("route", [name, words @ ..]) => Command::SetRoute {
-                domain: domain(name),
-                route: route(words),
-            },
             ("plan", ["remove", name]) => Command::RemovePlan {
                 name: (*name).to_owned(),
             },
@@ -226,18 +111,6 @@ impl Stage {
                     follow: options.contains(&"follow"),
                 }
             }
-            ("pickup-acl", [name, who]) => Command::SetPickupAcl {
-                domain: domain(name),
-                pickup_acl: match *who {
-                    "anybody" => PickupAcl::Anybody,
-                    "none" => PickupAcl::Networks(vec![]),
-                    list => PickupAcl::Networks(
-                        list.split(',')
-                            .map(|text| Network::parse(text).expect(line))
-                            .collect(),
-                    ),
-                },
-            },
             ("review", [name, ..]) => Command::Review {
                 domain: domain(name.trim_end_matches(':')),
                 seqs: listed(rest).map(|seq| Seq(epoch(seq))).collect(),
@@ -376,89 +249,9 @@ impl Stage {
                 domain: domain(name),
                 session: padded(session),
             },
-            (
-                "drill",
-                [
-                    "begin",
-                    id,
-                    kind,
-                    "at",
-                    nodes,
-                    "by",
-                    coordinator,
-                    "for",
-                    time,
-                ],
-            ) => Command::BeginDrill {
-                id: self.name(id, self.clock),
-                plan: DrillPlan {
-                    kind: drill::kind(kind).expect(kind).into(),
-                    nodes: match *nodes {
-                        "none" => Vec::new(),
-                        nodes => nodes.split(',').map(|id| node(id).0).collect(),
-                    },
-                    coordinator: node(coordinator).0,
-                    duration_ms: millis(time),
-                    rate: 5,
-                    ..DrillPlan::default()
-                },
-            },
-            ("drill", ["tell", id, what @ ..]) => Command::NoteDrill {
-                id: self.name(id, self.clock),
-                event: DrillEvent {
-                    at_ms: 100,
-                    what: what.join(" "),
-                },
-            },
-            ("drill", ["end", id, why @ ..]) => Command::EndDrill {
-                id: self.name(id, self.clock),
-                report: DrillReport {
-                    verdict: DrillVerdict::Passed.into(),
-                    why: why.join(" "),
-                    ..DrillReport::default()
-                },
-            },
-            ("drill", ["schedule", name, kind, "every", time]) => Command::ScheduleDrill {
-                name: (*name).to_owned(),
-                schedule: Some(DrillSchedule {
-                    kind: drill::kind(kind).expect(kind).into(),
-                    every_ms: millis(time),
-                    duration_ms: 60_000,
-                    rate: 5,
-                    ..DrillSchedule::default()
-                }),
-            },
-            ("drill", ["unschedule", name]) => Command::ScheduleDrill {
-                name: (*name).to_owned(),
-                schedule: None,
-            },
             ("account", [name, change @ ..]) => Command::OfAccount {
                 name: (*name).to_owned(),
                 change: account_change(change).expect(line),
-            },
-            ("offer", [name]) => Command::OfferAuthority {
-                authority: padded(name),
-                certificate: name.as_bytes().to_vec(),
-                key: vec![1],
-                cross: vec![2],
-            },
-            ("retire", [name]) => Command::RetireAuthority {
-                authority: padded(name),
-            },
-            ("trust", [name, "by", id, used @ ..]) => Command::TrustAuthority {
-                node: node(id),
-                authority: padded(name),
-                used: used == ["used"],
-            },
-            ("grant", [name, role]) => Command::Grant {
-                name: (*name).to_owned(),
-                role: Role::parse(role).expect(line),
-                certificate: [1; 32],
-                authority: [2; 32],
-                expires_at: Timestamp(START),
-            },
-            ("acme", [verb, rest @ ..]) => Command::Acme {
-                change: acme_change(verb, rest).expect(line),
             },
             // Unlike `by`, this puts the command's own sentence into the audit.
             ("audited", [who, given @ ..]) => {
@@ -581,73 +374,5 @@ fn proof(word: &str) -> (Proof, &'static str) {
         // A signature of its domain could not be verified.
         "undecided" => (Proof::Unknown, "fail"),
         _ => panic!("no such sender: {word}"),
-    }
-}
-
-fn bootstrap(first: Member, level: u32) -> Command {
-    Command::Bootstrap {
-        cluster_id: [7; 16],
-        ca_certificate: b"certificate".to_vec(),
-        ca_key: b"key".to_vec(),
-        first,
-        level,
-    }
-}
-
-fn member(id: u64, name: &str) -> Member {
-    Member {
-        id: NodeId(id),
-        name: name.to_owned(),
-        region: "north".to_owned(),
-        cluster_address: format!("{name}.example:7100"),
-        smtp_name: format!("{name}.example"),
-        smtp_address: format!("{name}.example:25"),
-    }
-}
-
-/// The list that follows a word in the options. `1..3` means `u1,u2,u3`.
-fn names_behind(word: &str, options: &[&str]) -> Vec<String> {
-    let numbered = |name: &str| match name.split_once("..") {
-        Some((first, last)) => (first.parse::<u32>().expect(name)..=last.parse().expect(name))
-            .map(|number| format!("u{number}"))
-            .collect(),
-        None => vec![name.to_owned()],
-    };
-    let at = options.iter().position(|option| *option == word);
-    let names = at.map_or("", |at| options[at + 1]);
-    names
-        .split(',')
-        .filter(|name| !name.is_empty())
-        .flat_map(numbered)
-        .collect()
-}
-
-fn primary(server: &str) -> Primary {
-    let (host, port) = server.split_once(':').expect(server);
-    Primary {
-        host: host.to_owned(),
-        port: port.parse().expect(server),
-    }
-}
-
-fn route(words: &[&str]) -> Route {
-    Route {
-        by_mx: words.contains(&"mx"),
-        lmtp: words.contains(&"lmtp"),
-        tls: match (words.contains(&"required"), words.contains(&"verified")) {
-            (_, true) => RouteTls::Verified,
-            (true, false) => RouteTls::Required,
-            _ => RouteTls::Opportunistic,
-        },
-        login: (words.contains(&"login")).then(|| ("us".into(), "secret".into())),
-        private: words.contains(&"private"),
-        key: words.contains(&"key").then_some([0xab; 32]),
-        direct: words.contains(&"direct"),
-        client_info: if words.contains(&"xclient") {
-            ClientInfo::Xclient
-        } else {
-            ClientInfo::None
-        },
-        certificate: words.contains(&"certificate"),
     }
 }
