@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_ledger::customers::inbox::{ALIASES_MAX, CATCH_ALL, INBOXES_MAX};
+use holdfast_ledger::customers::inbox::{ALIASES_MAX, CATCH_ALL};
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
 
@@ -249,9 +249,7 @@ impl Roster {
                 "people cannot answer as a name that is not listed",
             ));
         }
-        let mut members = typed::list(&form.members, INBOXES_MAX, |it| {
-            typed::mailbox(&domains.own, it)
-        })?;
+        let mut members = self.members(&domains.own, &form.members)?;
         members.remove(&address);
         for (mailbox, member) in &mut self.0 {
             let had = member.addresses.remove(&address);

@@ -70,9 +70,8 @@ impl Editor<'_> {
     ) -> Result<Option<Shortfall>, Error> {
         let List { entries, gap, .. } = list;
         let export = self
-            .decode(self.domain.as_str(), PeopleInput::Entries, &entries)
+            .decode(self.domain.as_str(), PeopleInput::Entries, entries.into())
             .await?;
-        drop(entries);
         let drafted = self.draft(move |view, mut draft| {
             draft.domains.readable = vec![draft.domains.own.clone()];
             let import = Import::checked(export.people, &draft.domains);

@@ -5,25 +5,28 @@
 
 mod edit;
 pub(crate) mod feed;
+mod lookup;
 mod merge;
 mod roster;
 mod store;
 mod typed;
 mod upload;
 
+use bytes::Bytes;
 use holdfast_context::Cluster;
 use holdfast_decoder::Failed;
 use holdfast_decoder::lists::{Export, People, PeopleInput};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvRead, RECIPIENTS_MAX, query};
 use holdfast_mail::Domain;
+use tokio_util::task::AbortOnDropHandle;
 
 use crate::{Error, Fix, Person};
 pub use edit::{Group, GroupForm, PersonForm};
 pub use roster::Roster;
 use store::Draft;
 pub use typed::{local_part, mailbox};
-pub use upload::{Changed, Choices, Proposal};
+pub use upload::{Changed, Choices, Proposal, Sample};
 
 /// An account that changes the people of a domain. It needs the right to read the domain's mail.
 #[derive(Clone, Copy)]
@@ -58,7 +61,7 @@ impl Editor<'_> {
         self,
         customer: &str,
         input: PeopleInput,
-        octets: &[u8],
+        octets: Bytes,
     ) -> Result<Export, Error> {
         self.check_right()?;
         let job = People {
@@ -73,7 +76,11 @@ impl Editor<'_> {
             names_max: RECIPIENTS_MAX,
             input,
         };
-        match holdfast_decoder::run(customer, job, &[octets]).await {
+        // A pipe moves 64 KiB at a time. A request would queue behind all waiting pages for each such piece.
+        let customer = customer.to_owned();
+        let running = async move { holdfast_decoder::run(&customer, job, &[&octets[..]]).await };
+        let task = AbortOnDropHandle::new(tokio::spawn(running));
+        match task.await.map_err(Error::broken)? {
             Ok(done) => done.answer.map_err(Error::wrong),
             Err(Failed::TooCostly) => Err(Error::wrong(
                 "the list takes too much memory or time to read",

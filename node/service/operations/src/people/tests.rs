@@ -228,3 +228,26 @@ fn a_form_names_what_is_wrong_and_an_untouched_one_changes_nothing() {
         assert!(error.why.contains(why), "{error}");
     }
 }
+
+#[test]
+fn a_link_for_an_alias_is_its_owners_and_other_names_are_strangers() {
+    let typed = ["b.lind", "ann", "a.berg", "sales", "left"].map(str::to_owned);
+    let mailboxes = staff().mailboxes_of(&typed);
+    assert_eq!(mailboxes, ["ben", "ann", "sales", "left"]);
+    assert_eq!(staff().strangers(&mailboxes), ["sales", "left"]);
+    assert!(Roster::default().strangers(&mailboxes).is_empty());
+}
+
+#[test]
+fn a_member_is_named_by_an_address_or_by_a_name_that_one_person_has() {
+    let members = |name_of_cy: &str, text: &str| {
+        let mut roster = staff();
+        roster.0.get_mut("ben").unwrap().name = "Ben Cole".to_owned();
+        roster.0.get_mut("cy").unwrap().name = name_of_cy.to_owned();
+        let found = roster.members(&domains().own, text).ok();
+        found.map(|all| Vec::from_iter(all).join(" "))
+    };
+    assert_eq!(members("", "a.berg, ben  COLE,").unwrap(), "ann ben");
+    assert_eq!(members("Ann", "Ann").unwrap(), "ann");
+    assert_eq!(members("Ben Cole", "Ben Cole"), None);
+}

@@ -12,6 +12,9 @@ use holdfast_recipient_files::is_invisible;
 
 use crate::Error;
 
+/// Between the entries of a typed list.
+pub(super) const SEPARATORS: [char; 4] = [',', ';', '\n', '\r'];
+
 /// `text` is a local part, or an address in the domain.
 pub fn mailbox(domain: &Domain, text: &str) -> Result<String, Error> {
     local_part(domain, text).ok_or_else(|| {
@@ -52,7 +55,7 @@ pub(super) fn list(
     most: usize,
     parse: impl Fn(&str) -> Result<String, Error>,
 ) -> Result<BTreeSet<String>, Error> {
-    let entries = text.split([',', ';', '\n', '\r']).map(without_name);
+    let entries = text.split(SEPARATORS).map(without_name);
     let words = entries.flat_map(str::split_whitespace);
     if words.clone().nth(most).is_some() {
         return Err(Error::wrong(format!(

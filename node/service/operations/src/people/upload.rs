@@ -7,6 +7,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bytes::Bytes;
 use holdfast_decoder::lists::{Export, PeopleInput};
 use holdfast_ledger::{KvRead, Refusal, query};
 use holdfast_mail::address::to_unicode;
@@ -23,6 +24,8 @@ use crate::domains::recipients;
 /// The most names in a note.
 const NAMED_MAX: usize = 20;
 
+const SAMPLES_MAX: usize = 5;
+
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Choices {
     /// Remove the people that the file lacks.
@@ -38,6 +41,8 @@ pub struct Proposal {
     pub upload: String,
     pub version: String,
     pub joining: Vec<String>,
+    /// The first of those who join. They show whether the columns and the letters were read rightly.
+    pub samples: Vec<Sample>,
     pub missing: Vec<String>,
     pub changed: Vec<Changed>,
     pub unchanged: usize,
@@ -56,6 +61,13 @@ pub struct Proposal {
 }
 
 #[derive(Debug)]
+pub struct Sample {
+    pub mailbox: String,
+    pub name: String,
+    pub private: String,
+}
+
+#[derive(Debug)]
 pub struct Changed {
     pub mailbox: String,
     pub what: String,
@@ -64,7 +76,7 @@ pub struct Changed {
 
 impl Editor<'_> {
     /// Reads a file in `customer`'s turn at the decoders, and saves nothing.
-    pub async fn propose(self, customer: &str, file: &[u8]) -> Result<Proposal, Error> {
+    pub async fn propose(self, customer: &str, file: Bytes) -> Result<Proposal, Error> {
         if file.is_empty() {
             return Err(Error::wrong("choose a file first"));
         }
@@ -83,9 +95,8 @@ impl Editor<'_> {
         // The decoder names the error of a damaged form.
         let upload = URL_SAFE_NO_PAD.decode(upload).unwrap_or_default();
         let export = self
-            .decode(customer, PeopleInput::Proposed, &upload)
+            .decode(customer, PeopleInput::Proposed, upload.into())
             .await?;
-        drop(upload);
         let seen = version.to_owned();
         let change = self.draft(move |view, mut draft| {
             if version_of(&draft.before) != seen {
@@ -161,7 +172,16 @@ fn proposal(view: &dyn KvRead, mut draft: Draft, export: Export) -> Result<Propo
         proposal.disabled += usize::from(new.is_disabled);
         proposal.without_private += usize::from(!new.is_disabled && new.private.address.is_empty());
         match draft.before.0.get(mailbox) {
-            None => proposal.joining.push(mailbox.clone()),
+            None => {
+                proposal.joining.push(mailbox.clone());
+                if proposal.samples.len() < SAMPLES_MAX {
+                    proposal.samples.push(Sample {
+                        mailbox: mailbox.clone(),
+                        name: new.name.clone(),
+                        private: to_unicode(&new.private.address).into_owned(),
+                    });
+                }
+            }
             Some(old) if old == new => proposal.unchanged += 1,
             Some(old) => proposal.changed.push(Changed {
                 mailbox: mailbox.clone(),
@@ -200,6 +220,8 @@ fn difference(old: &Member, new: &Member) -> String {
         let verb = match old.addresses.get(alias) {
             Some(had) if had == access => continue,
             None => "gets",
+            Some(had) if had.may_write == access.may_write && access.is_group => "shares",
+            Some(had) if had.may_write == access.may_write => "no longer shares",
             Some(_) if access.may_write => "may write as",
             Some(_) => "only reads",
         };
