@@ -11,6 +11,7 @@ use holdfast_ledger::customers::inbox::{
 use holdfast_ledger::{Command, Refusal, query};
 use holdfast_mail::Domain;
 use holdfast_operations::inbox_links::{self, LinkLifetime, Mailed, Whom};
+use holdfast_operations::people::Roster;
 
 use super::list::{self, Page};
 use super::table::Filter;
@@ -24,6 +25,15 @@ use crate::web::Reservation;
 
 /// Inboxes that a sentence names.
 const NAMED_MAX: usize = 5;
+
+/// The mailboxes that the question about new people names.
+const STRANGERS_NAMED_MAX: usize = 100;
+
+#[derive(Clone, Copy)]
+enum Handout {
+    Sheet,
+    File,
+}
 
 struct Action<'a> {
     portal: &'a Portal,
@@ -73,8 +83,8 @@ impl Action<'_> {
             _ if !self.who.session.account.may_read => {
                 return Err(Problem::Wrong(Refusal::MayNotRead.to_string()));
             }
-            "make" => return self.print().await,
-            "file" => return self.download().await,
+            "make" => return self.hand_out(Handout::Sheet).await,
+            "file" => return self.hand_out(Handout::File).await,
             "mail" => return self.mail(Whom::NotMailed).await,
             "ask-again" => return self.ask_before_mailing_again().await,
             "again" => return self.mail(Whom::NotInUse).await,
@@ -126,25 +136,54 @@ impl Action<'_> {
         Ok(LinkLifetime::of(&self.portal.cluster, hours).await?)
     }
 
-    async fn make(&self, most: usize) -> Result<(Vec<inbox_links::Link>, LinkLifetime), Problem> {
+    async fn hand_out(&self, handout: Handout) -> Result<Response, Problem> {
         self.memory.enlarge(INBOXES.memory).await?;
         let lifetime = self.lifetime().await?;
+        let most = match handout {
+            Handout::Sheet => sheet::PRINTED_LINKS_MAX,
+            Handout::File => INBOXES_MAX,
+        };
         let typed = self.fields.get("names");
-        let names = mailboxes::pasted(self.memory, self.domain, typed, most).await?;
+        let typed = mailboxes::pasted(self.memory, self.domain, typed, most).await?;
+        let (cluster, domain) = (&self.portal.cluster, self.domain.clone());
+        cluster.read_barrier().await;
+        let found = cluster.read_long(move |view| {
+            let roster = Roster::read(view, &domain)?;
+            let names = roster.mailboxes_of(&typed);
+            Ok((roster.strangers(&names), names))
+        });
+        let (strangers, names) = found.await?;
+        if !strangers.is_empty() && self.fields.get("add") != "yes" {
+            return self.ask_before_adding(&strangers);
+        }
         let person = self.who.person();
         let links = links::make(self.portal, &person, self.domain, &names, lifetime).await?;
-        Ok((links, lifetime))
+        match handout {
+            Handout::Sheet => {
+                let sign_in_url = inbox_links::sign_in_url(&self.portal.url);
+                sheet::page(self.frame(), sign_in_url, links, lifetime)
+            }
+            Handout::File => Ok(sheet::file(self.domain, &links, lifetime)),
+        }
     }
 
-    async fn print(&self) -> Result<Response, Problem> {
-        let (links, lifetime) = self.make(sheet::PRINTED_LINKS_MAX).await?;
-        let sign_in_url = inbox_links::sign_in_url(&self.portal.url);
-        sheet::page(self.frame(), sign_in_url, links, lifetime)
-    }
-
-    async fn download(&self) -> Result<Response, Problem> {
-        let (links, lifetime) = self.make(INBOXES_MAX).await?;
-        Ok(sheet::file(self.domain, &links, lifetime))
+    fn ask_before_adding(&self, strangers: &[String]) -> Result<Response, Problem> {
+        let named = some_of(strangers, STRANGERS_NAMED_MAX);
+        let effect = "A link opens the mail for its address, also that of a person who has left. A group needs no link: its \
+                      members have its mail in their own inboxes.";
+        render(&Question {
+            frame: self.frame(),
+            title: format!("Add {} to your list?", people(strangers.len() as u64)),
+            sentences: vec![
+                format!("Not in your list of people: {named}."),
+                effect.to_owned(),
+            ],
+            messages: Vec::new(),
+            path: "inboxes",
+            fields: self.fields.again(&[("add", "yes".to_owned())]),
+            yes: "Add them, and make the links".to_owned(),
+            back: "inboxes".to_owned(),
+        })
     }
 
     /// If links are left out, the page says which and why, and proposes to hand them out.

@@ -128,7 +128,7 @@ async fn propose(
     if file.is_empty() {
         return Err(Problem::Wrong("choose a file that is not empty".to_owned()));
     }
-    let proposal = admin.editor().propose(memory.customer(), &file).await?;
+    let proposal = admin.editor().propose(memory.customer(), file).await?;
     render(&ProposalPage {
         frame: admin.frame(),
         proposal,

@@ -109,6 +109,7 @@ pub(super) struct Row {
     pub(super) private: String,
     /// The private address is from an account that may no longer read.
     pub(super) is_unconfirmed: bool,
+    pub(super) is_handed_out: bool,
     pub(super) label: Label,
 }
 
@@ -121,11 +122,30 @@ impl Row {
             path: person_path(domain, &inbox.name),
             name: shown(&inbox.display_name),
             is_unconfirmed: private.is_some() && state == LinkState::NoPrivateAddress,
+            is_handed_out: false,
             addresses: some_of(&aliases, ADDRESSES_SHOWN),
             private: private.map_or_else(String::new, |it| shown(&to_unicode(&it.address))),
             label: Label::of(state),
         }
     }
+}
+
+/// Whether a valid link was made after the last one that was mailed.
+fn is_handed_out(
+    view: &dyn KvRead,
+    domain: &Domain,
+    inbox: &Inbox,
+    now: Timestamp,
+) -> Result<bool, KvError> {
+    for key in &inbox.keys {
+        if !key.is_requested
+            && inbox.mailed_at().is_none_or(|at| at < key.made_at)
+            && query::key_maker(view, domain, key, now)?.is_some()
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 pub(super) fn person_path(domain: &Domain, mailbox: &str) -> String {
@@ -151,10 +171,17 @@ impl Table {
         if pager.skipped != rows_before(filter.page) {
             page = read(pager.skipped)?;
         }
-        let rows = page.rows.iter();
+        let mut rows = Vec::new();
+        for (inbox, state) in &page.rows {
+            let needs_link = !matches!(state, LinkState::InUse | LinkState::Mailed);
+            rows.push(Row {
+                is_handed_out: needs_link && is_handed_out(view, domain, inbox, now)?,
+                ..Row::of(domain, inbox, *state)
+            });
+        }
         Ok(Self {
             counts: Count::all(|state| page.counts.of(state)),
-            rows: Vec::from_iter(rows.map(|(inbox, state)| Row::of(domain, inbox, *state))),
+            rows,
             pager,
             filter,
         })
