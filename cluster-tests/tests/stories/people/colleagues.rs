@@ -39,12 +39,17 @@ pub(super) fn share_a_group_and_write_to_each_other_by_name(sandbox: &Sandbox) {
         "group",
         &[
             ("address", "desk"),
-            ("members", "aberg, broe"),
+            ("members", "aberg, Ben Roe"),
             ("may_answer", "yes"),
         ],
     );
 
-    let code = new_code(&admin, "aberg");
+    let inboxes = format!("/d/{DOMAIN}/inboxes");
+    let make = [("do", "make"), ("names", "broe, left"), ("hours", "8")];
+    let asked = fill_in(&admin, &inboxes, &make).body;
+    assert!(asked.contains("Not in your list of people: left."));
+    let code = new_code(&admin, "anna.berg");
+    assert!(admin.get(&inboxes).body.contains("Link handed out"));
     assert!(enter(&anybody, "desk@example.test", &code, 1).is_none());
     let anna = enter(&anybody, "Anna.Berg@example.test", &code, 1).expect("a session");
     let ben = enter(&anybody, "broe@example.test", &new_code(&admin, "broe"), 2);
