@@ -401,10 +401,7 @@ impl<'a> States<'a> {
         if let Some(late) =
             oldest.filter(|it| self.now.since(it.envelope.received_at) >= query::SENT_LATE_AFTER)
         {
-            let kind = Kind::SentWaiting {
-                to: late.to,
-                reply: late.last_reply,
-            };
+            let kind = Kind::SentWaiting { to: late.to };
             state.add(Some(late.envelope.received_at), kind);
         }
         Ok(())

@@ -105,9 +105,9 @@ pub enum Kind {
         host: Domain,
     },
     /// Mail that the domain has sent is late.
+    /// It has no reply of the server, which can name a blind copy or a private address.
     SentWaiting {
         to: Domain,
-        reply: String,
     },
     Refused {
         is_retried: bool,
@@ -284,8 +284,8 @@ impl Kind {
                 "Mail for the host {} is not delivered yet.",
                 host.to_unicode()
             ),
-            Self::SentWaiting { to, reply } => {
-                format!("Mail that was sent to {} is not delivered yet{}", to.to_unicode(), answer(reply))
+            Self::SentWaiting { to } => {
+                format!("Mail that was sent to {} is not delivered yet.", to.to_unicode())
             }
             Self::Refused { is_retried: true } => {
                 "The mail server has refused mail, which is kept and tried again.".to_owned()
@@ -387,7 +387,7 @@ impl Kind {
                 format!("See `holdfast mail list --domain {}`", host.to_unicode()),
                 "Make sure that this host takes mail",
             ),
-            Self::SentWaiting { to, .. } => (
+            Self::SentWaiting { to } => (
                 format!("See `holdfast mail list --domain {}`", to.to_unicode()),
                 "It is tried again by itself, and its writer is told. If all sent mail waits, ask your provider",
             ),
