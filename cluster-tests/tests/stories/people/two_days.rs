@@ -401,6 +401,8 @@ fn a_company_of_400_works_from_its_inboxes_for_two_days() {
                 "{subject}"
             );
         }
+        // The dead node may be the one that checks the server. The next one takes over a minute later.
+        pass(&sandbox, "2m");
         wait_for_server(&sandbox, "up");
         pass(&sandbox, "11m");
         for person in ["p1", "p100"] {

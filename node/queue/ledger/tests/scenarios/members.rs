@@ -234,7 +234,7 @@ impl Stage {
                     ));
                     lines.extend(acme.portal_names.iter().map(|it| format!("portal {it}")));
                     if let Some(left_out) = &acme.left_out {
-                        let at = since(holdfast_mail::Timestamp(left_out.since_ms));
+                        let at = since(Timestamp(left_out.since_ms));
                         lines.push(format!("left out since {at}: {}", left_out.why));
                     }
                     let next = acme.next_key.iter();
