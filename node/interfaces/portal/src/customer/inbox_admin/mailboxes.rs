@@ -74,7 +74,7 @@ pub(super) enum Fill {
     Unreached,
 }
 
-/// The states of people whom no link reaches by mail.
+/// In these states, a person gets no link by mail.
 pub(super) const UNREACHED: [LinkState; 2] = [LinkState::NoPrivateAddress, LinkState::Bounced];
 
 pub(super) fn proposed(
