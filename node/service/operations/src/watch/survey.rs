@@ -113,7 +113,7 @@ impl Survey {
                         survey.unprotected += 1;
                         survey.lost += u64::from(was_protected);
                     }
-                    Kind::Unchecked { .. } => survey.unchecked += 1,
+                    Kind::Unchecked { .. } | Kind::PrimaryUnchecked => survey.unchecked += 1,
                     _ => {}
                 }
             }

@@ -67,6 +67,8 @@ impl Topic {
             }),
             // An operator or a billing system has caused these, and needs no event.
             Kind::Unproven(_) | Kind::Cancelled(_) | Kind::Suspended => return None,
+            // Every new primary begins so. If its check fails, that is the event.
+            Kind::PrimaryUnchecked => return None,
             // Other events report these: those of the cluster, of expired mail and of the queue.
             Kind::NotAccepting(_) | Kind::Missed { .. } | Kind::Waiting { .. } => return None,
         })

@@ -92,6 +92,7 @@ fn of_problem(domain: &Domain, status: &DomainStatus, kind: &Kind) -> Option<Rem
         | Kind::QuotaSmall { .. }
         | Kind::BoundReached(_)
         | Kind::RecipientsUnknown
+        | Kind::PrimaryUnchecked
         | Kind::SourceFailed { .. }
         | Kind::SentWaiting { .. }
         | Kind::HostWaiting { .. } => {

@@ -1,8 +1,8 @@
 //! The one state of a domain, for `status`, `domain list`, `top`, `events`, metrics, notices, portal and API.
 //!
 //! The state is a list of problems. What is not known is a problem too, so a domain is green only if the cluster has
-//! evidence for all of this: senders find a node that takes mail, the log commits, a usual message fits, queued mail
-//! moves, nothing waits for a person, and nothing has expired unseen.
+//! evidence for all of this: senders find a node that takes mail, the log commits, the primary answers, a usual message
+//! fits, queued mail moves, nothing waits for a person, and nothing has expired unseen.
 
 pub mod backlog;
 mod problem;
@@ -129,7 +129,12 @@ impl<'a> States<'a> {
                     kind: Kind::Unchecked { why },
                 });
             }
-            state.problems.extend(zone);
+            match zone {
+                Some(problem) => state.problems.push(problem),
+                // A change of the primary or of its route deletes the last result.
+                None if is_delivered && reach.is_none() => state.add(None, Kind::PrimaryUnchecked),
+                None => {}
+            }
             self.sent_mail(domain, &mut state)?;
             self.expired_mail(domain, &mut state)?;
             self.mistaken_changes(domain, &policy, &mut state)?;

@@ -141,9 +141,12 @@ pub enum Kind {
     TargetGone {
         address: String,
     },
+    /// It is not known what the zone says.
     Unchecked {
         why: String,
     },
+    /// The zone is right, but no check of this primary with this route is recorded yet.
+    PrimaryUnchecked,
 }
 
 impl Kind {
@@ -207,7 +210,7 @@ impl Kind {
             Self::SentWaiting { .. } => 23,
             Self::TargetGone { .. } => 24,
             Self::QuotaSmall { .. } => 25,
-            Self::Unchecked { .. } => 26,
+            Self::Unchecked { .. } | Self::PrimaryUnchecked => 26,
         }
     }
 
@@ -328,6 +331,7 @@ impl Kind {
             Self::Unchecked { why } => {
                 format!("It is not known whether the MX records name a node: {why}.")
             }
+            Self::PrimaryUnchecked => "It is not known yet whether the mail server answers.".to_owned(),
         }
     }
 
@@ -344,6 +348,9 @@ impl Kind {
             Self::Unprotected { fix, .. } => return advice(fix, domain, audience),
             Self::RefusesNodes { demand, .. } => return advice(demand.fix(), domain, audience),
             Self::Unproven(record) => return format!("Add this line to its zone: {record}"),
+            Self::PrimaryUnchecked => {
+                return "It is checked automatically, usually within a minute.".to_owned();
+            }
             Self::TargetGone { .. } => (
                 format!(
                     "Remove it, or test it to have it used again: `holdfast notify list --domain {name}`"

@@ -1,7 +1,7 @@
 use std::sync::Arc;
 
 use holdfast_fixtures::ledger::{Counting, TestState, domain};
-use holdfast_ledger::{Command, Disposal, Outcome, PolicyChange, Reply, Route, Verdict};
+use holdfast_ledger::{Command, Disposal, Outcome, PolicyChange, Primary, Reply, Route, Verdict};
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, ReversePath};
 
 use super::*;
@@ -57,6 +57,7 @@ fn is(ledger: &TestState, expected: &str) {
 fn a_domain_is_green_only_while_its_zone_is_known_to_name_a_node() {
     let mut ledger = TestState::at_level(level::NEWEST);
     ledger.add(NAME);
+    ledger.observe(NAME, true);
     is(&ledger, "grey: unchecked");
     ledger.read_zone(NAME, Err("timeout"));
     is(&ledger, "grey: unchecked");
@@ -70,6 +71,51 @@ fn a_domain_is_green_only_while_its_zone_is_known_to_name_a_node() {
     is(&ledger, "green:");
     ledger.pass(DAY * 3);
     is(&ledger, "grey: unchecked");
+}
+
+#[test]
+fn a_new_domain_primary_or_route_is_not_green_before_the_primary_has_answered() {
+    let mut ledger = TestState::at_level(level::NEWEST);
+    ledger.add(NAME);
+    ledger.read_zone(NAME, Ok(""));
+    is(&ledger, "grey: unchecked");
+    let new_primary = Command::SetDomain {
+        domain: domain(NAME),
+        primary: Primary {
+            host: "new.example.org".to_owned(),
+            port: 25,
+        },
+        must_be_new: false,
+        must_exist: true,
+    };
+    let new_route = Command::SetRoute {
+        domain: domain(NAME),
+        route: Route {
+            private: true,
+            ..Route::default()
+        },
+    };
+    for change in [new_primary, new_route] {
+        ledger.observe(NAME, true);
+        is(&ledger, "green:");
+        ledger.enter(change);
+        is(&ledger, "grey: unchecked");
+    }
+    ledger.observe(NAME, false);
+    is(&ledger, "yellow: down");
+}
+
+#[test]
+fn a_domain_that_fetches_its_mail_is_green_without_a_check_of_its_primary() {
+    let mut ledger = TestState::at_level(level::NEWEST);
+    ledger.add(NAME);
+    ledger.read_zone(NAME, Ok(""));
+    let fetches = PolicyChange {
+        atrn: Some(true),
+        ..PolicyChange::default()
+    };
+    ledger.set(NAME, fetches);
+    is(&ledger, "green:");
 }
 
 #[test]
@@ -225,6 +271,7 @@ fn the_mail_of_a_host_below_the_domain_counts_too() {
         domain: domain(NAME),
         route,
     });
+    ledger.observe(NAME, true);
     ledger.set(
         NAME,
         PolicyChange {
