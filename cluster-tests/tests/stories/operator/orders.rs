@@ -54,6 +54,7 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
                 .contains("scope `private`")
         );
         assert_eq!(billing.post(&domains, &order("sender.test")).code, 200);
+        sandbox.wait_until_it_says("n2", "status", &["\"unproven\":1"]);
         assert_eq!(
             billing
                 .post(&format!("{domains}/sender.test/prove"), &json!({}))

@@ -117,6 +117,7 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "unprotected": counts.unprotected,
             "lost": counts.lost,
             "unchecked": counts.unchecked,
+            "unproven": counts.unproven,
         })),
         "no_room": status.no_room,
         "stalled": status.stalled,

@@ -79,7 +79,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         return lines;
     }
     lines.push(String::new());
-    if let Some(says) = protection(status) {
+    for says in protection(status) {
         lines.extend(output::wrapped(&says, columns));
     }
     lines.extend(output::wrapped(&mail(status), columns));
@@ -116,16 +116,19 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
     lines
 }
 
-/// A sentence with the number of unprotected domains, if there are any.
-pub(super) fn protection(status: &StatusReply) -> Option<String> {
-    let domains = status
-        .protection
-        .map(|it| it.unprotected)
-        .filter(|n| *n > 0)?;
-    let domains = output::count(domains, "domain");
-    Some(format!(
-        "Not protected: {domains} (holdfast domain list --state unprotected)."
-    ))
+/// A sentence with the number of unprotected domains, and one with that of unproven orders, if there are any.
+pub(super) fn protection(status: &StatusReply) -> impl Iterator<Item = String> {
+    let counts = status.protection.unwrap_or_default();
+    [
+        ("Not protected", counts.unprotected, "unprotected"),
+        ("Ordered, not proven", counts.unproven, "unproven"),
+    ]
+    .into_iter()
+    .filter(|(_, domains, _)| *domains > 0)
+    .map(|(title, domains, state)| {
+        let domains = output::count(domains, "domain");
+        format!("{title}: {domains} (holdfast domain list --state {state}).")
+    })
 }
 
 /// How much finished mail is listed, if any is.

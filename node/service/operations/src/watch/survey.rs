@@ -26,6 +26,8 @@ pub struct Survey {
     /// Of the unprotected ones, those that were protected before.
     pub lost: u64,
     pub unchecked: u64,
+    /// Orders whose DNS does not prove the owner yet.
+    pub unproven: u64,
     /// All domains and orders, sorted by name.
     pub domains: Vec<Surveyed>,
     /// The plans that these domains are on.
@@ -136,6 +138,7 @@ impl Survey {
             after = Some(last.name.clone());
             for order in page {
                 let state = states.of(&order.name)?;
+                self.unproven += 1;
                 self.add(order.name, &state, Some(&order.terms.plan));
             }
         }

@@ -205,6 +205,7 @@ pub async fn with_health(
             unprotected: survey.unprotected,
             lost: survey.lost,
             unchecked: survey.unchecked,
+            unproven: survey.unproven,
         }),
         finished: has_fates.then_some(finished),
         fates: has_fates.then_some(query::fates(&view)?),

@@ -141,9 +141,7 @@ impl Screen {
     fn domains(&self, width: usize, height: usize) -> Text<'static> {
         let status = &self.status;
         let mut lines = vec![Line::raw(output::cut(&text::mail(status), width))];
-        let more = text::protection(status)
-            .into_iter()
-            .chain(text::finished(status));
+        let more = text::protection(status).chain(text::finished(status));
         lines.extend(more.map(|says| Line::raw(output::cut(&says, width))));
         if status.held_messages == 0 {
             return lines.into();
