@@ -120,6 +120,9 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
             billing.post(&domains, &order(DOMAIN)).json()["reason"],
             "other_owner"
         );
+        let path = format!("{domains}/{DOMAIN}?reference=666");
+        let refusal = billing.call("GET", &path, &json!({})).body;
+        assert!(refusal.contains("an operator has added"), "{refusal}");
 
         let mut eve = logged_in(&sandbox, "eve");
         for sender in [BOB, ""] {

@@ -21,7 +21,10 @@ impl From<Error> for Failure {
                         "other_owner",
                         &format!("another customer has ordered the domain; {fix}"),
                     ),
-                    _ => Self::conflict("other_owner", "the domain is another customer's"),
+                    _ => Self::conflict(
+                        "other_owner",
+                        "the domain exists with another reference, or an operator has added it without one",
+                    ),
                 };
             }
             Some(Refusal::AccountExists) => {

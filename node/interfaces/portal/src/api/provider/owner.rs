@@ -51,7 +51,7 @@ impl Owner {
             return Ok(());
         };
         match reference(&portal.cluster.view(), &name)? {
-            Some(reference) if reference != *wanted => Err(other_owner()),
+            Some(reference) if reference != *wanted => Err(other_owner(&reference)),
             _ => Ok(()),
         }
     }
@@ -117,8 +117,10 @@ impl NamedOwner {
                 .filter(|it| it.was_protected)
                 .map(|_| String::new()),
         };
-        let fits = last.is_none_or(|last| last == self.reference);
-        fits.then_some(()).ok_or_else(other_owner)
+        match last {
+            Some(last) if last != self.reference => Err(other_owner(&last)),
+            _ => Ok(()),
+        }
     }
 }
 
@@ -127,6 +129,11 @@ fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError
     query::reference(view, &names::stored(view, name)?)
 }
 
-fn other_owner() -> Failure {
-    Failure::conflict("other_owner", "the domain has another reference")
+/// The refusal for a domain that has this reference, and not that of the request.
+fn other_owner(reference: &str) -> Failure {
+    let why = match reference {
+        "" => "an operator has added the domain, so its reference is empty",
+        _ => "the domain has another reference",
+    };
+    Failure::conflict("other_owner", why)
 }
