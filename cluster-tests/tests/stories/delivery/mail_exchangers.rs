@@ -75,6 +75,9 @@ fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_lo
         );
         assert_eq!(queued(&sandbox, "n2"), 1);
         let allow = ["domain", "route", DOMAIN, "--private-addresses", "allow"];
+        let checked = sandbox.ask("n1", &["domain", "check", DOMAIN]);
+        let findings = String::from_utf8_lossy(&checked.stdout);
+        assert!(findings.contains(&allow.join(" ")), "{findings}");
         let route = sandbox.must("n3", &allow);
         assert_eq!(route["to"], "mx", "{route}");
         mailbox.wait_for(1);

@@ -21,7 +21,7 @@ use holdfast_operations::domains::check;
 use holdfast_operations::domains::contract::retired;
 use holdfast_operations::domains::explain::{BY_MX, REFUSED_MAX};
 use holdfast_operations::domains::lifetime::Shortened;
-use holdfast_operations::domains::names::{current_record, parse, parse_primary};
+use holdfast_operations::domains::names::{current_record, parse};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
 use holdfast_operations::self_service::DomainActor;
@@ -151,6 +151,11 @@ pub(super) async fn set(
     let purge_warning = retired::find(&cluster, &request.name)?.map(|_| {
         "the name is added as a new customer's, which purges the finished mail of its cancelled owner".to_owned()
     });
+    let primary_warning = if request.look_up_primary {
+        check::primary_warning(&cluster, &change).await
+    } else {
+        None
+    };
     Ok(match change::set(&cluster, &call.person, change).await? {
         Changed::Order(order) => {
             to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
@@ -163,29 +168,9 @@ pub(super) async fn set(
             name,
             primary,
             shortened: shortened.as_ref().map(shortened_to_wire),
-            warning: Vec::from_iter(
-                purge_warning
-                    .into_iter()
-                    .chain(primary_warning(&cluster, &request).await),
-            )
-            .join("; "),
+            warning: Vec::from_iter(purge_warning.into_iter().chain(primary_warning)).join("; "),
             ..wire::Domain::default()
         },
-    })
-}
-
-/// Warns if the new primary has no address in the DNS. That is no error, because its records can be added later.
-async fn primary_warning(cluster: &Cluster, request: &wire::DomainSetRequest) -> Option<String> {
-    if !request.look_up_primary || request.primary == BY_MX {
-        return None;
-    }
-    let host = parse_primary(&request.primary).ok()?.host;
-    check::has_no_address(cluster, &host).await.then(|| {
-        format!(
-            "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
-             --primary HOST",
-            request.name
-        )
     })
 }
 

@@ -78,9 +78,10 @@ pub enum NoSession {
          us; mail is kept; set the domain's real primary"
     )]
     Ourselves { host: String, address: SocketAddr },
+    /// The text names no domain: all domains of a server share the result of one check.
     #[error(
-        "{address}, an address of {host}, is private; mail is kept; if it is right, allow it with \
-         `domain route NAME --private-addresses allow`"
+        "{address}, an address of {host}, is private; mail is kept; if it is right, allow private addresses with \
+         `domain route`"
     )]
     Private { host: String, address: IpAddr },
     #[error(transparent)]

@@ -1,22 +1,18 @@
-//! Runs a domain's check on every node. Also has the DNS checks of a new primary, such as for a mail loop.
+//! Runs a domain's check on every node.
 
 use std::time::Duration;
 
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{self as wire, CheckReply, CheckRequest};
 use holdfast_context::Cluster;
-use holdfast_ledger::Primary;
 use holdfast_mail::checkup::{About, Finding, Weight};
 use holdfast_mail::{Domain, NodeId};
-use holdfast_transport::primary::hosts;
 use tokio::time::timeout;
 
 use super::findings;
 
 /// How long a node's check may take. DNS servers that do not answer need most of this time.
 const CHECK_TIME_MAX: Duration = Duration::from_secs(40);
-
-const DNS_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// Asks another node for its findings about a domain.
 pub(super) struct Check;
@@ -46,27 +42,6 @@ async fn check_here(cluster: &Cluster, domain: &Domain) -> Result<Vec<Finding>, 
     )
     .await;
     looked.unwrap_or_else(|_| Err("it took too long".to_owned()))
-}
-
-/// Whether the primary is a node of this cluster. Without a primary, the hosts in the domain's MX records are checked.
-/// If the DNS does not answer, the result is false: each delivery checks it again.
-pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Primary>) -> bool {
-    let resolver = cluster.resolver();
-    let looked = timeout(DNS_TIME_MAX, async {
-        match primary {
-            Some(Primary { host, port }) => {
-                hosts::leads_to_us(cluster, resolver, host, *port).await
-            }
-            None => hosts::exchangers_lead_to_us(cluster, resolver, domain).await,
-        }
-    });
-    looked.await.unwrap_or(false)
-}
-
-/// Whether the DNS says that the host has no address. False if the DNS does not answer.
-pub async fn has_no_address(cluster: &Cluster, host: &str) -> bool {
-    let found = timeout(DNS_TIME_MAX, cluster.resolver().addresses(host)).await;
-    matches!(found, Ok(Err(error)) if error.kind() == std::io::ErrorKind::NotFound)
 }
 
 /// The findings of every member, with the member's name.

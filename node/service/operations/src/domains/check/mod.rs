@@ -2,6 +2,7 @@
 
 mod all_nodes;
 pub(crate) mod certificates;
+mod new_primary;
 pub mod zone;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,14 +13,14 @@ use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
 use holdfast_mail::Domain;
-use holdfast_mail::checkup::{About, Evidence, Finding, Host, Mail, hosts_wanted, judge};
+use holdfast_mail::checkup::{About, Evidence, Finding, Host, Mail, Weight, hosts_wanted, judge};
 use holdfast_net::dns::{Exchangers, Resolver, ascii};
-use holdfast_transport::primary::dial::literal;
+use holdfast_transport::primary::dial::{NoSession, literal};
 use holdfast_transport::primary::reversed::ReversedConnections;
-use holdfast_transport::primary::target::Destination;
+use holdfast_transport::primary::target::{Destination, Unreachable};
 use holdfast_transport::primary::{health, mta_sts};
 
-pub use all_nodes::{has_no_address, leads_to_us};
+pub use new_primary::{leads_to_us, primary_warning};
 
 /// How long a name server may take to answer at all.
 const RESOLVER_TIME_MAX: Duration = Duration::from_secs(5);
@@ -131,8 +132,17 @@ pub async fn findings(
     let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
     let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
     evidence.out_of_service = evidence.ours.iter().filter(is_out).cloned().collect();
+    let is_private = matches!(
+        reached,
+        Err(Unreachable::NoSession(NoSession::Private { .. }))
+    );
     evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
     let mut found = judge(&evidence);
+    let is_unreached = |it: &&mut Finding| it.is_about_primary() && it.weight == Weight::Fault;
+    if is_private && let Some(unreached) = found.iter_mut().find(is_unreached) {
+        let allow = allow_private(domain);
+        unreached.fix = format!("give it a public address, or have an operator run `{allow}`");
+    }
     found.extend(client_unknown);
     if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
         found.push(Finding::warning(
@@ -149,6 +159,11 @@ pub async fn findings(
     }
     found.sort();
     Ok(found)
+}
+
+/// The command that lets a domain's mail go to private addresses.
+fn allow_private(domain: &Domain) -> String {
+    format!("holdfast domain route {domain} --private-addresses allow")
 }
 
 /// The members that answer, and that take mail.
