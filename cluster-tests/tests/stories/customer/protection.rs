@@ -141,3 +141,29 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
         );
     });
 }
+
+#[test]
+fn a_check_that_finds_the_primary_back_ends_its_outage() {
+    apart(|| {
+        let mut primary = Mailbox::new();
+        let zone = Zone::new(Duration::from_secs(1));
+        zone.says(&format!(
+            "{UNPROTECTED}example.test. MX 20 n1.holdfast.test."
+        ));
+        let dns = ["--dns", &zone.address().to_string()];
+        let sandbox = Sandbox::start_with(1, DOMAIN, primary.address(), &dns);
+        sandbox.must("n1", &["domain", "set", DOMAIN, "--probe", "1h"]);
+        let wait_for_state = |state: &str| {
+            wait_for(state, || {
+                let shown = sandbox.must("n1", &["domain", "show", DOMAIN]);
+                (shown["state"] == state).then_some(())
+            });
+        };
+        wait_for_state("down");
+
+        // No mail is queued, so the node would not look again for an hour.
+        primary.come_up();
+        drop(sandbox.ask("n1", &["domain", "check", DOMAIN]));
+        wait_for_state("protected");
+    });
+}

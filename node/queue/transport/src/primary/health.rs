@@ -8,13 +8,14 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use holdfast_ledger::query::Reach;
-use holdfast_ledger::{Command, Observation, Policy, WhileUp, query};
+use holdfast_ledger::{Command, Observation, Policy, WhileUp, level, query};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, DownReason, NodeId, Timestamp};
 use holdfast_net::ping;
 use tokio::time::Instant;
 
 use crate::primary::other_nodes;
+use crate::primary::server::Server;
 use crate::primary::target::{Destination, Purpose, Unreachable};
 use holdfast_context::Cluster;
 
@@ -98,6 +99,37 @@ pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> 
     activity.blocked().reached(me, destination.domain.as_str());
     connection.quit().await;
     Ok(Reached { client_refusal })
+}
+
+/// Like [`reached`], for a check that a person asks for. If the primary answers and the cluster does not know that, it
+/// is recorded at once. One failure is no outage, so that is left to the periodic checks.
+///
+/// # Errors
+/// The primary does not answer EHLO.
+pub async fn check_now(destination: &Destination) -> Result<Reached, Unreachable> {
+    let Destination {
+        cluster, domain, ..
+    } = destination;
+    let began = cluster.time();
+    let server = Server::of_domain(cluster, domain);
+    let reached = reached(destination).await?;
+    let is_news = query::reach(&cluster.view(), domain)?.is_none_or(|it| it.down.is_some());
+    // No periodic check would ever correct the record of such a domain.
+    let needs_sign_in = query::policy(&cluster.view(), domain)?.signed_in_only;
+    // The barrier shows whether the domain has got another server meanwhile, also on a node that was behind.
+    if is_news
+        && !needs_sign_in
+        && cluster.read_barrier().await
+        && Server::of_domain(cluster, domain) == server
+    {
+        let seen = Observation {
+            domain: domain.clone(),
+            down: None,
+            began: (cluster.level() >= level::CHECK_TIMES).then_some(began),
+        };
+        note(cluster, vec![seen]).await;
+    }
+    Ok(reached)
 }
 
 /// Whether other nodes reach a server that this node has not reached.

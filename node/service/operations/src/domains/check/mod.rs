@@ -121,7 +121,7 @@ pub async fn findings(
         reversed: ReversedConnections::default(),
         relay: None,
     };
-    let (reached, in_service) = tokio::join!(health::reached(&destination), in_service(cluster));
+    let (reached, in_service) = tokio::join!(health::check_now(&destination), in_service(cluster));
     let unreadable = |error: KvError| error.to_string();
     let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
     let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
