@@ -61,7 +61,8 @@ impl Error {
             }
             (_, Refusal::NotProven) => Advised::new(
                 refusal.to_string(),
-                "see whose order it is: holdfast domain show DOMAIN. `domain remove` cancels it",
+                "`domain show` has the record that its DNS needs, and with --json the reference. `domain prove` looks for \
+                 that record, and `domain remove` cancels the order",
             ),
             _ => refusal.to_string().into(),
         }

@@ -58,7 +58,7 @@ fn reachability(evidence: &Evidence) -> Finding {
         )),
         (Err(why), Leaves::Delivered) => Finding::fault(
             format!("{primary} does not answer: {why}"),
-            "if it is not down, let our nodes connect to it",
+            "if it is not down, check its name and port, and let our nodes connect to it",
         ),
         (Ok(()), _) => Finding::good(format!("{primary} answers")),
     };

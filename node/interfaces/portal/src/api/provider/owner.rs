@@ -132,7 +132,10 @@ fn reference(view: &dyn KvRead, name: &Domain) -> Result<Option<String>, KvError
 /// The refusal for a domain that has this reference, and not that of the request.
 fn other_owner(reference: &str) -> Failure {
     let why = match reference {
-        "" => "an operator has added the domain, so its reference is empty",
+        "" => {
+            "an operator has added the domain, so its reference is empty. If it is this customer's, PATCH the \
+             domain with `reference` in the body only"
+        }
         _ => "the domain has another reference",
     };
     Failure::conflict("other_owner", why)
