@@ -206,8 +206,9 @@ impl Switch {
         inner.now += 1;
         let now = inner.now;
         let mut wake = Vec::new();
-        inner.flows.retain(|flow| Arc::strong_count(flow) > 1);
-        for flow in inner.flows.clone() {
+        let mut flows = std::mem::take(&mut inner.flows);
+        flows.retain(|flow| Arc::strong_count(flow) > 1);
+        for flow in &flows {
             let mut flow = flow.lock();
             if flow.in_flight.is_empty() || inner.cut.contains(&(flow.from, flow.to)) {
                 continue;
@@ -223,6 +224,7 @@ impl Switch {
                 wake.extend(flow.reader.take());
             }
         }
+        inner.flows = flows;
         drop(inner);
         wake.into_iter().for_each(Waker::wake);
     }
