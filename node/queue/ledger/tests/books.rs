@@ -2,6 +2,7 @@
 //! delivered, or listed with its fate, until the time of the list is over or a person removes it.
 
 mod audit;
+mod bootstrap;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -88,7 +89,7 @@ impl World {
             now: 1_800_000_000_000,
             ..Self::default()
         };
-        world.enter(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
+        world.enter(bootstrap::at_level(level::NEWEST));
         for name in &DOMAINS[..2] {
             let host = "mx.example".into();
             let port = 25;

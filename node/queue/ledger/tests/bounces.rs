@@ -3,6 +3,7 @@
 //! only if, one of its domains has room.
 
 mod audit;
+mod bootstrap;
 
 use std::collections::BTreeMap;
 
@@ -77,9 +78,7 @@ impl World {
     }
 
     fn run(mut self) {
-        self.enter(holdfast_fixtures::ledger::bootstrap(
-            holdfast_ledger::level::NEWEST,
-        ));
+        self.enter(bootstrap::at_level(holdfast_ledger::level::NEWEST));
         for name in DOMAINS {
             let domain = Domain::parse(name).unwrap();
             self.enter(Command::SetDomain {

@@ -1,5 +1,7 @@
 //! Tests the limits, and errors of the store.
 
+mod bootstrap;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 
@@ -408,7 +410,7 @@ impl Kv for WithTombstones {
 
 #[test]
 fn an_entry_in_a_full_audit_costs_no_more_than_the_one_before() {
-    let bootstrap = holdfast_fixtures::ledger::bootstrap(level::NEWEST);
+    let bootstrap = bootstrap::at_level(level::NEWEST);
     let mut kv = WithTombstones::default();
     assert_eq!(enter(&mut kv, 1, START, vec![bootstrap]), [Reply::Done]);
     let notes = (0..12_000).map(|n| by("operator", n.to_string(), Command::Note));

@@ -2,6 +2,7 @@
 //! and all counts stay exact.
 
 mod audit;
+mod bootstrap;
 
 use std::collections::BTreeSet;
 
@@ -84,7 +85,7 @@ impl World {
             now: START,
             messages: 0,
         };
-        world.enter(holdfast_fixtures::ledger::bootstrap(level::NEWEST));
+        world.enter(bootstrap::at_level(level::NEWEST));
         world.enter(Command::SetPlan {
             name: "basic".to_owned(),
             change: PlanChange {

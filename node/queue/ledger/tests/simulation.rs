@@ -3,6 +3,7 @@
 //! bills.
 
 mod audit;
+mod bootstrap;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,9 +63,7 @@ impl World {
     }
 
     fn run(mut self) {
-        self.enter(holdfast_fixtures::ledger::bootstrap(
-            holdfast_ledger::level::NEWEST,
-        ));
+        self.enter(bootstrap::at_level(holdfast_ledger::level::NEWEST));
         self.enter(Command::SetPlan {
             name: "basic".to_owned(),
             change: PlanChange {

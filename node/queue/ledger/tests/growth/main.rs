@@ -1,6 +1,8 @@
 //! Nothing gets slower with the depth of a queue, or larger with the age of a cluster.
 
 mod age;
+#[path = "../bootstrap/mod.rs"]
+mod bootstrap;
 mod depth;
 mod erasure;
 mod people;
@@ -89,7 +91,7 @@ impl World {
             now: 1_800_000_000_000,
             used: BTreeSet::new(),
         };
-        world.enter(holdfast_fixtures::ledger::bootstrap(level));
+        world.enter(bootstrap::at_level(level));
         let host = "mx.example".into();
         let port = 25;
         world.enter(Command::SetDomain {
