@@ -13,6 +13,7 @@ use holdfast_mail::Advised;
 use holdfast_net::dns::{Memory, Resolver};
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_operations::{Error, Kind};
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
 use super::error::ServeError;
@@ -50,7 +51,7 @@ impl Node {
             MembershipRequest::Join { token, progress } => match self.join(&token).await {
                 Ok((new, members)) => {
                     let cluster = member.insert(new).cluster.clone();
-                    tokio::spawn(catch_up(cluster, members, progress));
+                    spawn(catch_up(cluster, members, progress));
                 }
                 Err(status) => {
                     let _is_gone = progress.send(Err(status)).await;

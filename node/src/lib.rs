@@ -38,6 +38,7 @@ mod tests;
 
 use std::path::Path;
 
+use futures::future::BoxFuture;
 use holdfast_config::Config;
 use holdfast_context::observe::{self, supervisor};
 use holdfast_net::authority;
@@ -49,12 +50,14 @@ pub use error::ServeError;
 use node::Node;
 
 /// Runs the node that the file at `path` describes, until SIGTERM or SIGINT.
-pub async fn serve(path: &Path) -> Result<(), ServeError> {
-    let config = Config::read(path)?;
-    observe::start_log(&config.log).map_err(ServeError::Threads)?;
-    let outcome = run(path, config).await;
-    holdfast_system::log::flush();
-    outcome
+pub fn serve(path: &Path) -> BoxFuture<'_, Result<(), ServeError>> {
+    Box::pin(async move {
+        let config = Config::read(path)?;
+        observe::start_log(&config.log).map_err(ServeError::Threads)?;
+        let outcome = run(path, config).await;
+        holdfast_system::log::flush();
+        outcome
+    })
 }
 
 async fn run(path: &Path, config: Config) -> Result<(), ServeError> {

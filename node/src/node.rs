@@ -15,6 +15,7 @@ use holdfast_context::observe::{Metrics, Traces, supervisor};
 use holdfast_net::greeting::node_wanted;
 use holdfast_operations::accounts::Authenticator;
 use holdfast_storage::{FlushTimes, Severity, delete_unfinished_blobs, release_reserve};
+use holdfast_system::spawn;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
 use tokio::time::MissedTickBehavior;
@@ -276,7 +277,7 @@ fn open_admin_socket(config: &Config, admin: &Admin) -> Result<(), ServeError> {
                 "the admin socket {} cannot be created yet, and is tried again: {error}",
                 socket.display()
             );
-            tokio::spawn(async move {
+            spawn(async move {
                 while open().is_err() {
                     tokio::time::sleep(RETRY_OPEN_EVERY).await;
                 }
@@ -295,7 +296,7 @@ fn open_admin_socket(config: &Config, admin: &Admin) -> Result<(), ServeError> {
 fn stop_at_signals(stop: CancellationToken) -> Result<(), ServeError> {
     let mut terminate = signal(SignalKind::terminate()).map_err(ServeError::Signals)?;
     let mut interrupt = signal(SignalKind::interrupt()).map_err(ServeError::Signals)?;
-    tokio::spawn(async move {
+    spawn(async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}

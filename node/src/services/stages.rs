@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, query};
-use holdfast_system::vital;
+use holdfast_system::{spawn, vital};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -173,7 +173,7 @@ impl Services {
                 ),
             }
         };
-        tasks.spawn(vital(watched, self.fatal.clone()));
+        spawn(tasks.track_future(vital(watched, self.fatal.clone())));
     }
 
     /// Stops the services of a stage, and of the stages inside it. Returns when those of the stage itself have ended.

@@ -12,6 +12,7 @@ use holdfast_operations::drill::plan::{self, DrillRequest};
 use holdfast_operations::drill::{control, schedule};
 use holdfast_operations::{Error, Person};
 use holdfast_reports::{ResultStream, drill};
+use holdfast_system::spawn;
 use tokio::sync::{broadcast, mpsc};
 use tokio::time::{MissedTickBehavior, interval};
 
@@ -33,7 +34,7 @@ pub(super) async fn run(
     let mut effects = cluster.effects(|it| matches!(it, Effect::DrillChanged));
     let id = control::begin(&cluster, person, plan).await?;
     let (progress, steps) = mpsc::channel(16);
-    tokio::spawn(async move {
+    spawn(async move {
         let mut ticks = interval(POLL_EVERY);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut last = None;

@@ -36,6 +36,7 @@ use holdfast_net::listen::Listener;
 use holdfast_operations::accounts::Authenticator;
 use holdfast_operations::watch::Surveys;
 use holdfast_operations::{Error, Fix, Person};
+use holdfast_system::spawn;
 use tokio::sync::{mpsc, oneshot};
 
 use access::authentication::{Authentication, Endpoint};
@@ -91,7 +92,7 @@ impl Admin {
         let serving = server
             .add_service(self.service())
             .serve_with_incoming(incoming);
-        tokio::spawn(report_end("socket", serving));
+        spawn(report_end("socket", serving));
         Ok(())
     }
 
@@ -104,7 +105,7 @@ impl Admin {
         let serving = server
             .add_service(self.service())
             .serve_with_incoming(incoming);
-        tokio::spawn(report_end("port", serving));
+        spawn(report_end("port", serving));
     }
 
     fn auth(&self, endpoint: Endpoint) -> Authentication {

@@ -3,6 +3,7 @@
 use holdfast_ledger::KvError;
 use holdfast_operations::Error;
 use holdfast_reports::ResultStream;
+use holdfast_system::spawn;
 use prost::Message;
 use tokio::sync::mpsc;
 
@@ -22,7 +23,7 @@ where
     P: Send + 'static,
 {
     let (out, pages) = mpsc::channel(PAGES_AHEAD);
-    tokio::spawn(async move {
+    spawn(async move {
         let error = loop {
             // Reading a page of domains can take long, and must not block the threads that carry mail.
             let read;
@@ -56,7 +57,7 @@ where
     P: Send + 'static,
 {
     let (out, pages) = mpsc::channel(PAGES_AHEAD);
-    tokio::spawn(async move {
+    spawn(async move {
         let mut next = Some(None);
         while let Some(position) = next.take() {
             let page = read(position).map(|(page, last)| {

@@ -46,6 +46,7 @@ use axum::http::{HeaderValue, Request, header};
 use axum::middleware::{Next, from_fn, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_inbound as inbound;
 use holdfast_ledger::{KvError, KvRead, query};
@@ -59,6 +60,7 @@ use holdfast_operations::accounts::{Authenticator, SessionKey};
 use holdfast_operations::mail_search::Tally;
 use holdfast_operations::pickup::request::PickupRequests;
 use holdfast_system::compute::Pool;
+use holdfast_system::spawn;
 use holdfast_transport::primary::relay::Relay;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
@@ -141,53 +143,55 @@ pub struct Options {
 }
 
 /// Serves until `stop` is cancelled, and then finishes what is in progress.
-pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
-    let copies = Copies::default();
-    let _asking = AbortOnDropHandle::new(tokio::spawn(copies.clone().poll(cluster.clone())));
-    let index = Arc::<index::Index>::default();
-    let _tidying = AbortOnDropHandle::new(tokio::spawn(index.clone().expire_blocks()));
-    let previews = Arc::<reading::preview::Previews>::default();
-    let _expiring = AbortOnDropHandle::new(tokio::spawn(previews.clone().expire()));
-    let closing = cluster.closing(&stop);
-    let (to_pages, stopping) = watch::channel(*closing.borrow());
-    let ending = end_open_pages(cluster.clone(), closing, to_pages);
-    let _ending = AbortOnDropHandle::new(tokio::spawn(ending));
-    let resets = Resets::new(
-        cluster.clone(),
-        options.url.clone(),
-        options.relay,
-        stop.clone(),
-    );
-    let portal = Arc::new(Portal {
-        resets: options.password_reset.then_some(resets),
-        index,
-        preparing: Arc::new(Semaphore::new(1)),
-        stopping,
-        url: options.url,
-        sandbox_key: options.sandbox_key,
-        cluster,
-        authenticator: options.authenticator,
-        release: options.release,
-        relying_party: RelyingParty::default(),
-        copies,
-        tallies: Cache::new(),
-        graces: Cache::new(),
-        inbound: options.inbound,
-        uses: Mutex::default(),
-        checks: Mutex::default(),
-        tests: Mutex::default(),
-        dmarc: replies::DmarcCache::default(),
-        previews,
-        colleagues: Cache::new(),
-    });
-    let cluster = portal.cluster.clone();
-    let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
-    let site = Site {
-        router: router(portal, spool),
-        requests: &REQUESTS,
-        refusal: page::of_problem,
-    };
-    web::serve(options.listener, options.tls, site, stop).await;
+pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let copies = Copies::default();
+        let _asking = AbortOnDropHandle::new(spawn(copies.clone().poll(cluster.clone())));
+        let index = Arc::<index::Index>::default();
+        let _tidying = AbortOnDropHandle::new(spawn(index.clone().expire_blocks()));
+        let previews = Arc::<reading::preview::Previews>::default();
+        let _expiring = AbortOnDropHandle::new(spawn(previews.clone().expire()));
+        let closing = cluster.closing(&stop);
+        let (to_pages, stopping) = watch::channel(*closing.borrow());
+        let ending = end_open_pages(cluster.clone(), closing, to_pages);
+        let _ending = AbortOnDropHandle::new(spawn(ending));
+        let resets = Resets::new(
+            cluster.clone(),
+            options.url.clone(),
+            options.relay,
+            stop.clone(),
+        );
+        let portal = Arc::new(Portal {
+            resets: options.password_reset.then_some(resets),
+            index,
+            preparing: Arc::new(Semaphore::new(1)),
+            stopping,
+            url: options.url,
+            sandbox_key: options.sandbox_key,
+            cluster,
+            authenticator: options.authenticator,
+            release: options.release,
+            relying_party: RelyingParty::default(),
+            copies,
+            tallies: Cache::new(),
+            graces: Cache::new(),
+            inbound: options.inbound,
+            uses: Mutex::default(),
+            checks: Mutex::default(),
+            tests: Mutex::default(),
+            dmarc: replies::DmarcCache::default(),
+            previews,
+            colleagues: Cache::new(),
+        });
+        let cluster = portal.cluster.clone();
+        let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
+        let site = Site {
+            router: router(portal, spool),
+            requests: &REQUESTS,
+            refusal: page::of_problem,
+        };
+        web::serve(options.listener, options.tls, site, stop).await;
+    })
 }
 
 /// Keeps [`Portal::stopping`] up to date.

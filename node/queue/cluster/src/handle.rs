@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::{Command, Effect, KvError, Member, Refusal, Reply, query};
@@ -155,37 +156,41 @@ impl DiskBytes {
 impl Replica {
     /// Proposes a command and waits for the ledger's reply. Commands from several callers share a batch. The leader
     /// may be any node. A command that is safe to repeat is repeated until the deadline.
-    pub async fn propose(
+    pub fn propose(
         &self,
         command: Command,
         deadline: Instant,
-    ) -> Result<Reply, ProposeError> {
-        let mut replies = self.propose_together(vec![command], deadline).await?;
-        Ok(replies.remove(0))
+    ) -> BoxFuture<'_, Result<Reply, ProposeError>> {
+        Box::pin(async move {
+            let mut replies = self.propose_together(vec![command], deadline).await?;
+            Ok(replies.remove(0))
+        })
     }
 
     /// Proposes commands that enter the log in one entry, with a reply for each. No node ever has the state between
     /// them. The ledger judges each on its own, so a refusal does not stop the next one.
-    pub async fn propose_together(
+    pub fn propose_together(
         &self,
         commands: Vec<Command>,
         deadline: Instant,
-    ) -> Result<Vec<Reply>, ProposeError> {
-        // Nodes that do not know a command would stop at it.
-        let is_too_new = |command: &Command| {
-            let needed = command.level();
-            needed > holdfast_ledger::level::FIRST
-                && !raises_level(command)
-                && needed > self.level()
-        };
-        if commands.iter().any(is_too_new) {
-            return Ok(vec![Reply::Refused(Refusal::NotFinalized); commands.len()]);
-        }
-        let commands = (commands.into_iter())
-            .map(|command| names::addressed(&self.view(), command))
-            .collect::<Result<Vec<_>, _>>()
-            .map_err(|error| ProposeError::NotProposed(error.to_string()))?;
-        propose::submit(&self.0.proposals, &commands, deadline).await
+    ) -> BoxFuture<'_, Result<Vec<Reply>, ProposeError>> {
+        Box::pin(async move {
+            // Nodes that do not know a command would stop at it.
+            let is_too_new = |command: &Command| {
+                let needed = command.level();
+                needed > holdfast_ledger::level::FIRST
+                    && !raises_level(command)
+                    && needed > self.level()
+            };
+            if commands.iter().any(is_too_new) {
+                return Ok(vec![Reply::Refused(Refusal::NotFinalized); commands.len()]);
+            }
+            let commands = (commands.into_iter())
+                .map(|command| names::addressed(&self.view(), command))
+                .collect::<Result<Vec<_>, _>>()
+                .map_err(|error| ProposeError::NotProposed(error.to_string()))?;
+            propose::submit(&self.0.proposals, &commands, deadline).await
+        })
     }
 
     /// The cluster's time, as far as this node knows it. It decides when a lease or a receive session ends, because
@@ -290,28 +295,30 @@ impl Replica {
     /// Waits until this node's state shows everything that the leader has now. So a user who has just changed
     /// something sees the change next. It waits only for a short time, because the user waits too, and returns whether
     /// that was enough.
-    pub async fn read_barrier(&self) -> bool {
-        let Some(leader) = self.leader() else {
-            return false;
-        };
-        if leader == self.me().id {
-            return self.wait_for_earlier_terms(APPLY_WAIT_MAX).await;
-        }
-        let seen = async {
-            let status = self.request_status(leader.0).await.ok()?;
-            // The leader may announce the new commit index a moment after it has answered.
-            let wanted = status.last_log?.index;
-            let shown = self
-                .0
-                .applied
-                .wait_for(|id| id.is_some_and(|id| id.index >= wanted));
-            shown.await.map(drop)
-        };
-        let is_seen = tokio::time::timeout(APPLY_WAIT_MAX, seen).await == Ok(Some(()));
-        if !is_seen {
-            tracing::debug!("local state is still behind the leader");
-        }
-        is_seen
+    pub fn read_barrier(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let Some(leader) = self.leader() else {
+                return false;
+            };
+            if leader == self.me().id {
+                return self.wait_for_earlier_terms(APPLY_WAIT_MAX).await;
+            }
+            let seen = async {
+                let status = self.request_status(leader.0).await.ok()?;
+                // The leader may announce the new commit index a moment after it has answered.
+                let wanted = status.last_log?.index;
+                let shown = self
+                    .0
+                    .applied
+                    .wait_for(|id| id.is_some_and(|id| id.index >= wanted));
+                shown.await.map(drop)
+            };
+            let is_seen = tokio::time::timeout(APPLY_WAIT_MAX, seen).await == Ok(Some(()));
+            if !is_seen {
+                tracing::debug!("local state is still behind the leader");
+            }
+            is_seen
+        })
     }
 
     /// The leader, as far as this node knows.

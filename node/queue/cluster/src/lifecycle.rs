@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::{Command, Member};
 use holdfast_net::grpc;
 use holdfast_net::listen::Listener;
 use holdfast_storage::Disk;
-use holdfast_system::vital;
+use holdfast_system::{spawn, vital};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -49,210 +50,214 @@ const REASON_TIME_MAX: Duration = Duration::from_secs(2);
 /// Starts this node: answers the other members on `listener` and takes part in Raft. With `bootstrap`, it is the first
 /// and only member of a new cluster. A founding node that stopped before the first entry was committed needs no
 /// `bootstrap`: its directory has what the entry needs.
-pub async fn start(
+pub fn start(
     options: Options,
     stores: Stores,
     listener: Listener,
     bootstrap: Option<Command>,
-) -> Result<Replica, StartError> {
-    let Stores {
-        identity,
-        ledger,
-        bodies: body_store,
-        is_complete,
-    } = stores;
-    if let Some(why) = divergence::mark(&options.data_dir)? {
-        return Err(StartError::Diverged(why));
-    }
-    let obstacle = level::obstacle(&ledger.view());
-    if let Some(why) = obstacle.map_err(|error| StartError::Raft(error.0))? {
-        return Err(StartError::TooOld(why));
-    }
-    if !is_complete {
-        complete(&options.data_dir, &identity, &ledger).await?;
-    }
-    // The node may have stopped before it had founded its cluster. Only then does it have the authority's key.
-    let ca_key = identity.ca_key.clone();
-    let unfinished = ca_key
-        .filter(|_| identity.node_id == FOUNDER)
-        .map(|ca_key| first_command(&identity, ca_key, &options.member));
-    let bootstrap = bootstrap.or(unfinished);
-    let identity = Arc::new(identity);
-    let me = Member {
-        id: identity.node_id,
-        ..options.member.clone()
-    };
-    let tls_error = |e: &dyn std::fmt::Display| StartError::Tls(e.to_string());
-    let credentials =
-        NodeCredentials::open(&options.data_dir, &identity).map_err(|e| tls_error(&e))?;
-    let server = credentials.nodes();
-    let peers = Arc::new(Peers::new(
-        identity.clone(),
-        credentials.client(),
-        options.finder.clone(),
-    ));
-    let (voters_tx, voters) = watch::channel(Vec::new());
-    let disk_space = Arc::new(DiskSpace::new(me.id.0, voters.clone()));
-
-    let snapshots = Snapshots::open(&options.data_dir)?;
-    let effects = Arc::new(Effects::default());
-    let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
-    let applied = machine.applied();
-    let snapshots_installed = machine.snapshots_installed();
-    let machine_ended = machine.ended();
-    let comparison = machine.comparison();
-    let config = options.profile.raft_config(options.snapshot_every);
-    let config = config
-        .validate()
-        .map_err(|e| StartError::Raft(e.to_string()))?;
-    let entries_kept = config.max_in_snapshot_log_to_keep;
-    let stall = Arc::new(Stall::default());
-    let silence = Arc::new(Silence::default());
-    let incidents = Arc::new(Incidents::new(me.clone()));
-    let raft = openraft::Raft::new(
-        me.id.0,
-        Arc::new(config),
-        Network {
-            peers: peers.clone(),
-            disk_space: disk_space.clone(),
-            stall: stall.clone(),
-            silence: silence.clone(),
-            incidents: incidents.clone(),
-        },
-        LogStorage::new(ledger.clone()),
-        machine,
-    )
-    .await
-    .map(Raft::new)
-    .map_err(|e| StartError::Raft(e.to_string()))?;
-    // openraft counts the entries until the next snapshot from this start. So a node that restarts often would never
-    // purge its log.
-    let last = *applied.borrow();
-    if let Some(upto) = last.and_then(|id| id.index.checked_sub(entries_kept)) {
-        let purged = raft.trigger().purge_log(upto).await;
-        purged.map_err(|e| StartError::Raft(e.to_string()))?;
-    }
-
-    let (members_tx, members) = watch::channel(BTreeMap::new());
-    let bodies = Bodies::new(
-        me.id.0,
-        body_store,
-        ledger.clone(),
-        peers.clone(),
-        voters,
-        disk_space.clone(),
-    );
-    let (proposals, queue) = propose::queue();
-    let inner = Arc::new(Inner {
-        me: me.clone(),
-        data_dir: options.data_dir.clone(),
-        fatal: options.fatal.clone(),
-        identity,
-        credentials,
-        raft,
-        store: ledger,
-        flush_times: options.flush_times.clone(),
-        bodies,
-        acceptor: acceptor::Memory::open(&options.data_dir),
-        peers,
-        profile: options.profile,
-        effects,
-        proposals,
-        applied,
-        members,
-        announced: PendingAddresses::default(),
-        leader_contact: LeaderContact::default(),
-        placement: Placement::default(),
-        disk_space,
-        disk: DiskBytes::default(),
-        phase: Phase::default(),
-        hooks: Hooks::default(),
-        leading: Leading::default(),
-        leader_changes: AtomicU64::new(0),
-        snapshots_installed,
-        stall,
-        silence,
-        links: links::Rows::default(),
-        clones: Clones::default(),
-        incidents,
-        comparison,
-        lag: Lag::default(),
-        faults: Arc::default(),
-    });
-    let replica = Replica(inner.clone());
-    replica.set_disk_free_min(options.disk_free_min);
-    // A drained node must know that before it accepts connections.
-    maintenance::read_flag(&replica);
-    acceptor::answer_peers(&replica);
-    // From here on, the listener watches for nodes of the former cluster.
-    former::callers(&inner.store, &server);
-    let disk = Arc::new(Disk::under(&options.data_dir));
-    upkeep::check_disk(&inner, &disk);
-
-    let router = router(Service::new(inner.clone(), snapshots));
-    tokio::spawn({
-        let fatal = options.fatal.clone();
-        async move {
-            let served = grpc::serve(router, listener, server).await;
-            // A node that can send but not receive would be a half-dead voter or leader.
-            if let Err(error) = served {
-                fatal(format!("the cluster listener stopped: {error}"));
-            }
+) -> BoxFuture<'static, Result<Replica, StartError>> {
+    Box::pin(async move {
+        let Stores {
+            identity,
+            ledger,
+            bodies: body_store,
+            is_complete,
+        } = stores;
+        if let Some(why) = divergence::mark(&options.data_dir)? {
+            return Err(StartError::Diverged(why));
         }
-    });
-    replica.spawn_vital(batches::run(inner.clone(), queue));
-    replica.spawn_vital(follow_membership(inner.clone(), members_tx, voters_tx));
-    tokio::spawn(end_with_consensus(inner.clone(), machine_ended));
-    replica.spawn_vital(maintenance::follow(replica.clone()));
-    replica.spawn_vital(inner.bodies.clone().push_to_members(inner.members.clone()));
-    replica.spawn_vital(upkeep::release_bodies(replica.clone()));
-    replica.spawn_vital(upkeep::watch_disk(replica.clone(), disk));
-    replica.spawn_vital(upkeep::run_chores(replica.clone()));
-    replica.spawn_vital(sweeping::run(replica.clone()));
-    replica.spawn_vital(scrub::run(replica.clone()));
-    replica.spawn_vital(repair::run(replica.clone(), options.data_dir.clone()));
-    replica.spawn_vital(lag::measure(replica.clone()));
-    replica.spawn_vital(stall::watch(replica.clone()));
-    replica.spawn_vital(redundancy::measure(replica.clone()));
-    replica.spawn_vital(renewal::run(replica.clone()));
-    replica.spawn_vital(placement::run(replica.clone()));
-    replica.spawn_vital(succession::run(replica.clone()));
-    replica.spawn_vital(comparison::run(replica.clone()));
-    replica.spawn_vital(links::probe::run(replica.clone()));
-    tokio::spawn(promotion::resume_promotions(replica.clone()));
-    tokio::spawn(announce::run(replica.clone()));
-    tokio::spawn(migration::run(replica.clone()));
+        let obstacle = level::obstacle(&ledger.view());
+        if let Some(why) = obstacle.map_err(|error| StartError::Raft(error.0))? {
+            return Err(StartError::TooOld(why));
+        }
+        if !is_complete {
+            complete(&options.data_dir, &identity, &ledger).await?;
+        }
+        // The node may have stopped before it had founded its cluster. Only then does it have the authority's key.
+        let ca_key = identity.ca_key.clone();
+        let unfinished = ca_key
+            .filter(|_| identity.node_id == FOUNDER)
+            .map(|ca_key| first_command(&identity, ca_key, &options.member));
+        let bootstrap = bootstrap.or(unfinished);
+        let identity = Arc::new(identity);
+        let me = Member {
+            id: identity.node_id,
+            ..options.member.clone()
+        };
+        let tls_error = |e: &dyn std::fmt::Display| StartError::Tls(e.to_string());
+        let credentials =
+            NodeCredentials::open(&options.data_dir, &identity).map_err(|e| tls_error(&e))?;
+        let server = credentials.nodes();
+        let peers = Arc::new(Peers::new(
+            identity.clone(),
+            credentials.client(),
+            options.finder.clone(),
+        ));
+        let (voters_tx, voters) = watch::channel(Vec::new());
+        let disk_space = Arc::new(DiskSpace::new(me.id.0, voters.clone()));
 
-    if let Some(bootstrap) = bootstrap {
-        found_cluster(&replica, bootstrap).await?;
-        Identity::forget_ca_key(&options.data_dir)?;
-    }
-    Ok(replica)
+        let snapshots = Snapshots::open(&options.data_dir)?;
+        let effects = Arc::new(Effects::default());
+        let machine = StateMachine::open(ledger.clone(), effects.clone(), peers.clock.clone())?;
+        let applied = machine.applied();
+        let snapshots_installed = machine.snapshots_installed();
+        let machine_ended = machine.ended();
+        let comparison = machine.comparison();
+        let config = options.profile.raft_config(options.snapshot_every);
+        let config = config
+            .validate()
+            .map_err(|e| StartError::Raft(e.to_string()))?;
+        let entries_kept = config.max_in_snapshot_log_to_keep;
+        let stall = Arc::new(Stall::default());
+        let silence = Arc::new(Silence::default());
+        let incidents = Arc::new(Incidents::new(me.clone()));
+        let raft = openraft::Raft::new(
+            me.id.0,
+            Arc::new(config),
+            Network {
+                peers: peers.clone(),
+                disk_space: disk_space.clone(),
+                stall: stall.clone(),
+                silence: silence.clone(),
+                incidents: incidents.clone(),
+            },
+            LogStorage::new(ledger.clone()),
+            machine,
+        )
+        .await
+        .map(Raft::new)
+        .map_err(|e| StartError::Raft(e.to_string()))?;
+        // openraft counts the entries until the next snapshot from this start. So a node that restarts often would never
+        // purge its log.
+        let last = *applied.borrow();
+        if let Some(upto) = last.and_then(|id| id.index.checked_sub(entries_kept)) {
+            let purged = raft.trigger().purge_log(upto).await;
+            purged.map_err(|e| StartError::Raft(e.to_string()))?;
+        }
+
+        let (members_tx, members) = watch::channel(BTreeMap::new());
+        let bodies = Bodies::new(
+            me.id.0,
+            body_store,
+            ledger.clone(),
+            peers.clone(),
+            voters,
+            disk_space.clone(),
+        );
+        let (proposals, queue) = propose::queue();
+        let inner = Arc::new(Inner {
+            me: me.clone(),
+            data_dir: options.data_dir.clone(),
+            fatal: options.fatal.clone(),
+            identity,
+            credentials,
+            raft,
+            store: ledger,
+            flush_times: options.flush_times.clone(),
+            bodies,
+            acceptor: acceptor::Memory::open(&options.data_dir),
+            peers,
+            profile: options.profile,
+            effects,
+            proposals,
+            applied,
+            members,
+            announced: PendingAddresses::default(),
+            leader_contact: LeaderContact::default(),
+            placement: Placement::default(),
+            disk_space,
+            disk: DiskBytes::default(),
+            phase: Phase::default(),
+            hooks: Hooks::default(),
+            leading: Leading::default(),
+            leader_changes: AtomicU64::new(0),
+            snapshots_installed,
+            stall,
+            silence,
+            links: links::Rows::default(),
+            clones: Clones::default(),
+            incidents,
+            comparison,
+            lag: Lag::default(),
+            faults: Arc::default(),
+        });
+        let replica = Replica(inner.clone());
+        replica.set_disk_free_min(options.disk_free_min);
+        // A drained node must know that before it accepts connections.
+        maintenance::read_flag(&replica);
+        acceptor::answer_peers(&replica);
+        // From here on, the listener watches for nodes of the former cluster.
+        former::callers(&inner.store, &server);
+        let disk = Arc::new(Disk::under(&options.data_dir));
+        upkeep::check_disk(&inner, &disk);
+
+        let router = router(Service::new(inner.clone(), snapshots));
+        spawn({
+            let fatal = options.fatal.clone();
+            async move {
+                let served = grpc::serve(router, listener, server).await;
+                // A node that can send but not receive would be a half-dead voter or leader.
+                if let Err(error) = served {
+                    fatal(format!("the cluster listener stopped: {error}"));
+                }
+            }
+        });
+        replica.spawn_vital(batches::run(inner.clone(), queue));
+        replica.spawn_vital(follow_membership(inner.clone(), members_tx, voters_tx));
+        spawn(end_with_consensus(inner.clone(), machine_ended));
+        replica.spawn_vital(maintenance::follow(replica.clone()));
+        replica.spawn_vital(inner.bodies.clone().push_to_members(inner.members.clone()));
+        replica.spawn_vital(upkeep::release_bodies(replica.clone()));
+        replica.spawn_vital(upkeep::watch_disk(replica.clone(), disk));
+        replica.spawn_vital(upkeep::run_chores(replica.clone()));
+        replica.spawn_vital(sweeping::run(replica.clone()));
+        replica.spawn_vital(scrub::run(replica.clone()));
+        replica.spawn_vital(repair::run(replica.clone(), options.data_dir.clone()));
+        replica.spawn_vital(lag::measure(replica.clone()));
+        replica.spawn_vital(stall::watch(replica.clone()));
+        replica.spawn_vital(redundancy::measure(replica.clone()));
+        replica.spawn_vital(renewal::run(replica.clone()));
+        replica.spawn_vital(placement::run(replica.clone()));
+        replica.spawn_vital(succession::run(replica.clone()));
+        replica.spawn_vital(comparison::run(replica.clone()));
+        replica.spawn_vital(links::probe::run(replica.clone()));
+        spawn(promotion::resume_promotions(replica.clone()));
+        spawn(announce::run(replica.clone()));
+        spawn(migration::run(replica.clone()));
+
+        if let Some(bootstrap) = bootstrap {
+            found_cluster(&replica, bootstrap).await?;
+            Identity::forget_ca_key(&options.data_dir)?;
+        }
+        Ok(replica)
+    })
 }
 
 impl Replica {
     /// Starts a task whose panic ends the process.
     fn spawn_vital(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(vital(task, self.0.fatal.clone()));
+        spawn(vital(task, self.0.fatal.clone()));
     }
 
     /// Leaves Raft cleanly: transfers leadership if this node is the leader, then stops.
-    pub async fn stop(&self) {
-        if self.is_leader() && self.members().len() > 1 {
-            match leadership::transfer(self, None, Duration::from_secs(5)).await {
-                Ok(to) => tracing::info!(%to, "leadership transferred"),
-                Err(error) => tracing::info!(
-                    "leadership was not transferred; the other nodes elect a leader without this node: {error}"
-                ),
+    pub fn stop(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            if self.is_leader() && self.members().len() > 1 {
+                match leadership::transfer(self, None, Duration::from_secs(5)).await {
+                    Ok(to) => tracing::info!(%to, "leadership transferred"),
+                    Err(error) => tracing::info!(
+                        "leadership was not transferred; the other nodes elect a leader without this node: {error}"
+                    ),
+                }
             }
-        }
-        self.0.phase.stopping.store(true, Ordering::Relaxed);
-        if let Err(error) = self.0.raft.shutdown().await {
-            tracing::error!("consensus did not stop cleanly: {error}");
-        }
-        if let Err(error) = self.0.store.flush().await {
-            tracing::error!("the last writes were not flushed: {error}");
-        }
+            self.0.phase.stopping.store(true, Ordering::Relaxed);
+            if let Err(error) = self.0.raft.shutdown().await {
+                tracing::error!("consensus did not stop cleanly: {error}");
+            }
+            if let Err(error) = self.0.store.flush().await {
+                tracing::error!("the last writes were not flushed: {error}");
+            }
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::query;
 use holdfast_mail::mutant;
 use holdfast_storage::{BodyStore, Store, StoreError};
@@ -171,23 +172,25 @@ fn reopen_begun(options: &Options, identity: Identity) -> Result<Stores, StartEr
 }
 
 /// Creates the stores of a node that has just got `identity`. After a crash midway, the next start completes them.
-pub async fn create(options: &Options, identity: Identity) -> Result<Stores, StartError> {
-    let dir = &options.data_dir;
-    if let Some(known) = Identity::read(dir)? {
-        return Err(IdentityError::Taken {
-            dir: dir.clone(),
-            node: known.node_id,
+pub fn create(options: &Options, identity: Identity) -> BoxFuture<'_, Result<Stores, StartError>> {
+    Box::pin(async move {
+        let dir = &options.data_dir;
+        if let Some(known) = Identity::read(dir)? {
+            return Err(IdentityError::Taken {
+                dir: dir.clone(),
+                node: known.node_id,
+            }
+            .into());
         }
-        .into());
-    }
-    identity.begin(dir)?;
-    let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
-    complete(dir, &identity, &ledger).await?;
-    Ok(Stores {
-        identity,
-        ledger,
-        bodies,
-        is_complete: true,
+        identity.begin(dir)?;
+        let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
+        complete(dir, &identity, &ledger).await?;
+        Ok(Stores {
+            identity,
+            ledger,
+            bodies,
+            is_complete: true,
+        })
     })
 }
 

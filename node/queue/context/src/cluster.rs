@@ -12,6 +12,7 @@ use holdfast_ledger::{KvError, KvRead};
 use holdfast_mail::{Domain, NodeId};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Identity;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -117,7 +118,7 @@ impl Cluster {
         let mut drained = self.drained();
         let stop = stop.clone();
         let (closing, is_closing) = watch::channel(self.is_drained());
-        tokio::spawn(async move {
+        spawn(async move {
             loop {
                 let is_stopping = stop.is_cancelled();
                 let is_drained = *drained.borrow_and_update();

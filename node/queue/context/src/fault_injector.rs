@@ -13,6 +13,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::{CutOff, Fault, Faults, PeerRequest, now};
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::KvError;
@@ -258,40 +259,44 @@ impl Cluster {
     }
 
     /// Asks a member to begin, renew or end the failure of the drill.
-    pub async fn inject_at(
+    pub fn inject_at(
         &self,
         node: NodeId,
         drill: MessageId,
         lasts: Duration,
-    ) -> Result<(), String> {
-        if node == self.me().id {
-            return self.inject_here(node, drill, lasts);
-        }
-        let asked = wire::RehearseRequest {
-            envelope: None,
-            drill: drill.to_bytes().to_vec().into(),
-            for_ms: u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX),
-        };
-        match self.ask::<InjectFault>(node, asked).await?.refused {
-            refused if refused.is_empty() => Ok(()),
-            refused => Err(refused),
-        }
+    ) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            if node == self.me().id {
+                return self.inject_here(node, drill, lasts);
+            }
+            let asked = wire::RehearseRequest {
+                envelope: None,
+                drill: drill.to_bytes().to_vec().into(),
+                for_ms: u64::try_from(lasts.as_millis()).unwrap_or(u64::MAX),
+            };
+            match self.ask::<InjectFault>(node, asked).await?.refused {
+                refused if refused.is_empty() => Ok(()),
+                refused => Err(refused),
+            }
+        })
     }
 
     /// The canaries of `drill` that arrived at a member.
-    pub async fn receipts_at(
+    pub fn receipts_at(
         &self,
         node: NodeId,
         drill: MessageId,
-    ) -> Result<wire::ReceiptsReply, String> {
-        if node == self.me().id {
-            return Ok(self.fault_injector().receipts(drill));
-        }
-        let asked = wire::ReceiptsRequest {
-            envelope: None,
-            drill: drill.to_bytes().to_vec().into(),
-        };
-        self.ask::<Receipts>(node, asked).await
+    ) -> BoxFuture<'_, Result<wire::ReceiptsReply, String>> {
+        Box::pin(async move {
+            if node == self.me().id {
+                return Ok(self.fault_injector().receipts(drill));
+            }
+            let asked = wire::ReceiptsRequest {
+                envelope: None,
+                drill: drill.to_bytes().to_vec().into(),
+            };
+            self.ask::<Receipts>(node, asked).await
+        })
     }
 }
 

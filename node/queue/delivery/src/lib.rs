@@ -52,10 +52,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::Effect;
 use holdfast_net::dns::Resolver;
-use holdfast_system::select;
+use holdfast_system::{select, spawn};
 use holdfast_transport::primary::relay::Relay;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use tokio_util::sync::CancellationToken;
@@ -120,21 +121,23 @@ impl Options {
 
 /// Delivers until `stop` is cancelled. Then waits up to `options.grace` for the messages in delivery, records their
 /// outcomes and releases the leases.
-pub async fn run(
+pub fn run(
     options: Options,
     cluster: Cluster,
     resolver: Arc<Resolver>,
     stop: CancellationToken,
-) {
-    let effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
-    let ends = outcomes::follow(cluster.clone(), options.counters.clone(), effects);
-    let _ends = AbortOnDropHandle::new(tokio::spawn(ends));
-    let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
-    let _comparing = AbortOnDropHandle::new(tokio::spawn(comparing));
-    let outbox = outbox::Outbox::new(&options, cluster.clone(), Arc::clone(&resolver));
-    let outbox = AbortOnDropHandle::new(tokio::spawn(outbox.run(stop.clone())));
-    let deliveries = scheduler::Scheduler::new(options, cluster, resolver).run(stop);
-    with_outbox(deliveries, outbox).await;
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
+        let ends = outcomes::follow(cluster.clone(), options.counters.clone(), effects);
+        let _ends = AbortOnDropHandle::new(spawn(ends));
+        let comparing = servers::compare(Arc::clone(&options.servers), cluster.clone());
+        let _comparing = AbortOnDropHandle::new(spawn(comparing));
+        let outbox = outbox::Outbox::new(&options, cluster.clone(), Arc::clone(&resolver));
+        let outbox = AbortOnDropHandle::new(spawn(outbox.run(stop.clone())));
+        let deliveries = scheduler::Scheduler::new(options, cluster, resolver).run(stop);
+        with_outbox(deliveries, outbox).await;
+    })
 }
 
 /// Runs until the deliveries have ended. Also returns if the outbox fails: the process ends then, because

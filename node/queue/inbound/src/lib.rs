@@ -38,6 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::TraceEvent;
@@ -53,6 +54,7 @@ use holdfast_net::listen::Listener;
 use holdfast_net::tls::SmtpServer;
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::server::{self, Service, Session};
+use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use holdfast_transport::pickup::PickupRequests;
 use holdfast_transport::smtp_io::server::{Stream, serve};
@@ -194,41 +196,43 @@ impl Shared {
 }
 
 /// Serves `listeners` until `stop` is cancelled. Then it lets open transactions finish.
-pub async fn run(
+pub fn run(
     options: Arc<ArcSwap<Options>>,
     dependencies: Dependencies,
     listeners: Vec<(ListenerKind, Listener)>,
     stop: CancellationToken,
-) {
-    let shared = Arc::new(Shared::new(dependencies));
-    let open_connections = Arc::new(OpenConnections::new(&listeners));
-    let primaries = Primaries::default();
-    // These tasks end with this function.
-    let mut background = JoinSet::new();
-    start_background(&mut background, &shared, &primaries);
-    let closing = shared.cluster.closing(&stop);
-    let accepting = listeners.into_iter().map(|(kind, listener)| {
-        let port = Port {
-            kind,
-            shared: shared.clone(),
-            options: options.clone(),
-            open_connections: open_connections.clone(),
-            primaries: primaries.clone(),
-            closing: closing.clone(),
-        };
-        accept::serve(listener, Arc::new(port), stop.cancelled())
-    });
-    let open = join_all(accepting).await;
-    let finishing = open
-        .into_iter()
-        .map(|sessions| accept::finish(sessions, FINISH_TIME_MAX));
-    let cut_off: usize = join_all(finishing).await.into_iter().sum();
-    if cut_off > 0 {
-        tracing::info!(
-            sessions = cut_off,
-            "sessions are cut off; nothing they sent was acknowledged"
-        );
-    }
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let shared = Arc::new(Shared::new(dependencies));
+        let open_connections = Arc::new(OpenConnections::new(&listeners));
+        let primaries = Primaries::default();
+        // These tasks end with this function.
+        let mut background = JoinSet::new();
+        start_background(&mut background, &shared, &primaries);
+        let closing = shared.cluster.closing(&stop);
+        let accepting = listeners.into_iter().map(|(kind, listener)| {
+            let port = Port {
+                kind,
+                shared: shared.clone(),
+                options: options.clone(),
+                open_connections: open_connections.clone(),
+                primaries: primaries.clone(),
+                closing: closing.clone(),
+            };
+            accept::serve(listener, Arc::new(port), stop.cancelled())
+        });
+        let open = join_all(accepting).await;
+        let finishing = open
+            .into_iter()
+            .map(|sessions| accept::finish(sessions, FINISH_TIME_MAX));
+        let cut_off: usize = join_all(finishing).await.into_iter().sum();
+        if cut_off > 0 {
+            tracing::info!(
+                sessions = cut_off,
+                "sessions are cut off; nothing they sent was acknowledged"
+            );
+        }
+    })
 }
 
 fn start_background(background: &mut JoinSet<()>, shared: &Arc<Shared>, primaries: &Primaries) {
@@ -295,7 +299,7 @@ impl ConnectionHandler for Port {
         let domains = self.primaries.at(client);
         if !domains.is_empty() {
             let under_way = Ticker::of("a primary has connected");
-            tokio::spawn(start_delivery(shared.clone(), domains, under_way));
+            spawn(start_delivery(shared.clone(), domains, under_way));
         }
         let options = self.options.load_full();
         let _served = shared.cluster.track_session();

@@ -28,6 +28,7 @@ use holdfast_mail::{Address, Domain, Network, mutant};
 use holdfast_net::dns::{Exchangers, Resolver};
 use holdfast_net::rate_limit::RateLimit;
 use holdfast_smtp::client::{Fate, RecipientResult};
+use holdfast_system::spawn;
 use holdfast_transport::primary::callout;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::Destination;
@@ -164,7 +165,7 @@ impl RecipientVerification {
         let verification = self.clone();
         let address = address.clone();
         let domain = domain.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let answers = timeout(ASK_TIME_MAX, verification.callout(&address, &domain)).await;
             let answers = answers.unwrap_or_else(|_| Err("it took too long".to_owned()));
             let answer = match &answers {

@@ -4,24 +4,27 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_system::open_files;
 use rustix::io::Errno;
 use tokio::net::TcpStream;
 
-pub async fn tcp(address: SocketAddr, limit: Duration) -> io::Result<TcpStream> {
-    let stream = tokio::time::timeout(limit, TcpStream::connect(address))
-        .await
-        .map_err(|_| {
-            io::Error::new(
-                io::ErrorKind::TimedOut,
-                format!("no answer from {address} within {limit:?}"),
-            )
-        })??;
-    if !open_files::leave_room(&stream) {
-        return Err(Errno::MFILE.into());
-    }
-    stream.set_nodelay(true)?;
-    Ok(stream)
+pub fn tcp(address: SocketAddr, limit: Duration) -> BoxFuture<'static, io::Result<TcpStream>> {
+    Box::pin(async move {
+        let stream = tokio::time::timeout(limit, TcpStream::connect(address))
+            .await
+            .map_err(|_| {
+                io::Error::new(
+                    io::ErrorKind::TimedOut,
+                    format!("no answer from {address} within {limit:?}"),
+                )
+            })??;
+        if !open_files::leave_room(&stream) {
+            return Err(Errno::MFILE.into());
+        }
+        stream.set_nodelay(true)?;
+        Ok(stream)
+    })
 }
 
 /// This machine's addresses on its default routes, one for each family that has a route. No packet is sent.
@@ -45,15 +48,17 @@ pub fn source_addresses() -> Vec<IpAddr> {
 ///
 /// # Errors
 /// The host has no address, or no answer comes within `limit`.
-pub async fn found(address: &str, limit: Duration) -> io::Result<Vec<SocketAddr>> {
-    let looking = tokio::time::timeout(limit, tokio::net::lookup_host(address));
-    let found: Vec<SocketAddr> = looking
-        .await
-        .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no name server answers"))??
-        .collect();
-    if found.is_empty() {
-        Err(io::Error::new(io::ErrorKind::NotFound, "it has no address"))
-    } else {
-        Ok(found)
-    }
+pub fn found(address: &str, limit: Duration) -> BoxFuture<'_, io::Result<Vec<SocketAddr>>> {
+    Box::pin(async move {
+        let looking = tokio::time::timeout(limit, tokio::net::lookup_host(address));
+        let found: Vec<SocketAddr> = looking
+            .await
+            .map_err(|_| io::Error::new(io::ErrorKind::TimedOut, "no name server answers"))??
+            .collect();
+        if found.is_empty() {
+            Err(io::Error::new(io::ErrorKind::NotFound, "it has no address"))
+        } else {
+            Ok(found)
+        }
+    })
 }

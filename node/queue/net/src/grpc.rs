@@ -11,7 +11,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::Stream;
+use futures::future::BoxFuture;
 use holdfast_mail::NodeId;
+use holdfast_system::spawn;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rustls_pki_types::ServerName;
@@ -148,21 +150,23 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Conn<S> {
 }
 
 /// Serves `router` on `listener`. Returns only after an error.
-pub async fn serve(
+pub fn serve(
     router: tonic::transport::server::Router,
     listener: Listener,
     tls: ClusterServer,
-) -> Result<(), tonic::transport::Error> {
-    #[cfg(any(test, feature = "simulation"))]
-    if let Some(switch) = crate::simulated::switch() {
-        let mut accepted = switch.listen();
-        let accepted = futures::stream::poll_fn(move |cx| accepted.poll_recv(cx));
-        let accepted = futures::StreamExt::map(accepted, Ok::<_, io::Error>);
-        return router.serve_with_incoming(accepted).await;
-    }
-    router
-        .serve_with_incoming(incoming(listener, tls, Admits::Nodes))
-        .await
+) -> BoxFuture<'static, Result<(), tonic::transport::Error>> {
+    Box::pin(async move {
+        #[cfg(any(test, feature = "simulation"))]
+        if let Some(switch) = crate::simulated::switch() {
+            let mut accepted = switch.listen();
+            let accepted = futures::stream::poll_fn(move |cx| accepted.poll_recv(cx));
+            let accepted = futures::StreamExt::map(accepted, Ok::<_, io::Error>);
+            return router.serve_with_incoming(accepted).await;
+        }
+        router
+            .serve_with_incoming(incoming(listener, tls, Admits::Nodes))
+            .await
+    })
 }
 
 /// Connections of remote operators, after their handshakes. Each client has shown a certificate with an operator's
@@ -234,7 +238,7 @@ fn incoming(
 ) -> impl Stream<Item = io::Result<Conn>> {
     listener.keep_packets_small();
     let (ready, mut accepted) = mpsc::channel(16);
-    tokio::spawn(async move {
+    spawn(async move {
         let slots = Arc::new(Semaphore::new(HANDSHAKES_MAX));
         let unauthenticated = Arc::new(Semaphore::new(UNAUTHENTICATED_MAX));
         loop {
@@ -253,7 +257,7 @@ fn incoming(
             let ready = ready.clone();
             let admits = admits.clone();
             let unauthenticated = unauthenticated.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 match tokio::time::timeout(HANDSHAKE_TIME_MAX, tls.accept(stream)).await {
                     Ok(Ok((stream, outdated))) => {
                         let Some(info) = admits.identify(&stream, address) else {
@@ -329,13 +333,19 @@ pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeF
 }
 
 /// Tests a TLS connection to `address`.
-pub async fn reach(address: &str, name: &str, client: &ClusterClient) -> io::Result<()> {
-    let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
-    let stream = TcpStream::connect(address).await?;
-    TlsConnector::from(client.config())
-        .connect(name, stream)
-        .await?;
-    Ok(())
+pub fn reach<'a>(
+    address: &'a str,
+    name: &'a str,
+    client: &'a ClusterClient,
+) -> BoxFuture<'a, io::Result<()>> {
+    Box::pin(async move {
+        let name = ServerName::try_from(name.to_owned()).map_err(io::Error::other)?;
+        let stream = TcpStream::connect(address).await?;
+        TlsConnector::from(client.config())
+            .connect(name, stream)
+            .await?;
+        Ok(())
+    })
 }
 
 /// Accepted connections of a Unix socket at `path`, for owner and group. A socket that a dead process left there is

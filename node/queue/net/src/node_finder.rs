@@ -10,6 +10,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -46,26 +48,28 @@ impl NodeFinder {
     ///
     /// # Errors
     /// No source has an address. The error is that of the system's resolver.
-    pub async fn find(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
-        if let Ok(literal) = address.parse() {
-            return Ok(vec![literal]);
-        }
-        // A task of its own, so that a late answer is there for the next time.
-        let mut by_machine = tokio::spawn(self.clone().by_machine(address.to_owned()));
-        let failure = match timeout(WAIT_MAX, &mut by_machine).await {
-            Ok(ended) => match ended? {
-                Ok(found) => return Ok(found),
-                Err(error) => Some(error),
-            },
-            Err(_) => None,
-        };
-        let found = self.by_servers(address).await;
-        let found = found.or_else(|| self.last.lock().get(address).cloned());
-        match (found, failure) {
-            (Some(found), _) => Ok(found),
-            (None, Some(error)) => Err(error),
-            (None, None) => by_machine.await?,
-        }
+    pub fn find<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Vec<SocketAddr>>> {
+        Box::pin(async move {
+            if let Ok(literal) = address.parse() {
+                return Ok(vec![literal]);
+            }
+            // A task of its own, so that a late answer is there for the next time.
+            let mut by_machine = spawn(self.clone().by_machine(address.to_owned()));
+            let failure = match timeout(WAIT_MAX, &mut by_machine).await {
+                Ok(ended) => match ended? {
+                    Ok(found) => return Ok(found),
+                    Err(error) => Some(error),
+                },
+                Err(_) => None,
+            };
+            let found = self.by_servers(address).await;
+            let found = found.or_else(|| self.last.lock().get(address).cloned());
+            match (found, failure) {
+                (Some(found), _) => Ok(found),
+                (None, Some(error)) => Err(error),
+                (None, None) => by_machine.await?,
+            }
+        })
     }
 
     async fn by_machine(self, address: String) -> io::Result<Vec<SocketAddr>> {

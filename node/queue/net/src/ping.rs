@@ -7,6 +7,7 @@ use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use socket2::{Domain, Protocol, Socket, Type};
 use tokio::time::timeout;
 
@@ -25,26 +26,28 @@ const ECHO_REPLY_V6: u8 = 129;
 ///
 /// # Errors
 /// The request could not be sent: this process lacks the permission, or there is no route.
-pub async fn answers(host: IpAddr) -> io::Result<bool> {
-    let (domain, protocol, echo, reply) = match host {
-        IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, ECHO_V4, ECHO_REPLY_V4),
-        IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6, ECHO_V6, ECHO_REPLY_V6),
-    };
-    let socket = Socket::new(domain, Type::DGRAM, Some(protocol))?;
-    socket.set_nonblocking(true)?;
-    socket.connect(&SocketAddr::new(host, 0).into())?;
-    let socket = tokio::net::UdpSocket::from_std(UdpSocket::from(socket))?;
-    for number in 0..ECHOES {
-        // Type, code, checksum (2), identifier (2), sequence (2).
-        socket.send(&[echo, 0, 0, 0, 0, 0, 0, number]).await?;
-        let mut answer = [0; 64];
-        match timeout(ECHO_TIME, socket.recv(&mut answer)).await {
-            Ok(Ok(_)) if answer[0] == reply => return Ok(true),
-            // An error such as "no such host" from a router on the way.
-            Ok(Ok(_) | Err(_)) | Err(_) => {}
+pub fn answers(host: IpAddr) -> BoxFuture<'static, io::Result<bool>> {
+    Box::pin(async move {
+        let (domain, protocol, echo, reply) = match host {
+            IpAddr::V4(_) => (Domain::IPV4, Protocol::ICMPV4, ECHO_V4, ECHO_REPLY_V4),
+            IpAddr::V6(_) => (Domain::IPV6, Protocol::ICMPV6, ECHO_V6, ECHO_REPLY_V6),
+        };
+        let socket = Socket::new(domain, Type::DGRAM, Some(protocol))?;
+        socket.set_nonblocking(true)?;
+        socket.connect(&SocketAddr::new(host, 0).into())?;
+        let socket = tokio::net::UdpSocket::from_std(UdpSocket::from(socket))?;
+        for number in 0..ECHOES {
+            // Type, code, checksum (2), identifier (2), sequence (2).
+            socket.send(&[echo, 0, 0, 0, 0, 0, 0, number]).await?;
+            let mut answer = [0; 64];
+            match timeout(ECHO_TIME, socket.recv(&mut answer)).await {
+                Ok(Ok(_)) if answer[0] == reply => return Ok(true),
+                // An error such as "no such host" from a router on the way.
+                Ok(Ok(_) | Err(_)) | Err(_) => {}
+            }
         }
-    }
-    Ok(false)
+        Ok(false)
+    })
 }
 
 #[cfg(test)]

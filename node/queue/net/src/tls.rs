@@ -13,6 +13,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use futures::future::BoxFuture;
 use holdfast_system::last_copy::REPLACE;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::verify_server_name;
@@ -273,39 +274,40 @@ pub async fn client(
 }
 
 /// Does what [`client()`] does, and presents the certificate of `identity` if the primary asks for one.
-pub async fn client_as(
-    identity: Option<&Identity>,
+pub fn client_as<'a>(
+    identity: Option<&'a Identity>,
     stream: TcpStream,
-    name: &str,
+    name: &'a str,
     trust: Trust,
-) -> io::Result<client::TlsStream<TcpStream>> {
-    let indicated = server_name(trust.indicated_name().unwrap_or(name))?;
-    let verifier = accepting(Accepted::Server(trust, name.to_owned()));
-    let config = ClientConfig::builder_with_provider(provider())
-        .with_safe_default_protocol_versions()
-        .map_err(io::Error::other)?
-        .dangerous()
-        .with_custom_certificate_verifier(verifier.clone());
-    let config = match identity {
-        Some(own) => {
-            // `with_client_auth_cert` would read the certificate, and refuse one of X.509 version 1.
-            let key = provider()
-                .key_provider
-                .load_private_key(own.key.clone_key())
-                .map_err(io::Error::other)?;
-            config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(CertifiedKey::new(
-                own.chain.clone(),
-                key,
-            ))))
-        }
-        None => config.with_no_client_auth(),
-    };
-    TlsConnector::from(Arc::new(config))
-        .connect(indicated, stream)
-        .await
-        .map_err(|error| {
-            reasons::explained(error, verifier.has_certificate.load(Ordering::Relaxed))
-        })
+) -> BoxFuture<'a, io::Result<client::TlsStream<TcpStream>>> {
+    Box::pin(async move {
+        let indicated = server_name(trust.indicated_name().unwrap_or(name))?;
+        let verifier = accepting(Accepted::Server(trust, name.to_owned()));
+        let config = ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .map_err(io::Error::other)?
+            .dangerous()
+            .with_custom_certificate_verifier(verifier.clone());
+        let config = match identity {
+            Some(own) => {
+                // `with_client_auth_cert` would read the certificate, and refuse one of X.509 version 1.
+                let key = provider()
+                    .key_provider
+                    .load_private_key(own.key.clone_key())
+                    .map_err(io::Error::other)?;
+                config.with_client_cert_resolver(Arc::new(SingleCertAndKey::from(
+                    CertifiedKey::new(own.chain.clone(), key),
+                )))
+            }
+            None => config.with_no_client_auth(),
+        };
+        TlsConnector::from(Arc::new(config))
+            .connect(indicated, stream)
+            .await
+            .map_err(|error| {
+                reasons::explained(error, verifier.has_certificate.load(Ordering::Relaxed))
+            })
+    })
 }
 
 /// An address or a host name, which may have international letters.

@@ -7,7 +7,10 @@
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, oneshot};
+use tokio::task::JoinError;
+
+use crate::task::spawn_blocking;
 
 /// A limited number of threads with a bounded FIFO queue.
 pub struct Pool {
@@ -75,16 +78,17 @@ impl Pool {
             return Ok(work());
         }
         let thread = self.threads.acquire().await.map_err(|_| Busy)?;
+        let (sender, mut result) = oneshot::channel();
         // The work owns the permit. Otherwise a client that connects and disconnects could use any number of threads.
-        let working = tokio::task::spawn_blocking(move || {
+        let working = spawn_blocking(Box::new(move || {
             let _thread = thread;
-            work()
-        });
-        working.await.map_err(|error| match error.try_into_panic() {
-            Ok(panic) => std::panic::resume_unwind(panic),
-            // The process is ending.
-            Err(_) => Busy,
-        })
+            drop(sender.send(work()));
+        }));
+        if let Err(Ok(panic)) = working.await.map_err(JoinError::try_into_panic) {
+            std::panic::resume_unwind(panic);
+        }
+        // Without a result, the process is ending.
+        result.try_recv().map_err(|_| Busy)
     }
 }
 
@@ -105,7 +109,6 @@ mod tests {
     use std::time::Duration;
 
     use futures::poll;
-    use tokio::sync::oneshot;
 
     use super::*;
 

@@ -1,4 +1,4 @@
-//! Access to the machine. This file has the clock, random bytes and blocking work. The modules have thread pools
+//! Access to the machine. This file has the clock and random bytes. The modules have tasks (`task.rs`), thread pools
 //! (`compute.rs`), periodic work (`ticker.rs`), the limit on open files (`open_files.rs`) and the log (`log.rs`).
 //!
 //! A simulation can replace the machine behind these functions. A test thread with a simulated machine gets the
@@ -13,14 +13,12 @@ pub mod open_files;
 pub mod pace;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
+mod task;
 pub mod ticker;
 
-use std::io;
-use std::panic::AssertUnwindSafe;
-use std::sync::Arc;
-
-use futures::FutureExt;
 use holdfast_mail::Timestamp;
+
+pub use task::{blocking, spawn, vital};
 
 /// The wall clock. Only logs and texts for people may depend on it.
 #[must_use]
@@ -47,26 +45,6 @@ pub fn random<const N: usize>() -> [u8; N] {
         std::process::abort();
     }
     bytes
-}
-
-/// Runs work that waits for a disk on a thread where it does not block other tasks.
-pub async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> io::Result<T> {
-    #[cfg(any(test, feature = "simulation"))]
-    if simulated::is_here() {
-        return Ok(work());
-    }
-    tokio::task::spawn_blocking(work)
-        .await
-        .map_err(io::Error::other)
-}
-
-/// Runs an essential task. If it panics, `fatal` ends the process, which would otherwise still look healthy.
-pub async fn vital(part: impl Future<Output = ()>, fatal: Arc<dyn Fn(String) + Send + Sync>) {
-    if AssertUnwindSafe(part).catch_unwind().await.is_err() {
-        fatal("a part of it has panicked, and the message above says where".into());
-    }
 }
 
 /// `tokio::select!`, which takes a random one of several ready branches. In a simulation it takes the first, so

@@ -10,10 +10,12 @@ use axum::body::{Body, Bytes, to_bytes};
 use axum::http::uri::PathAndQuery;
 use axum::http::{HeaderValue, Request, Response, Uri, header};
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::{Authorities, Identity, Trust};
 use holdfast_net::{connect, tls};
+use holdfast_system::spawn;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -132,17 +134,22 @@ impl Scope<'_> {
 
 impl Client<'_> {
     /// The request must have an absolute URL.
-    pub async fn send(&self, request: Request<Body>) -> Result<Response<Bytes>, Error> {
-        let sending =
-            async { read(self.open_without_limit(request).await?, self.answer_max).await };
-        let sent = tokio::time::timeout(self.time_max, sending).await;
-        sent.unwrap_or(Err(Error::Late))
+    pub fn send(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Bytes>, Error>> {
+        Box::pin(async move {
+            let sending =
+                async { read(self.open_without_limit(request).await?, self.answer_max).await };
+            let sent = tokio::time::timeout(self.time_max, sending).await;
+            sent.unwrap_or(Err(Error::Late))
+        })
     }
 
     /// Returns when the response headers have arrived. The caller limits the time and the size of the body.
-    pub async fn open(&self, request: Request<Body>) -> Result<Response<Body>, Error> {
-        let opened = tokio::time::timeout(self.time_max, self.open_without_limit(request)).await;
-        opened.unwrap_or(Err(Error::Late))
+    pub fn open(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Body>, Error>> {
+        Box::pin(async move {
+            let opened =
+                tokio::time::timeout(self.time_max, self.open_without_limit(request)).await;
+            opened.unwrap_or(Err(Error::Late))
+        })
     }
 
     async fn open_without_limit(
@@ -215,21 +222,23 @@ impl<'a> Addresses<'a> {
     }
 
     /// Connects to the next address that is within the scope, and answers.
-    pub async fn connect_next(&mut self) -> Result<(SocketAddr, TcpStream), Error> {
-        for address in self.left.by_ref() {
-            self.last_error = Some(match self.scope.check(self.host, address.ip()) {
-                Err(refusal) => refusal,
-                Ok(()) => match connect::tcp(address, CONNECT_TIMEOUT).await {
-                    Ok(stream) => return Ok((address, stream)),
-                    Err(error) => Error::Connection(address, error),
-                },
-            });
-        }
-        let none = || {
-            self.scope
-                .no_address(self.host, std::io::ErrorKind::NotFound.into())
-        };
-        Err(self.last_error.take().unwrap_or_else(none))
+    pub fn connect_next(&mut self) -> BoxFuture<'_, Result<(SocketAddr, TcpStream), Error>> {
+        Box::pin(async move {
+            for address in self.left.by_ref() {
+                self.last_error = Some(match self.scope.check(self.host, address.ip()) {
+                    Err(refusal) => refusal,
+                    Ok(()) => match connect::tcp(address, CONNECT_TIMEOUT).await {
+                        Ok(stream) => return Ok((address, stream)),
+                        Err(error) => Error::Connection(address, error),
+                    },
+                });
+            }
+            let none = || {
+                self.scope
+                    .no_address(self.host, std::io::ErrorKind::NotFound.into())
+            };
+            Err(self.last_error.take().unwrap_or_else(none))
+        })
     }
 }
 
@@ -256,7 +265,7 @@ async fn begin(
     request: Request<Body>,
 ) -> Result<Response<Body>, Error> {
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-    let connection_task = AbortOnDropHandle::new(tokio::spawn(connection));
+    let connection_task = AbortOnDropHandle::new(spawn(connection));
     let (parts, body) = sender.send_request(request).await?.into_parts();
     let pieces = Body::new(body).into_data_stream().inspect(move |_| {
         let _kept = (&sender, &connection_task);

@@ -11,6 +11,7 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::mail::domain::names;
@@ -76,40 +77,42 @@ pub enum NotStarted {
 }
 
 impl PickupRequests {
-    pub async fn ask(
-        &self,
-        cluster: &Cluster,
+    pub fn ask<'a>(
+        &'a self,
+        cluster: &'a Cluster,
         client: IpAddr,
         wanted: Wanted,
         via: &'static str,
-    ) -> Result<Pending, NotStarted> {
-        if !self.may_ask(client) {
-            return Err(NotStarted::TooOften);
-        }
-        let domains = cluster.read_long(move |view| allowed(view, client, wanted));
-        let domains = domains.await.map_err(|error| {
-            tracing::error!("{error}");
-            NotStarted::Unable("the list of domains cannot be read".into())
-        })?;
-        if domains.is_empty() {
-            return Err(NotStarted::NotAllowed);
-        }
-        let is_truncated = domains.len() >= DOMAINS_MAX;
-        // All at once, because a hundred domains in turn would take too long for the client.
-        let started = domains
-            .into_iter()
-            .map(|domain| self.start(cluster, domain, via));
-        let mut pending = Pending::Known(0);
-        for started in join_all(started).await {
-            pending = match (pending, started?) {
-                (Pending::Known(sum), Pending::Known(more)) => Pending::Known(sum + more),
-                _ => Pending::Started,
-            };
-        }
-        Ok(if is_truncated {
-            Pending::Uncounted
-        } else {
-            pending
+    ) -> BoxFuture<'a, Result<Pending, NotStarted>> {
+        Box::pin(async move {
+            if !self.may_ask(client) {
+                return Err(NotStarted::TooOften);
+            }
+            let domains = cluster.read_long(move |view| allowed(view, client, wanted));
+            let domains = domains.await.map_err(|error| {
+                tracing::error!("{error}");
+                NotStarted::Unable("the list of domains cannot be read".into())
+            })?;
+            if domains.is_empty() {
+                return Err(NotStarted::NotAllowed);
+            }
+            let is_truncated = domains.len() >= DOMAINS_MAX;
+            // All at once, because a hundred domains in turn would take too long for the client.
+            let started = domains
+                .into_iter()
+                .map(|domain| self.start(cluster, domain, via));
+            let mut pending = Pending::Known(0);
+            for started in join_all(started).await {
+                pending = match (pending, started?) {
+                    (Pending::Known(sum), Pending::Known(more)) => Pending::Known(sum + more),
+                    _ => Pending::Started,
+                };
+            }
+            Ok(if is_truncated {
+                Pending::Uncounted
+            } else {
+                pending
+            })
         })
     }
 
@@ -132,53 +135,55 @@ impl PickupRequests {
     }
 
     /// Proposes `Flush` for a domain with mail, within the domain's rate limit. No client is checked.
-    pub async fn start(
-        &self,
-        cluster: &Cluster,
+    pub fn start<'a>(
+        &'a self,
+        cluster: &'a Cluster,
         domain: Domain,
         via: &'static str,
-    ) -> Result<Pending, NotStarted> {
-        let unable = |why: &dyn std::fmt::Display| NotStarted::Unable(why.to_string());
-        let now = Instant::now();
-        match cluster
-            .may_leave(&domain)
-            .map_err(|error| unable(&error))?
-            .stop()
-        {
-            Some(Stop::Paused(_)) => return Err(NotStarted::Paused),
-            None => {}
-        }
-        let (is_empty, counted) = counted(cluster, &domain).map_err(|error| unable(&error))?;
-        // Without mail there is no log entry.
-        if is_empty && cluster.is_current() {
-            return Ok(Pending::Known(0));
-        }
-        if !RateLimit::within(&self.domains, counted.clone(), DOMAIN_PERIOD, 1) {
-            return Ok(if is_empty {
-                Pending::Known(0)
-            } else {
-                Pending::Started
-            });
-        }
-        let via = via.to_owned();
-        match cluster
-            .propose(Command::Flush { domain, via }, now + ANSWER_TIME_MAX)
-            .await
-        {
-            Ok(Reply::Flushed { messages }) => Ok(Pending::Known(messages)),
-            // The domain was removed a moment ago, and had no queued mail.
-            Ok(Reply::Refused(Refusal::UnknownDomain)) => Ok(Pending::Known(0)),
-            Ok(Reply::Refused(Refusal::Paused)) => Err(NotStarted::Paused),
-            Ok(other) => {
-                RateLimit::forget(&self.domains, &counted);
-                Err(NotStarted::Unable(format!("unexpected: {other:?}")))
+    ) -> BoxFuture<'a, Result<Pending, NotStarted>> {
+        Box::pin(async move {
+            let unable = |why: &dyn std::fmt::Display| NotStarted::Unable(why.to_string());
+            let now = Instant::now();
+            match cluster
+                .may_leave(&domain)
+                .map_err(|error| unable(&error))?
+                .stop()
+            {
+                Some(Stop::Paused(_)) => return Err(NotStarted::Paused),
+                None => {}
             }
-            Err(error) => {
-                // Nothing was started, so the client may ask again at once.
-                RateLimit::forget(&self.domains, &counted);
-                Err(unable(&error))
+            let (is_empty, counted) = counted(cluster, &domain).map_err(|error| unable(&error))?;
+            // Without mail there is no log entry.
+            if is_empty && cluster.is_current() {
+                return Ok(Pending::Known(0));
             }
-        }
+            if !RateLimit::within(&self.domains, counted.clone(), DOMAIN_PERIOD, 1) {
+                return Ok(if is_empty {
+                    Pending::Known(0)
+                } else {
+                    Pending::Started
+                });
+            }
+            let via = via.to_owned();
+            match cluster
+                .propose(Command::Flush { domain, via }, now + ANSWER_TIME_MAX)
+                .await
+            {
+                Ok(Reply::Flushed { messages }) => Ok(Pending::Known(messages)),
+                // The domain was removed a moment ago, and had no queued mail.
+                Ok(Reply::Refused(Refusal::UnknownDomain)) => Ok(Pending::Known(0)),
+                Ok(Reply::Refused(Refusal::Paused)) => Err(NotStarted::Paused),
+                Ok(other) => {
+                    RateLimit::forget(&self.domains, &counted);
+                    Err(NotStarted::Unable(format!("unexpected: {other:?}")))
+                }
+                Err(error) => {
+                    // Nothing was started, so the client may ask again at once.
+                    RateLimit::forget(&self.domains, &counted);
+                    Err(unable(&error))
+                }
+            }
+        })
     }
 }
 

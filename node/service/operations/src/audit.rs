@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{NOT_SIGNED_IN, SIGNED_IN};
 use holdfast_ledger::query::Audited;
@@ -32,10 +33,16 @@ pub fn deadline() -> Instant {
 }
 
 /// Proposes a command as it is, and turns a refusal into an error. The next read at this node sees its effect.
-pub async fn commit(cluster: &Cluster, command: Command, until: Instant) -> Result<Reply, Error> {
-    let reply = cluster.propose(command, until).await?;
-    cluster.read_barrier().await;
-    done(reply)
+pub fn commit(
+    cluster: &Cluster,
+    command: Command,
+    until: Instant,
+) -> BoxFuture<'_, Result<Reply, Error>> {
+    Box::pin(async move {
+        let reply = cluster.propose(command, until).await?;
+        cluster.read_barrier().await;
+        done(reply)
+    })
 }
 
 pub(crate) fn done(reply: Reply) -> Result<Reply, Error> {
@@ -62,26 +69,38 @@ impl Person {
     }
 
     /// Proposes a command in the person's name. The person's next request to this node sees its effect.
-    pub async fn propose(&self, cluster: &Cluster, command: Command) -> Result<Reply, Error> {
-        commit(cluster, self.gives(command), deadline()).await
+    pub fn propose<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        command: Command,
+    ) -> BoxFuture<'a, Result<Reply, Error>> {
+        Box::pin(async move { commit(cluster, self.gives(command), deadline()).await })
     }
 
     /// Like [`Self::propose`], for a command whose reply is not needed.
-    pub async fn execute(&self, cluster: &Cluster, command: Command) -> Result<(), Error> {
-        self.propose(cluster, command).await?;
-        Ok(())
+    pub fn execute<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        command: Command,
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            self.propose(cluster, command).await?;
+            Ok(())
+        })
     }
 
     /// Proposes commands in one log entry. Returns the error of the first command that the ledger refuses.
-    pub async fn propose_together(
-        &self,
-        cluster: &Cluster,
+    pub fn propose_together<'a>(
+        &'a self,
+        cluster: &'a Cluster,
         commands: Vec<Command>,
-    ) -> Result<(), Error> {
-        let commands = commands.into_iter().map(|it| self.gives(it)).collect();
-        let replies = cluster.propose_together(commands, deadline()).await?;
-        cluster.read_barrier().await;
-        replies.into_iter().try_for_each(|it| done(it).map(drop))
+    ) -> BoxFuture<'a, Result<(), Error>> {
+        Box::pin(async move {
+            let commands = commands.into_iter().map(|it| self.gives(it)).collect();
+            let replies = cluster.propose_together(commands, deadline()).await?;
+            cluster.read_barrier().await;
+            replies.into_iter().try_for_each(|it| done(it).map(drop))
+        })
     }
 
     /// Wraps the command in `Command::Audited`, with the person's name and a description.

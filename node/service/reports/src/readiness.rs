@@ -1,5 +1,6 @@
 //! The answer to `holdfast doctor --cluster`: the checks of `operations/src/readiness/`, and what the status shows.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::level;
 use holdfast_operations::Error;
@@ -13,23 +14,25 @@ use crate::status::health::{Tolerance, has_unfit_member};
 use crate::status::status;
 
 /// `server` is where the outgoing port 25 is tried, as the operator has typed it.
-pub async fn check(
-    cluster: &Cluster,
-    surveys: &Surveys,
-    server: Option<&str>,
-) -> Result<report::Readiness, Error> {
-    let server = server.map(parse_primary).transpose()?;
-    let (status, others) = tokio::try_join!(
-        status(cluster, surveys),
-        readiness::check(cluster, server.as_ref())
-    )?;
-    let links = status
-        .nodes
-        .iter()
-        .flat_map(|node| links(node, &status.nodes));
-    let findings = links.chain([spare(&status)]).chain(others);
-    Ok(report::Readiness {
-        findings: findings.map(reported).collect(),
+pub fn check<'a>(
+    cluster: &'a Cluster,
+    surveys: &'a Surveys,
+    server: Option<&'a str>,
+) -> BoxFuture<'a, Result<report::Readiness, Error>> {
+    Box::pin(async move {
+        let server = server.map(parse_primary).transpose()?;
+        let (status, others) = tokio::try_join!(
+            status(cluster, surveys),
+            readiness::check(cluster, server.as_ref())
+        )?;
+        let links = status
+            .nodes
+            .iter()
+            .flat_map(|node| links(node, &status.nodes));
+        let findings = links.chain([spare(&status)]).chain(others);
+        Ok(report::Readiness {
+            findings: findings.map(reported).collect(),
+        })
     })
 }
 

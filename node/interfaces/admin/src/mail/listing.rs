@@ -8,6 +8,7 @@ use holdfast_mail::{Domain, Envelope};
 use holdfast_operations::mail_search::{Found, Listed, State, Walk};
 use holdfast_operations::{Error, mail_action};
 use holdfast_reports::{ResultStream, status};
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
 use super::PAGE;
@@ -33,7 +34,7 @@ pub(crate) async fn list(
     let walk = Walk::new(wanted, only);
     let with_progress = request.with_progress;
     let (out, mails) = mpsc::channel(64);
-    tokio::spawn(async move {
+    spawn(async move {
         if let Err(error) = send(&cluster, walk, limit, with_progress, &out).await {
             let _gone = out.send(Err(error.into())).await;
         }

@@ -8,6 +8,7 @@ use holdfast_mail::NodeId;
 use holdfast_operations::Error;
 use holdfast_operations::maintenance::drain::{self, POLL_EVERY};
 use holdfast_reports::name_of;
+use holdfast_system::spawn;
 use tokio::time::{Instant, sleep};
 
 use super::find_node;
@@ -28,7 +29,7 @@ pub(crate) fn set_drained(
     let (reporter, steps) = Reporter::new(node);
     let call = call.clone();
     let dry_run = request.dry_run;
-    tokio::spawn(async move {
+    spawn(async move {
         let outcome = change(&call, &cluster, &reporter, drained, dry_run).await;
         reporter.end(outcome).await;
     });

@@ -20,6 +20,7 @@ use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange
 pub(super) use holdfast_operations::maintenance::find_node;
 use holdfast_operations::{Error, Kind};
 use holdfast_reports::{hex, status};
+use holdfast_system::spawn;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Call, MembershipRequest};
@@ -90,7 +91,7 @@ pub(super) async fn join(call: &Call, token: String) -> Result<Steps, Error> {
     let (progress, mut steps) = mpsc::channel::<Result<wire::Progress, Error>>(64);
     let (sender, out) = mpsc::channel(64);
     let joining = call.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         while let Some(step) = steps.recv().await {
             if step.as_ref().is_ok_and(|step| step.done)
                 && let Ok(cluster) = joining.cluster()
@@ -124,7 +125,7 @@ pub(super) fn leave(call: &Call, request: wire::LeaveRequest) -> Result<Steps, E
     cluster.members_may_leave().map_err(conflict)?;
     let (reporter, steps) = Reporter::new(node);
     let call = call.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         let outcome = remove(&call, &cluster, &reporter, &request).await;
         reporter.end(outcome).await;
     });

@@ -6,6 +6,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::query;
 use holdfast_mail::NodeId;
 use holdfast_operations::Error;
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
 use super::find_node;
@@ -23,7 +24,7 @@ pub(crate) fn replace(call: &Call, request: wire::NodeReplaceRequest) -> Result<
     let is_done = replace::is_done(&cluster, dead, new)?;
     let (reporter, steps) = Reporter::new(new);
     let person = call.person.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         let [from, to] = [&request.dead, &request.with];
         let outcome = async {
             let last = if is_done {

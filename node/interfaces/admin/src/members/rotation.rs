@@ -13,6 +13,7 @@ use holdfast_net::authority::Authority;
 use holdfast_operations::Error;
 use holdfast_reports::ResultStream;
 use holdfast_reports::status::certificates::{may_finish, names, words};
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
 use super::progress;
@@ -66,7 +67,7 @@ pub(crate) async fn rotate(
         (None, false) => begin(call, &cluster).await?,
     }
     let (progress, out) = mpsc::channel(64);
-    tokio::spawn(watch(cluster, progress));
+    spawn(watch(cluster, progress));
     Ok(out)
 }
 

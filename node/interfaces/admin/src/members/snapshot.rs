@@ -7,6 +7,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Command, level, query};
 use holdfast_operations::{Error, is_no_rehearsal};
 use holdfast_reports::ResultStream;
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 
 use crate::Call;
@@ -47,7 +48,7 @@ pub(crate) async fn save(call: &Call) -> Result<ResultStream<wire::Piece>, Error
     let note = "a copy of everything taken".to_owned();
     call.person.notes(&cluster, note).await;
     let (pieces, out) = mpsc::channel(8);
-    tokio::spawn(async move {
+    spawn(async move {
         let pipe = Pipe {
             pieces: pieces.clone(),
             bytes: Vec::with_capacity(PIECE_BYTES),

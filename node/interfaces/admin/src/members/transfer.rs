@@ -8,6 +8,7 @@ use holdfast_context::Cluster;
 use holdfast_mail::NodeId;
 use holdfast_operations::Error;
 use holdfast_reports::name_of;
+use holdfast_system::spawn;
 use tokio::time::{Instant, sleep};
 
 use super::find_node;
@@ -29,7 +30,7 @@ pub(crate) fn transfer(call: &Call, request: &wire::TransferRequest) -> Result<S
     let (reporter, steps) = Reporter::new(to.unwrap_or(NodeId(0)));
     let person = call.person.clone();
     let dry_run = request.dry_run;
-    tokio::spawn(async move {
+    spawn(async move {
         let outcome = hand_over(&cluster, &reporter, to, dry_run).await;
         if outcome.is_ok() && !dry_run {
             let done = "leadership handed over".to_owned();

@@ -30,6 +30,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state, map_response};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_net::listen::Listener;
 use holdfast_net::tls::WebServer;
@@ -74,30 +75,32 @@ pub struct Options {
 }
 
 /// Serves until `stop` is cancelled. A drained node goes on serving: operators watch its maintenance here.
-pub async fn run(options: Options, cluster: Cluster, stop: CancellationToken) {
-    let console = Arc::new(Console {
-        surveys: options.surveys,
-        cluster,
-        authenticator: options.authenticator,
-        issuer: single_sign_on::Issuer::of(options.config),
-        finder: Finder::default(),
-        traffic: Traffic::default(),
-        watch: nodes::Watch::default(),
-        sandbox_key: options.sandbox_key,
-    });
-    let cluster = console.cluster.clone();
-    let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
-    let site = Site {
-        router: router(console.clone(), spool),
-        requests: &REQUESTS,
-        refusal: |problem| Refusal::from(problem).into_response(),
-    };
-    tokio::select! {
-        () = web::serve(options.listener, options.tls, site, stop) => {}
-        () = console.finder.serve(&console) => {}
-        () = console.traffic.poll(&console.cluster) => {}
-        () = console.watch.poll(&console.cluster) => {}
-    }
+pub fn run(options: Options, cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let console = Arc::new(Console {
+            surveys: options.surveys,
+            cluster,
+            authenticator: options.authenticator,
+            issuer: single_sign_on::Issuer::of(options.config),
+            finder: Finder::default(),
+            traffic: Traffic::default(),
+            watch: nodes::Watch::default(),
+            sandbox_key: options.sandbox_key,
+        });
+        let cluster = console.cluster.clone();
+        let spool = Spool::new(options.data_dir, move || cluster.disk_spare());
+        let site = Site {
+            router: router(console.clone(), spool),
+            requests: &REQUESTS,
+            refusal: |problem| Refusal::from(problem).into_response(),
+        };
+        tokio::select! {
+            () = web::serve(options.listener, options.tls, site, stop) => {}
+            () = console.finder.serve(&console) => {}
+            () = console.traffic.poll(&console.cluster) => {}
+            () = console.watch.poll(&console.cluster) => {}
+        }
+    })
 }
 
 /// Operators are few, and their pages read all domains.

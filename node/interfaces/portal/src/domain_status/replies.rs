@@ -8,6 +8,7 @@ use holdfast_context::Cluster;
 use holdfast_ledger::KvError;
 use holdfast_mail::Domain;
 use holdfast_operations::signing::{self, Check};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
@@ -80,9 +81,7 @@ impl DmarcCache {
         );
         let cluster = cluster.clone();
         let domain = domain.clone();
-        tokio::spawn(
-            async move { check.send_replace(signing::judge(&cluster, &domain).await.ok()) },
-        );
+        spawn(async move { check.send_replace(signing::judge(&cluster, &domain).await.ok()) });
         Ok(answer)
     }
 }

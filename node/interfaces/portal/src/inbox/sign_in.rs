@@ -13,6 +13,7 @@ use holdfast_context::history;
 use holdfast_ledger::{Command, Refusal, level, query};
 use holdfast_mail::Domain;
 use holdfast_operations::inbox_links::{self, company, note_link};
+use holdfast_system::spawn;
 
 use super::visitor::{inbox_of, typed_address};
 use super::{Visitor, alias, code};
@@ -205,7 +206,7 @@ pub(super) async fn request_link(
 ) -> Redirect {
     let typed = String::from_iter(fields.get("address").chars().take(ADDRESS_CHARACTERS_MAX));
     let next = with_parameter("/inbox/enter?asked=true", "address", &typed);
-    tokio::spawn(async move {
+    spawn(async move {
         if let Err(problem) = mail_link(&portal, &typed, client).await {
             tracing::info!(
                 why = problem.text(),

@@ -17,6 +17,7 @@ use holdfast_mail::{
     Address, Authentication, Envelope, MessageId, Notify, Recipient, ReversePath, Writer,
 };
 use holdfast_message::Summarizer;
+use holdfast_system::spawn;
 
 /// The size of the pieces in which the content is stored, as a client would send it.
 const PIECE_OCTETS: usize = 64 << 10;
@@ -169,7 +170,7 @@ pub(super) async fn submit(
     };
     // A separate task finishes the commit even if the browser disconnects.
     let cluster = cluster.clone();
-    let committed = tokio::spawn(async move {
+    let committed = spawn(async move {
         match draft.commit(sender, envelope).await {
             // The receipt is never confirmed: a browser may not have got its answer, and may send the form again.
             Outcome::Accepted(receipt) => {

@@ -18,6 +18,7 @@ use holdfast_mail::{Address, Domain};
 use holdfast_message::{Header, ReplyTo, reply_to};
 use holdfast_operations::Person;
 use holdfast_operations::audit::{commit, deadline};
+use holdfast_system::spawn;
 use tokio::task::JoinHandle;
 
 use crate::Portal;
@@ -309,7 +310,7 @@ impl Visitor {
     ) -> JoinHandle<()> {
         let cluster = portal.cluster.clone();
         let domain = self.domain.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             if cluster.level() >= level::PEOPLE && cluster.has_quorum() {
                 let mark = Command::MarkMail {
                     domain,

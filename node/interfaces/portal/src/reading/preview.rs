@@ -12,6 +12,7 @@ use holdfast_decoder::Failed;
 use holdfast_decoder::messages::{Preview, Read, Skim};
 use holdfast_mail::{Domain, MessageId};
 use holdfast_net::rate_limit::RateLimit;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -112,7 +113,7 @@ async fn make(portal: Arc<Portal>, customer: &str, opened: Opened) -> Option<Pre
         return Some(cached);
     }
     // A separate task finishes the job if the list stops waiting. A dropped job would kill its decoder.
-    let job = tokio::spawn(async move {
+    let job = spawn(async move {
         let (preview, lifetime) = match skim(&portal, &opened).await {
             Ok(preview) => (preview, CACHED_FOR),
             Err(problem) => {

@@ -4,6 +4,7 @@
 
 use axum::body::Bytes;
 use holdfast_decoder::{Done, Job};
+use holdfast_system::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::{Problem, Reservation};
@@ -12,7 +13,7 @@ use super::{Problem, Reservation};
 pub(crate) async fn in_own_task<T: Send + 'static>(
     transfer: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Problem> {
-    let task = AbortOnDropHandle::new(tokio::spawn(transfer));
+    let task = AbortOnDropHandle::new(spawn(transfer));
     task.await.map_err(Problem::unable)
 }
 

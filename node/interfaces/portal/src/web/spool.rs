@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use axum::body::Bytes;
-use holdfast_system::{blocking, open_files};
+use holdfast_system::{blocking, open_files, spawn};
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -226,7 +226,7 @@ impl TemporaryFile {
         let file = Arc::new(ArcSwapOption::from_pointee(file));
         let watched = file.clone();
         // A task closes the file, because a stalled client causes no read or write that could notice the disk.
-        let watching = tokio::spawn(async move {
+        let watching = spawn(async move {
             while spare().is_some() {
                 tokio::time::sleep(CHECK_DISK_EVERY).await;
             }

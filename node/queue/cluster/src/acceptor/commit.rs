@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::{Command, Origin, Reply, level, query};
 use holdfast_mail::{MessageId, NodeId, mutant};
 use holdfast_system::{failpoint, random};
@@ -42,32 +43,36 @@ struct Proposal<'a> {
 
 impl Message {
     /// Proposes the message, and waits until the cluster has decided.
-    pub async fn commit(mut self) -> Outcome {
-        match query::is_rehearsal(&self.body.replica.view()) {
-            Ok(false) => {}
-            Ok(true) => return Outcome::Refused(NotAccepted::NotProposed(REHEARSAL.to_owned())),
-            Err(error) => return Outcome::Refused(NotAccepted::NotProposed(error.to_string())),
-        }
-        // From now on only the ledger releases the body.
-        self.body.id = None;
-        let account = self.envelope.account.clone();
-        level::fit(&mut self.envelope, self.level);
-        let command = || {
-            let envelope = self.envelope.clone();
-            match account.clone() {
-                None => Command::Accept { envelope },
-                Some(account) => Command::Submit { account, envelope },
+    pub fn commit(mut self) -> BoxFuture<'static, Outcome> {
+        Box::pin(async move {
+            match query::is_rehearsal(&self.body.replica.view()) {
+                Ok(false) => {}
+                Ok(true) => {
+                    return Outcome::Refused(NotAccepted::NotProposed(REHEARSAL.to_owned()));
+                }
+                Err(error) => return Outcome::Refused(NotAccepted::NotProposed(error.to_string())),
             }
-        };
-        let mut proposal = Proposal {
-            message: &self,
-            replica: &self.body.replica,
-            deadline: Instant::now() + ACCEPT_TIME_MAX,
-            open_answer: None,
-            may_commit_late: false,
-        };
-        let replied = proposal.propose(command).await;
-        proposal.conclude(replied).await
+            // From now on only the ledger releases the body.
+            self.body.id = None;
+            let account = self.envelope.account.clone();
+            level::fit(&mut self.envelope, self.level);
+            let command = || {
+                let envelope = self.envelope.clone();
+                match account.clone() {
+                    None => Command::Accept { envelope },
+                    Some(account) => Command::Submit { account, envelope },
+                }
+            };
+            let mut proposal = Proposal {
+                message: &self,
+                replica: &self.body.replica,
+                deadline: Instant::now() + ACCEPT_TIME_MAX,
+                open_answer: None,
+                may_commit_late: false,
+            };
+            let replied = proposal.propose(command).await;
+            proposal.conclude(replied).await
+        })
     }
 }
 

@@ -27,6 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_ledger::{Member, Refusal};
 use holdfast_mail::{BodyRef, Envelope, MessageId};
 use holdfast_system::failpoint;
@@ -91,8 +92,10 @@ impl Acceptor {
     }
 
     /// Tells the ledger which senders got no answer from this node, before its start and from now on. Never returns.
-    pub async fn report_unanswered(self) {
-        self.replica.0.acceptor.answers.report(&self.replica).await;
+    pub fn report_unanswered(self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            self.replica.0.acceptor.answers.report(&self.replica).await;
+        })
     }
 }
 

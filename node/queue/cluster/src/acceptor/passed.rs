@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{TOMBSTONE_KEPT, level, query};
@@ -39,44 +40,48 @@ pub enum Earlier {
 
 impl Message {
     /// Asks all members whether this message repeats one that was passed through.
-    pub async fn earlier_pass(&self) -> Earlier {
-        let Some(fingerprint) = self.fingerprint else {
-            return Earlier::None;
-        };
-        let replica = &self.body.replica;
-        let until = Instant::now() + WAIT_MAX;
-        loop {
-            let replies = ask_all(replica, fingerprint).await;
-            let mut delivered = replies.iter().map(|it| MessageId::from_bytes(&it.message));
-            if let Some(message) = delivered.find_map(|message| message) {
-                let pass = Pass::begin(replica, fingerprint, message);
-                return Earlier::Delivered(Receipt {
-                    message,
-                    is_repeat: true,
-                    open_answer: Some(pass.delivered()),
-                });
-            }
-            if !replies.iter().any(|reply| reply.passing) {
+    pub fn earlier_pass(&self) -> BoxFuture<'_, Earlier> {
+        Box::pin(async move {
+            let Some(fingerprint) = self.fingerprint else {
                 return Earlier::None;
+            };
+            let replica = &self.body.replica;
+            let until = Instant::now() + WAIT_MAX;
+            loop {
+                let replies = ask_all(replica, fingerprint).await;
+                let mut delivered = replies.iter().map(|it| MessageId::from_bytes(&it.message));
+                if let Some(message) = delivered.find_map(|message| message) {
+                    let pass = Pass::begin(replica, fingerprint, message);
+                    return Earlier::Delivered(Receipt {
+                        message,
+                        is_repeat: true,
+                        open_answer: Some(pass.delivered()),
+                    });
+                }
+                if !replies.iter().any(|reply| reply.passing) {
+                    return Earlier::None;
+                }
+                if Instant::now() >= until {
+                    return Earlier::Undecided;
+                }
+                sleep(WAIT_POLL).await;
             }
-            if Instant::now() >= until {
-                return Earlier::Undecided;
-            }
-            sleep(WAIT_POLL).await;
-        }
+        })
     }
 
     /// Whether the message may go to the primary of `domain` without the risk of a second copy. If so, equal messages
     /// wait for it from now on, and this node's state has all mail that was accepted before.
-    pub async fn begin_pass(&mut self, domain: &Domain) -> bool {
-        let replica = &self.body.replica;
-        let begin = |fingerprint| Pass::begin(replica, fingerprint, self.envelope.id);
-        self.pass = self.fingerprint.map(begin);
-        replica.read_barrier().await
-            && !self.may_repeat_a_queued_one().await
-            && self.rest_can_be_queued(domain)
-            // A disconnected sender retries, and the ledger recognises a retry more reliably than this node.
-            && !self.client_may_be_gone()
+    pub fn begin_pass<'a>(&'a mut self, domain: &'a Domain) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let replica = &self.body.replica;
+            let begin = |fingerprint| Pass::begin(replica, fingerprint, self.envelope.id);
+            self.pass = self.fingerprint.map(begin);
+            replica.read_barrier().await
+                && !self.may_repeat_a_queued_one().await
+                && self.rest_can_be_queued(domain)
+                // A disconnected sender retries, and the ledger recognises a retry more reliably than this node.
+                && !self.client_may_be_gone()
+        })
     }
 
     async fn may_repeat_a_queued_one(&self) -> bool {

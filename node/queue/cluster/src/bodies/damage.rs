@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use holdfast_ledger::{Batch, Command, MARK_MAX, level, query};
 use holdfast_mail::{MessageId, mutant};
-use holdfast_system::blocking;
+use holdfast_system::{blocking, spawn};
 use openraft::EntryPayload;
 use tokio::time::{Instant, sleep};
 
@@ -86,7 +86,7 @@ async fn record(replica: &Replica, ids: Vec<MessageId>) -> io::Result<()> {
     let proposal = Proposal::new(batch).map_err(io::Error::other)?;
     let first = replica.measure().last_log + 1;
     let raft = replica.0.raft.clone();
-    let written = tokio::spawn(async move { raft.client_write(proposal).await.is_ok() });
+    let written = spawn(async move { raft.client_write(proposal).await.is_ok() });
     while !is_in_log(replica, first, &command)? {
         if written.is_finished() {
             return Ok(());
@@ -103,7 +103,7 @@ async fn record(replica: &Replica, ids: Vec<MessageId>) -> io::Result<()> {
         );
     }
     bodies.0.decided.lock().extend(&ids);
-    tokio::spawn(async move {
+    spawn(async move {
         // From now on the state has the decision, or this node has lost its leadership.
         let _committed = written.await;
         let mut decided = bodies.0.decided.lock();

@@ -11,6 +11,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -126,7 +127,7 @@ impl Bodies {
         };
         let body = *body;
         let sources = sources.to_vec();
-        tokio::spawn(async move {
+        spawn(async move {
             let fetched = under_way.bodies.fetch(&body, &sources, index).await;
             under_way.set_result(fetched);
         });

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{MessageId, mutant};
-use holdfast_system::blocking;
+use holdfast_system::{blocking, spawn};
 use tokio::sync::watch;
 use tonic::Status;
 use wire::BodyLane;
@@ -60,7 +60,7 @@ impl Bodies {
                 if node != self.0.me && !streams.contains_key(&node) {
                     let outbound = Outbound::default();
                     self.0.outbound.lock().insert(node, outbound.clone());
-                    streams.insert(node, tokio::spawn(self.clone().push_to(node, outbound)));
+                    streams.insert(node, spawn(self.clone().push_to(node, outbound)));
                 }
             }
             if members.changed().await.is_err() {

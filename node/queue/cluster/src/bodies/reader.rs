@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_mail::{BodyRef, MessageId};
 use tokio::time::Instant;
 
@@ -23,22 +24,24 @@ pub enum BodyError {
 
 impl Bodies {
     /// Opens a body. Fetches it from a peer if it is not on this disk.
-    pub async fn read(&self, body: &BodyRef) -> Result<BodyReader, BodyError> {
-        let inner = match self.open_if_usable(body)? {
-            Some(reader) => reader,
-            None => {
-                let deadline = Instant::now() + Duration::from_secs(30);
-                let missing = || BodyError::Missing(body.id);
-                let fetched = self.ensure(body, &[], u64::MAX, deadline).await;
-                fetched.map_err(|_| missing())?;
-                // The message may be damaged, or its last recipient was completed in the meantime.
-                self.open_if_usable(body)?.ok_or_else(missing)?
-            }
-        };
-        Ok(BodyReader {
-            inner,
-            body: *body,
-            bodies: self.clone(),
+    pub fn read<'a>(&'a self, body: &'a BodyRef) -> BoxFuture<'a, Result<BodyReader, BodyError>> {
+        Box::pin(async move {
+            let inner = match self.open_if_usable(body)? {
+                Some(reader) => reader,
+                None => {
+                    let deadline = Instant::now() + Duration::from_secs(30);
+                    let missing = || BodyError::Missing(body.id);
+                    let fetched = self.ensure(body, &[], u64::MAX, deadline).await;
+                    fetched.map_err(|_| missing())?;
+                    // The message may be damaged, or its last recipient was completed in the meantime.
+                    self.open_if_usable(body)?.ok_or_else(missing)?
+                }
+            };
+            Ok(BodyReader {
+                inner,
+                body: *body,
+                bodies: self.clone(),
+            })
         })
     }
 

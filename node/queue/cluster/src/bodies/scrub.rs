@@ -6,6 +6,7 @@
 use std::io;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::query;
 use holdfast_mail::{BodyRef, MessageId};
 use holdfast_storage::View;
@@ -60,46 +61,48 @@ pub struct BodyCheck {
 
 impl Replica {
     /// Reads all bodies now, as fast as the disk can. Those that are bad are fetched afterwards.
-    pub async fn check_bodies(&self) -> io::Result<BodyCheck> {
-        self.bodies().store().empty_cache();
-        let view = self.view();
-        let applied = applied_in(&view)?;
-        let mut hasher = blake3::Hasher::new();
-        let mut good = 0;
-        let mut bad = Vec::new();
-        let mut after = None;
-        loop {
-            let bodies = self.bodies().clone();
-            let view = view.clone();
-            let step = move || bodies.check_page(&view, after, Depth::Content);
-            let checked = blocking(step).await??;
-            let Some((last, _)) = checked.last() else {
-                break;
-            };
-            after = Some(last.id);
-            for (body, is_good) in checked {
-                if is_good {
-                    hasher.update(&body.id.to_bytes()).update(&body.digest);
-                    good += 1;
-                } else {
-                    bad.push(body.id);
+    pub fn check_bodies(&self) -> BoxFuture<'_, io::Result<BodyCheck>> {
+        Box::pin(async move {
+            self.bodies().store().empty_cache();
+            let view = self.view();
+            let applied = applied_in(&view)?;
+            let mut hasher = blake3::Hasher::new();
+            let mut good = 0;
+            let mut bad = Vec::new();
+            let mut after = None;
+            loop {
+                let bodies = self.bodies().clone();
+                let view = view.clone();
+                let step = move || bodies.check_page(&view, after, Depth::Content);
+                let checked = blocking(step).await??;
+                let Some((last, _)) = checked.last() else {
+                    break;
+                };
+                after = Some(last.id);
+                for (body, is_good) in checked {
+                    if is_good {
+                        hasher.update(&body.id.to_bytes()).update(&body.digest);
+                        good += 1;
+                    } else {
+                        bad.push(body.id);
+                    }
                 }
             }
-        }
-        // A node that catches up does not fetch the bodies of messages that have ended elsewhere.
-        self.read_barrier().await;
-        let view = self.view();
-        let is_needed = move |id: &MessageId| {
-            query::envelope(&view, *id) != Ok(None)
-                && query::is_damaged_and_finished(&view, *id) != Ok(true)
-        };
-        let bad: Vec<_> = blocking(move || bad.into_iter().filter(is_needed).collect()).await?;
-        Ok(BodyCheck {
-            applied,
-            good,
-            hash: *hasher.finalize().as_bytes(),
-            bad: bad.len() as u64,
-            first_bad: bad.into_iter().take(NAMED_MAX).collect(),
+            // A node that catches up does not fetch the bodies of messages that have ended elsewhere.
+            self.read_barrier().await;
+            let view = self.view();
+            let is_needed = move |id: &MessageId| {
+                query::envelope(&view, *id) != Ok(None)
+                    && query::is_damaged_and_finished(&view, *id) != Ok(true)
+            };
+            let bad: Vec<_> = blocking(move || bad.into_iter().filter(is_needed).collect()).await?;
+            Ok(BodyCheck {
+                applied,
+                good,
+                hash: *hasher.finalize().as_bytes(),
+                bad: bad.len() as u64,
+                first_bad: bad.into_iter().take(NAMED_MAX).collect(),
+            })
         })
     }
 }

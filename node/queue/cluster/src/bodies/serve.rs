@@ -5,7 +5,7 @@ use std::io;
 use bytes::{Buf, Bytes};
 use holdfast_cluster_proto as wire;
 use holdfast_mail::MessageId;
-use holdfast_system::blocking;
+use holdfast_system::{blocking, spawn};
 use tokio::sync::mpsc;
 use tonic::Status;
 
@@ -120,7 +120,7 @@ impl Bodies {
 /// Reads on a thread that may wait for the disk, and only as fast as the peer takes the pieces.
 fn send(mut pieces: impl Iterator<Item = Piece> + Send + 'static) -> mpsc::Receiver<Piece> {
     let (out, queue) = mpsc::channel(QUEUED_PIECES);
-    tokio::spawn(async move {
+    spawn(async move {
         loop {
             let step = match blocking(move || (next_step(&mut pieces), pieces)).await {
                 Ok((step, rest)) => {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{BodyRef, MessageId, mutant};
 use tokio::sync::{Notify, oneshot};
@@ -163,34 +164,36 @@ impl BodyWriter {
     }
 
     /// Ends the body. It is durable on this node on return, and a large one also on a quorum.
-    pub async fn finish(mut self) -> io::Result<BodyRef> {
-        let mut writer = self.writer.take().ok_or_else(ended)?;
-        let id = self.id;
-        let len = self.len;
-        let digest = writer.digest();
-        let tail = writer.tail();
-        let (done, durable) = oneshot::channel();
-        writer.finish(len, digest, move |result| {
-            let _gone = done.send(result);
-        });
-        self.send_end(
-            tail,
-            wire::BodyEnd {
-                len,
-                digest: Bytes::copy_from_slice(&digest),
-            },
-        );
-        durable
-            .await
-            .map_err(|_| io::Error::other("the body store stopped"))??;
-        self.bodies.answered(id, self.bodies.0.me, true);
-        if self.is_large()
-            && let Err(error) = self.wait_for_peers().await
-        {
-            self.bodies.abandon(id);
-            return Err(error);
-        }
-        Ok(BodyRef { id, len, digest })
+    pub fn finish(mut self) -> BoxFuture<'static, io::Result<BodyRef>> {
+        Box::pin(async move {
+            let mut writer = self.writer.take().ok_or_else(ended)?;
+            let id = self.id;
+            let len = self.len;
+            let digest = writer.digest();
+            let tail = writer.tail();
+            let (done, durable) = oneshot::channel();
+            writer.finish(len, digest, move |result| {
+                let _gone = done.send(result);
+            });
+            self.send_end(
+                tail,
+                wire::BodyEnd {
+                    len,
+                    digest: Bytes::copy_from_slice(&digest),
+                },
+            );
+            durable
+                .await
+                .map_err(|_| io::Error::other("the body store stopped"))??;
+            self.bodies.answered(id, self.bodies.0.me, true);
+            if self.is_large()
+                && let Err(error) = self.wait_for_peers().await
+            {
+                self.bodies.abandon(id);
+                return Err(error);
+            }
+            Ok(BodyRef { id, len, digest })
+        })
     }
 
     /// `data`: the bytes after the last whole chunk.

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::NodeId;
-use holdfast_system::vital;
+use holdfast_system::{spawn, vital};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
@@ -48,7 +48,7 @@ pub(crate) async fn run(replica: Replica) {
         for node in others {
             tasks.entry(node).or_insert_with(|| {
                 let task = vital(probe_link(replica.clone(), node), replica.0.fatal.clone());
-                AbortOnDropHandle::new(tokio::spawn(task))
+                AbortOnDropHandle::new(spawn(task))
             });
         }
         if members.changed().await.is_err() {

@@ -14,6 +14,7 @@ use std::time::Duration;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, Reply, level};
 use holdfast_mail::Advised;
+use holdfast_system::spawn;
 use openraft::ChangeMembers;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -109,7 +110,7 @@ pub(crate) fn receive(replica: &Replica, now: Member, own_process: Option<u32>) 
         return take(replica, now);
     }
     let replica = replica.clone();
-    tokio::spawn(async move {
+    spawn(async move {
         match probe::send(&replica, now.id.0, Purpose::Pulse, ANSWER_TIME_MAX).await {
             Ok(process) if Some(process) != own_process => {
                 tracing::debug!(node = %now.id, "an announcement is ignored: the node answers at its address");
@@ -133,7 +134,7 @@ fn record(replica: &Replica, now: Member) {
     replica.0.announced.record(before, now.clone());
     if has_moved {
         let replica = replica.clone();
-        tokio::spawn(async move { announce(&replica, &now).await });
+        spawn(async move { announce(&replica, &now).await });
     }
 }
 

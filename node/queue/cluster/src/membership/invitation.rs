@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Member, query};
 use holdfast_mail::{Advised, NodeId, Timestamp, released};
@@ -90,117 +91,120 @@ pub(super) fn hash(secret: &[u8]) -> [u8; 32] {
 
 /// Redeems a token. Talks only to nodes whose CA matches the token. `member.id` is ignored, because the cluster
 /// allocates the id. Returns this node's identity and the addresses of the other members.
-pub async fn redeem(
-    token: &str,
-    member: &Member,
+pub fn redeem<'a>(
+    token: &'a str,
+    member: &'a Member,
     profile: WanProfile,
-    finder: &NodeFinder,
-) -> Result<(Identity, Vec<wire::Member>), MembershipError> {
-    let token = read_token(token)?;
-    let fingerprint: [u8; 32] = token.ca_fingerprint[..]
-        .try_into()
-        .map_err(|_| MembershipError::TornToken)?;
-    let cluster_id: [u8; 16] = token.cluster_id[..]
-        .try_into()
-        .map_err(|_| MembershipError::TornToken)?;
-    let (key, certificate_request) =
-        authority::request().map_err(|e| MembershipError::Certificate(e.to_string()))?;
-    let pins = std::iter::once(fingerprint).chain(token.next_ca_fingerprint[..].try_into());
-    let client = holdfast_net::tls::pinned_client(pins.collect())
-        .map_err(|e| MembershipError::Certificate(e.to_string()))?;
-    let request = wire::JoinRequest {
-        token_id: token.token_id.clone(),
-        secret: token.secret.clone(),
-        name: member.name.clone(),
-        region: member.region.clone(),
-        cluster_address: member.cluster_address.clone(),
-        smtp_name: member.smtp_name.clone(),
-        smtp_address: member.smtp_address.clone(),
-        certificate_request: certificate_request.into(),
-        level: level::known(),
-        wan_profile: profile.word().into(),
-    };
-    let mut why = String::from("the token names no address");
-    let advice = |status: &tonic::Status| released::advised(status.message());
-    let mut in_doubt = false;
-    let mut busy_reason = None;
-    let ask_again_until = Instant::now() + BUSY_RETRY_TIME_MAX;
-    let mut addresses: VecDeque<&String> = token.addresses.iter().collect();
-    while let Some(address) = addresses.pop_front() {
-        let channel = grpc::channel(address, "join.holdfast.internal", &client, finder);
-        let mut members = wire::members_client::MembersClient::new(channel);
-        let reply = tokio::time::timeout(STEP_TIME_MAX * 2, members.join(request.clone())).await;
-        match reply {
-            Ok(Ok(reply)) => {
-                let reply = reply.into_inner();
-                if reply.cluster_id[..] != cluster_id[..] {
-                    return Err(MembershipError::refused(
-                        "the node that answered belongs to another cluster than the token",
-                    ));
-                }
-                let identity = Identity {
-                    cluster_id,
-                    node_id: NodeId(reply.node_id),
-                    incarnation: random(),
-                    certificate: reply.certificate.to_vec(),
-                    key,
-                    ca_certificate: reply.ca_certificate.to_vec(),
-                    ca_key: None,
-                };
-                return Ok((identity, reply.members));
-            }
-            Ok(Err(status)) if was_not_sent(&status) => why = status.message().into(),
-            Ok(Err(status)) if is_transport_error(&status) => {
-                in_doubt = true;
-                why = format!(
-                    "the connection to {address} broke off: {}",
-                    status.message()
-                );
-            }
-            Ok(Err(status)) => match status.code() {
-                tonic::Code::Unavailable => why = status.message().into(),
-                tonic::Code::ResourceExhausted => {
-                    busy_reason = Some(status.message().to_owned());
-                    if Instant::now() < ask_again_until {
-                        addresses.push_back(address);
-                        tokio::time::sleep(BUSY_RETRY_DELAY).await;
+    finder: &'a NodeFinder,
+) -> BoxFuture<'a, Result<(Identity, Vec<wire::Member>), MembershipError>> {
+    Box::pin(async move {
+        let token = read_token(token)?;
+        let fingerprint: [u8; 32] = token.ca_fingerprint[..]
+            .try_into()
+            .map_err(|_| MembershipError::TornToken)?;
+        let cluster_id: [u8; 16] = token.cluster_id[..]
+            .try_into()
+            .map_err(|_| MembershipError::TornToken)?;
+        let (key, certificate_request) =
+            authority::request().map_err(|e| MembershipError::Certificate(e.to_string()))?;
+        let pins = std::iter::once(fingerprint).chain(token.next_ca_fingerprint[..].try_into());
+        let client = holdfast_net::tls::pinned_client(pins.collect())
+            .map_err(|e| MembershipError::Certificate(e.to_string()))?;
+        let request = wire::JoinRequest {
+            token_id: token.token_id.clone(),
+            secret: token.secret.clone(),
+            name: member.name.clone(),
+            region: member.region.clone(),
+            cluster_address: member.cluster_address.clone(),
+            smtp_name: member.smtp_name.clone(),
+            smtp_address: member.smtp_address.clone(),
+            certificate_request: certificate_request.into(),
+            level: level::known(),
+            wan_profile: profile.word().into(),
+        };
+        let mut why = String::from("the token names no address");
+        let advice = |status: &tonic::Status| released::advised(status.message());
+        let mut in_doubt = false;
+        let mut busy_reason = None;
+        let ask_again_until = Instant::now() + BUSY_RETRY_TIME_MAX;
+        let mut addresses: VecDeque<&String> = token.addresses.iter().collect();
+        while let Some(address) = addresses.pop_front() {
+            let channel = grpc::channel(address, "join.holdfast.internal", &client, finder);
+            let mut members = wire::members_client::MembersClient::new(channel);
+            let reply =
+                tokio::time::timeout(STEP_TIME_MAX * 2, members.join(request.clone())).await;
+            match reply {
+                Ok(Ok(reply)) => {
+                    let reply = reply.into_inner();
+                    if reply.cluster_id[..] != cluster_id[..] {
+                        return Err(MembershipError::refused(
+                            "the node that answered belongs to another cluster than the token",
+                        ));
                     }
+                    let identity = Identity {
+                        cluster_id,
+                        node_id: NodeId(reply.node_id),
+                        incarnation: random(),
+                        certificate: reply.certificate.to_vec(),
+                        key,
+                        ca_certificate: reply.ca_certificate.to_vec(),
+                        ca_key: None,
+                    };
+                    return Ok((identity, reply.members));
                 }
-                // The earlier request without an answer has probably used the token.
-                tonic::Code::PermissionDenied if in_doubt => break,
-                tonic::Code::DeadlineExceeded => {
-                    return Err(MembershipError::InDoubt(advice(&status)));
-                }
-                tonic::Code::Unknown | tonic::Code::Internal | tonic::Code::Cancelled => {
+                Ok(Err(status)) if was_not_sent(&status) => why = status.message().into(),
+                Ok(Err(status)) if is_transport_error(&status) => {
                     in_doubt = true;
-                    why = format!("{address} did not finish it: {}", status.message());
+                    why = format!(
+                        "the connection to {address} broke off: {}",
+                        status.message()
+                    );
                 }
-                _ => {
-                    return Err(MembershipError::Refused(advice(&status)));
+                Ok(Err(status)) => match status.code() {
+                    tonic::Code::Unavailable => why = status.message().into(),
+                    tonic::Code::ResourceExhausted => {
+                        busy_reason = Some(status.message().to_owned());
+                        if Instant::now() < ask_again_until {
+                            addresses.push_back(address);
+                            tokio::time::sleep(BUSY_RETRY_DELAY).await;
+                        }
+                    }
+                    // The earlier request without an answer has probably used the token.
+                    tonic::Code::PermissionDenied if in_doubt => break,
+                    tonic::Code::DeadlineExceeded => {
+                        return Err(MembershipError::InDoubt(advice(&status)));
+                    }
+                    tonic::Code::Unknown | tonic::Code::Internal | tonic::Code::Cancelled => {
+                        in_doubt = true;
+                        why = format!("{address} did not finish it: {}", status.message());
+                    }
+                    _ => {
+                        return Err(MembershipError::Refused(advice(&status)));
+                    }
+                },
+                Err(_) => {
+                    in_doubt = true;
+                    why = format!("{address} did not answer in time");
                 }
-            },
-            Err(_) => {
-                in_doubt = true;
-                why = format!("{address} did not answer in time");
             }
         }
-    }
-    if in_doubt {
-        return Err(MembershipError::InDoubt(Advised::new(
-            format!("{why}; the token may be used up"),
-            format!(
-                "where `holdfast cluster status` shows {name} as joining, remove it with `holdfast cluster leave \
-                 {name}`; then join with a new token",
-                name = member.name
-            ),
-        )));
-    }
-    if let Some(why) = busy_reason {
-        return Err(MembershipError::refused(why));
-    }
-    Err(MembershipError::Unreachable {
-        addresses: token.addresses.join(", "),
-        why,
+        if in_doubt {
+            return Err(MembershipError::InDoubt(Advised::new(
+                format!("{why}; the token may be used up"),
+                format!(
+                    "where `holdfast cluster status` shows {name} as joining, remove it with `holdfast cluster leave \
+                     {name}`; then join with a new token",
+                    name = member.name
+                ),
+            )));
+        }
+        if let Some(why) = busy_reason {
+            return Err(MembershipError::refused(why));
+        }
+        Err(MembershipError::Unreachable {
+            addresses: token.addresses.join(", "),
+            why,
+        })
     })
 }
 

@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::{Effect, query};
 use holdfast_mail::{NodeId, Timestamp};
 use tokio::sync::broadcast::error::RecvError;
@@ -84,23 +85,26 @@ impl Replica {
     }
 
     /// What depends on a node, as far as that node and this one know.
-    pub async fn duties(&self, node: NodeId) -> Result<Duties, holdfast_ledger::KvError> {
-        let asked = holdfast_cluster_proto::MemberStatusRequest::default();
-        let status = if node == self.me().id {
-            Ok(self.status_for(&asked))
-        } else {
-            self.request_status_by_any_route(node.0, asked).await
-        };
-        let view = self.view();
-        let now = crate::raft::clock::now();
-        let sender = query::bounce_sender(&view)?;
-        Ok(Duties {
-            leads: self.leader() == Some(node),
-            leases: query::leases_of(&view, node, now)?,
-            sends_bounces: sender.is_some_and(|sender| sender.node == node && sender.until > now),
-            // A node that is cut off cannot learn that it is drained, and accepts no mail anyway.
-            unaware: status.as_ref().is_ok_and(|it| !it.drained && !it.cut_off),
-            served: status.ok().map(|it| if it.cut_off { 0 } else { it.served }),
+    pub fn duties(&self, node: NodeId) -> BoxFuture<'_, Result<Duties, holdfast_ledger::KvError>> {
+        Box::pin(async move {
+            let asked = holdfast_cluster_proto::MemberStatusRequest::default();
+            let status = if node == self.me().id {
+                Ok(self.status_for(&asked))
+            } else {
+                self.request_status_by_any_route(node.0, asked).await
+            };
+            let view = self.view();
+            let now = crate::raft::clock::now();
+            let sender = query::bounce_sender(&view)?;
+            Ok(Duties {
+                leads: self.leader() == Some(node),
+                leases: query::leases_of(&view, node, now)?,
+                sends_bounces: sender
+                    .is_some_and(|sender| sender.node == node && sender.until > now),
+                // A node that is cut off cannot learn that it is drained, and accepts no mail anyway.
+                unaware: status.as_ref().is_ok_and(|it| !it.drained && !it.cut_off),
+                served: status.ok().map(|it| if it.cut_off { 0 } else { it.served }),
+            })
         })
     }
 }

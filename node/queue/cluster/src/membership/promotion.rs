@@ -3,9 +3,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Member, query};
 use holdfast_mail::{Advised, NodeId};
+use holdfast_system::spawn;
 use openraft::ChangeMembers;
 use tokio::time::Instant;
 
@@ -23,14 +25,19 @@ const RESUME_EVERY: Duration = Duration::from_secs(5);
 
 /// Makes a joined node a learner and then a voter. Called on that node, which knows no leader yet, so it asks the
 /// `members` from the join.
-pub async fn promote(replica: &Replica, members: &[wire::Member]) -> Result<(), MembershipError> {
-    for member in members {
-        replica.learn_address(member.id, &member.cluster_address);
-    }
-    let me = replica.me().id;
-    let others = members.iter().map(|it| it.id).filter(|id| *id != me.0);
-    let step = Step::Promote(me);
-    at_leader(replica, step, others.collect(), CATCH_UP_TIME_MAX).await
+pub fn promote<'a>(
+    replica: &'a Replica,
+    members: &'a [wire::Member],
+) -> BoxFuture<'a, Result<(), MembershipError>> {
+    Box::pin(async move {
+        for member in members {
+            replica.learn_address(member.id, &member.cluster_address);
+        }
+        let me = replica.me().id;
+        let others = members.iter().map(|it| it.id).filter(|id| *id != me.0);
+        let step = Step::Promote(me);
+        at_leader(replica, step, others.collect(), CATCH_UP_TIME_MAX).await
+    })
 }
 
 /// Marks a node as being promoted until it is dropped, so that only one task promotes the node.
@@ -175,7 +182,7 @@ pub(crate) async fn resume_promotions(replica: Replica) {
                 continue;
             }
             let replica = replica.clone();
-            tokio::spawn(async move {
+            spawn(async move {
                 if let Err(NotDone::Refused(why)) = promote_here(&replica, node).await {
                     tracing::warn!(%node, "a joined node cannot become a voter: {}", why.text());
                 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Command, Refusal, Reply};
 use holdfast_mail::{Advised, NodeId};
@@ -17,9 +18,11 @@ use crate::NodeReport;
 use crate::handle::Replica;
 
 /// Removes a member. Its leadership and leases move first.
-pub async fn leave(replica: &Replica, node: NodeId) -> Result<(), MembershipError> {
-    let others = replica.members().iter().map(|m| m.id.0).collect();
-    at_leader(replica, Step::Remove(node), others, STEP_TIME_MAX * 4).await
+pub fn leave(replica: &Replica, node: NodeId) -> BoxFuture<'_, Result<(), MembershipError>> {
+    Box::pin(async move {
+        let others = replica.members().iter().map(|m| m.id.0).collect();
+        at_leader(replica, Step::Remove(node), others, STEP_TIME_MAX * 4).await
+    })
 }
 
 /// Removes a member. Only the leader can do this.
@@ -49,10 +52,12 @@ pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), N
 
 /// Checks whether the cluster can continue without a node. An error says why not, and what to do first. A removal that
 /// costs the quorum cannot be undone, because the remaining voters would have to commit that.
-pub async fn may_go(replica: &Replica, node: NodeId) -> Result<(), Advised> {
-    let reports = replica.reports().await;
-    check_quorum(&reports, node, &name_of(replica, node))?;
-    may_spare(replica, &reports, node)
+pub fn may_go(replica: &Replica, node: NodeId) -> BoxFuture<'_, Result<(), Advised>> {
+    Box::pin(async move {
+        let reports = replica.reports().await;
+        check_quorum(&reports, node, &name_of(replica, node))?;
+        may_spare(replica, &reports, node)
+    })
 }
 
 /// Whether the remaining voters that can stand in for the node are a quorum.

@@ -10,6 +10,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::{KvError, Member, query};
 use holdfast_mail::{Advised, NodeId};
 use openraft::ChangeMembers;
@@ -64,64 +65,72 @@ pub struct Plan {
 }
 
 /// Checks whether the replacement is possible, and changes nothing.
-pub async fn plan(replica: &Replica, dead: NodeId, new: NodeId) -> Result<Plan, MembershipError> {
-    wait_for_quorum(replica).await?;
-    check_replacement(replica, dead, new)
-        .await
-        .map_err(MembershipError::Refused)?;
-    let status = replica
-        .ask_for_missing_bodies(new.0)
-        .await
-        .map_err(MembershipError::refused)?;
-    let all = replica.status().last_log.unwrap_or_default().index;
-    let before = voters(replica);
-    Ok(Plan {
-        votes_already: before.contains(&new.0),
-        entries_behind: all.saturating_sub(status.last_log.unwrap_or_default().index),
-        bodies_missing: status.bodies_missing,
-        one_region: one_region(&replica.members(), &before, dead, new),
+pub fn plan(
+    replica: &Replica,
+    dead: NodeId,
+    new: NodeId,
+) -> BoxFuture<'_, Result<Plan, MembershipError>> {
+    Box::pin(async move {
+        wait_for_quorum(replica).await?;
+        check_replacement(replica, dead, new)
+            .await
+            .map_err(MembershipError::Refused)?;
+        let status = replica
+            .ask_for_missing_bodies(new.0)
+            .await
+            .map_err(MembershipError::refused)?;
+        let all = replica.status().last_log.unwrap_or_default().index;
+        let before = voters(replica);
+        Ok(Plan {
+            votes_already: before.contains(&new.0),
+            entries_behind: all.saturating_sub(status.last_log.unwrap_or_default().index),
+            bodies_missing: status.bodies_missing,
+            one_region: one_region(&replica.members(), &before, dead, new),
+        })
     })
 }
 
 /// Replaces the node. Any node may call this. `stages` gets the progress. It is safe to repeat, because finished
 /// steps are not done again.
-pub async fn replace(
+pub fn replace(
     replica: &Replica,
     dead: NodeId,
     new: NodeId,
     stages: mpsc::Sender<Stage>,
-) -> Result<(), MembershipError> {
-    // The replacement continues if the operator disconnects.
-    let report = |stage| {
-        let _full_or_gone = stages.try_send(stage);
-    };
-    if let Some(region) = plan(replica, dead, new).await?.one_region {
-        report(Stage::OneRegion(region));
-    }
-    let others = replica.members().iter().map(|m| m.id.0).collect();
-    let step = Step::Replace { dead, new };
-    let mut work = std::pin::pin!(at_leader(replica, step, others, CATCH_UP_TIME_MAX));
-    let mut swapped = false;
-    loop {
-        tokio::select! {
-            done = &mut work => {
-                done?;
-                break;
+) -> BoxFuture<'_, Result<(), MembershipError>> {
+    Box::pin(async move {
+        // The replacement continues if the operator disconnects.
+        let report = |stage| {
+            let _full_or_gone = stages.try_send(stage);
+        };
+        if let Some(region) = plan(replica, dead, new).await?.one_region {
+            report(Stage::OneRegion(region));
+        }
+        let others = replica.members().iter().map(|m| m.id.0).collect();
+        let step = Step::Replace { dead, new };
+        let mut work = std::pin::pin!(at_leader(replica, step, others, CATCH_UP_TIME_MAX));
+        let mut swapped = false;
+        loop {
+            tokio::select! {
+                done = &mut work => {
+                    done?;
+                    break;
+                }
+                () = tokio::time::sleep(REPORT_EVERY) => {}
             }
-            () = tokio::time::sleep(REPORT_EVERY) => {}
+            if swapped {
+                continue;
+            }
+            let stage = stage(replica, dead, new).await;
+            swapped = stage == Stage::Swapped;
+            report(stage);
         }
-        if swapped {
-            continue;
+        if !swapped {
+            report(Stage::Swapped);
         }
-        let stage = stage(replica, dead, new).await;
-        swapped = stage == Stage::Swapped;
-        report(stage);
-    }
-    if !swapped {
-        report(Stage::Swapped);
-    }
-    report(Stage::Revoked);
-    Ok(())
+        report(Stage::Revoked);
+        Ok(())
+    })
 }
 
 async fn stage(replica: &Replica, dead: NodeId, new: NodeId) -> Stage {

@@ -16,7 +16,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Batch, Command, Repeat, Reply};
 use holdfast_mail::{NodeId, mutant};
 use holdfast_proto::ledger as ledger_wire;
-use holdfast_system::select;
+use holdfast_system::{select, spawn};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, ForwardReason, RaftError};
 use prost::Message;
@@ -85,7 +85,7 @@ pub(crate) async fn run(replica: Arc<Inner>, mut queue: mpsc::Receiver<Waiting>)
                 .is_ok()
         });
         let replica = replica.clone();
-        let proposing = tokio::spawn(async move {
+        let proposing = spawn(async move {
             propose_with_retries(&replica, batch).await;
             drop(permit);
         });
@@ -333,7 +333,7 @@ fn reply_before_commit(replica: &Arc<Inner>, proposal: Proposal) -> Try {
         })
         .collect();
     let raft = replica.raft.clone();
-    tokio::spawn(async move { drop(raft.client_write(proposal).await) });
+    spawn(async move { drop(raft.client_write(proposal).await) });
     Try::Done(replies, 0)
 }
 

@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use holdfast_mail::{NodeId, Timestamp};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -153,7 +154,7 @@ pub fn now() -> Timestamp {
 /// before this returns, and again while the process runs. A missing file changes nothing.
 pub fn follow(file: PathBuf) -> io::Result<()> {
     set(&file)?;
-    tokio::spawn(async move {
+    spawn(async move {
         loop {
             tokio::time::sleep(READ_EVERY).await;
             if let Err(error) = set(&file) {

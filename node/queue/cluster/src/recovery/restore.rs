@@ -6,6 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::mpsc;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::members::restore_cluster::{Founding, Purpose, found_again};
 use holdfast_ledger::{Command, Member, level, query};
@@ -49,105 +50,107 @@ pub struct Restored {
 /// # Errors
 /// A copy is damaged, is from another cluster, or has newer log entries; or the directory is not empty or not
 /// writable.
-pub async fn restore(
-    options: &Options,
-    file: &Path,
-    others: &[PathBuf],
+pub fn restore<'a>(
+    options: &'a Options,
+    file: &'a Path,
+    others: &'a [PathBuf],
     keep_queued: bool,
     purpose: Purpose,
-) -> Result<Restored, OfflineError> {
-    let dir = &options.data_dir;
-    must_be_empty(dir)?;
-    let mut merged = merge(Source::of(file)?, others, &options.member.name, keep_queued)?;
-    let (mut identity, bootstrap) = found(&options.member)?;
-    let Command::Bootstrap {
-        ca_certificate,
-        ca_key,
-        ..
-    } = bootstrap
-    else {
-        return Err(OfflineError::Rows(
-            "the first command is not Bootstrap".to_owned(),
-        ));
-    };
-    let node = merged.first;
-    // The certificate has the node's id in its name.
-    let (key, request) = authority::request().map_err(tls)?;
-    identity.certificate = authority::sign(
-        &ca_certificate,
-        &ca_key,
-        &request,
-        node,
-        identity.cluster_id,
-    )
-    .map_err(tls)?;
-    identity.key = key;
-    identity.node_id = node;
-    // The restored rows get the authority's key, so the identity need not keep it.
-    identity.ca_key = None;
-    let level = query::level(&merged.rows)?.min(level::NEWEST);
-    let first = Member {
-        id: node,
-        ..options.member.clone()
-    };
-    let founding = Founding {
-        cluster_id: identity.cluster_id,
-        ca_certificate,
-        ca_key,
-        first: first.clone(),
-        level,
-        at: now(),
-        purpose,
-    };
-    let former_members = query::members(&merged.rows)?;
-    found_again(&mut merged.rows, founding)?;
-    let keeps_certificate = query::ordered(&merged.rows)?.is_some();
+) -> BoxFuture<'a, Result<Restored, OfflineError>> {
+    Box::pin(async move {
+        let dir = &options.data_dir;
+        must_be_empty(dir)?;
+        let mut merged = merge(Source::of(file)?, others, &options.member.name, keep_queued)?;
+        let (mut identity, bootstrap) = found(&options.member)?;
+        let Command::Bootstrap {
+            ca_certificate,
+            ca_key,
+            ..
+        } = bootstrap
+        else {
+            return Err(OfflineError::Rows(
+                "the first command is not Bootstrap".to_owned(),
+            ));
+        };
+        let node = merged.first;
+        // The certificate has the node's id in its name.
+        let (key, request) = authority::request().map_err(tls)?;
+        identity.certificate = authority::sign(
+            &ca_certificate,
+            &ca_key,
+            &request,
+            node,
+            identity.cluster_id,
+        )
+        .map_err(tls)?;
+        identity.key = key;
+        identity.node_id = node;
+        // The restored rows get the authority's key, so the identity need not keep it.
+        identity.ca_key = None;
+        let level = query::level(&merged.rows)?.min(level::NEWEST);
+        let first = Member {
+            id: node,
+            ..options.member.clone()
+        };
+        let founding = Founding {
+            cluster_id: identity.cluster_id,
+            ca_certificate,
+            ca_key,
+            first: first.clone(),
+            level,
+            at: now(),
+            purpose,
+        };
+        let former_members = query::members(&merged.rows)?;
+        found_again(&mut merged.rows, founding)?;
+        let keeps_certificate = query::ordered(&merged.rows)?.is_some();
 
-    let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
-    let mut needed = all_bodies(&merged.rows)?;
-    let mut stored = 0;
-    for file in std::iter::once(file).chain(others.iter().map(PathBuf::as_path)) {
-        stored += write_bodies(&bodies, file, &mut needed)?;
-    }
-    let applied = LogId {
-        leader_id: LeaderId {
-            term: 1,
-            node_id: node.0,
-        },
-        index: node.0,
-    };
-    let membership = Membership::new(
-        vec![BTreeSet::from([node.0])],
-        BTreeMap::from([(node.0, RaftNode::of(&first))]),
-    )
-    .map_err(|error| OfflineError::Rows(error.to_string()))?;
-    let membership = StoredMembership::new(Some(applied), membership);
-    let mut meta = StateMachine::meta_rows(applied, Some(&membership));
-    meta.push((SEAL, identity.seal()));
-    // During a rehearsal the old cluster keeps running, so its nodes are not reported.
-    if purpose == Purpose::Recovery {
-        let row = former::row(&merged.head.cluster_id, &former_members, options).await;
-        meta.push((former::KEY, row));
-    }
-    let all = merged
-        .rows
-        .rows()
-        .map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
-    ledger.replace_state(all, &meta)?;
-    snapshot::forget(dir)?;
-    // The mark of divergence concerns the data that an operator has moved away.
-    if dir.join(divergence::MARK).exists() {
-        std::fs::remove_file(dir.join(divergence::MARK))?;
-    }
-    identity.write(dir)?;
-    Ok(Restored {
-        cluster_id: identity.cluster_id,
-        node,
-        bodies: stored,
-        purpose,
-        needs_upgrade: level < level::RECOVERY_ENDS,
-        keeps_certificate,
-        merged,
+        let (ledger, bodies) = open_stores(options, DamagedBodies::Refuse)?;
+        let mut needed = all_bodies(&merged.rows)?;
+        let mut stored = 0;
+        for file in std::iter::once(file).chain(others.iter().map(PathBuf::as_path)) {
+            stored += write_bodies(&bodies, file, &mut needed)?;
+        }
+        let applied = LogId {
+            leader_id: LeaderId {
+                term: 1,
+                node_id: node.0,
+            },
+            index: node.0,
+        };
+        let membership = Membership::new(
+            vec![BTreeSet::from([node.0])],
+            BTreeMap::from([(node.0, RaftNode::of(&first))]),
+        )
+        .map_err(|error| OfflineError::Rows(error.to_string()))?;
+        let membership = StoredMembership::new(Some(applied), membership);
+        let mut meta = StateMachine::meta_rows(applied, Some(&membership));
+        meta.push((SEAL, identity.seal()));
+        // During a rehearsal the old cluster keeps running, so its nodes are not reported.
+        if purpose == Purpose::Recovery {
+            let row = former::row(&merged.head.cluster_id, &former_members, options).await;
+            meta.push((former::KEY, row));
+        }
+        let all = merged
+            .rows
+            .rows()
+            .map(|(key, value)| Ok((key.to_vec(), value.to_vec())));
+        ledger.replace_state(all, &meta)?;
+        snapshot::forget(dir)?;
+        // The mark of divergence concerns the data that an operator has moved away.
+        if dir.join(divergence::MARK).exists() {
+            std::fs::remove_file(dir.join(divergence::MARK))?;
+        }
+        identity.write(dir)?;
+        Ok(Restored {
+            cluster_id: identity.cluster_id,
+            node,
+            bodies: stored,
+            purpose,
+            needs_upgrade: level < level::RECOVERY_ENDS,
+            keeps_certificate,
+            merged,
+        })
     })
 }
 

@@ -14,7 +14,7 @@ use holdfast_cluster_proto as wire;
 use holdfast_ledger::query;
 use holdfast_mail::{NodeId, mutant};
 use holdfast_net::grpc::ConnectInfo;
-use holdfast_system::blocking;
+use holdfast_system::{blocking, spawn};
 use openraft::async_runtime::watch::WatchReceiver;
 use openraft::raft::TransferLeaderRequest;
 use tokio::sync::{Semaphore, mpsc};
@@ -412,7 +412,7 @@ impl wire::members_server::Members for Service {
         let batch = request.into_inner().batch;
         // The caller may disconnect, but every command that has entered the log needs an answer.
         let replica = self.replica.clone();
-        let answer = tokio::spawn(async move { batches::answer(&replica, batch, from).await });
+        let answer = spawn(async move { batches::answer(&replica, batch, from).await });
         Ok(Response::new(answer.await.map_err(broken)?))
     }
 
@@ -462,7 +462,7 @@ impl wire::members_server::Members for Service {
         self.sender(&request, |it| &it.envelope).await?;
         let node = NodeId(request.into_inner().node_id);
         let replica = Replica(self.replica.clone());
-        let done = tokio::spawn(async move { promote_here(&replica, node).await });
+        let done = spawn(async move { promote_here(&replica, node).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 
@@ -470,7 +470,7 @@ impl wire::members_server::Members for Service {
         self.sender(&request, |it| &it.envelope).await?;
         let node = NodeId(request.into_inner().node_id);
         let replica = Replica(self.replica.clone());
-        let done = tokio::spawn(async move { remove_here(&replica, node).await });
+        let done = spawn(async move { remove_here(&replica, node).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 
@@ -504,7 +504,7 @@ impl wire::members_server::Members for Service {
         let (dead, new) = (NodeId(request.dead), NodeId(request.new));
         let replica = Replica(self.replica.clone());
         // The step continues if the caller disconnects.
-        let done = tokio::spawn(async move { replace_here(&replica, dead, new).await });
+        let done = spawn(async move { replace_here(&replica, dead, new).await });
         Ok(Response::new(step::reply(done.await.map_err(broken)?)))
     }
 

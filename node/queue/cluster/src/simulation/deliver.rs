@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use holdfast_ledger::{Command, Outcome, Reply, Verdict, query};
 use holdfast_mail::{BodyRef, Domain, MessageId};
+use holdfast_system::spawn;
 use tokio::time::{Instant, sleep};
 
 use super::senders::{DOMAIN, propose};
@@ -21,7 +22,7 @@ fn the_same_seed_goes_the_same_way() {
 }
 
 pub(super) fn in_a_loop(replica: Replica, history: Shared) {
-    tokio::spawn(deliver(replica, history));
+    spawn(deliver(replica, history));
 }
 
 /// Delivers while this node has the lease.

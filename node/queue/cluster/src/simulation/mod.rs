@@ -62,6 +62,7 @@ use holdfast_ledger::query;
 use holdfast_mail::{Domain, MessageId};
 use holdfast_net::simulated::Switch;
 use holdfast_system::simulated::{enter, mix};
+use holdfast_system::spawn;
 use openraft::async_runtime::watch::WatchReceiver;
 
 use crate::raft::divergence;
@@ -293,7 +294,7 @@ impl Simulation {
                     match crate::start(options, stores, listener(), None).await {
                         Ok(replica) => {
                             *slot.lock() = Some(replica.clone());
-                            tokio::spawn(send(replica.clone(), history.clone()));
+                            spawn(send(replica.clone(), history.clone()));
                             deliverer(replica, history);
                         }
                         Err(error) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast_ledger::{Command, Reply};
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient};
-use holdfast_system::random;
+use holdfast_system::{random, spawn};
 use tokio::time::{Instant, sleep};
 
 use super::history::{Answer, Shared};
@@ -83,7 +83,7 @@ impl Mail {
 
 /// The senders at one node, one after the other.
 pub(super) async fn send(replica: Replica, history: Shared) {
-    tokio::spawn(replica.acceptor().report_unanswered());
+    spawn(replica.acceptor().report_unanswered());
     let me = replica.me().id;
     loop {
         let [pause] = random();

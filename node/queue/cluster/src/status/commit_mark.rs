@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::{sleep, timeout};
 
@@ -58,17 +59,19 @@ impl Replica {
         self.catch_up_within(CATCH_UP_TIME_MAX).await
     }
 
-    pub async fn catch_up_within(&self, limit: Duration) -> bool {
-        let caught_up = async {
-            let mark = loop {
-                match self.commit_mark() {
-                    Some(mark) => break mark,
-                    None => sleep(LEADER_POLL).await,
-                }
+    pub fn catch_up_within(&self, limit: Duration) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            let caught_up = async {
+                let mark = loop {
+                    match self.commit_mark() {
+                        Some(mark) => break mark,
+                        None => sleep(LEADER_POLL).await,
+                    }
+                };
+                self.0.applied.wait_for(|id| mark.is_reached_by(id)).await;
             };
-            self.0.applied.wait_for(|id| mark.is_reached_by(id)).await;
-        };
-        timeout(limit, caught_up).await.is_ok()
+            timeout(limit, caught_up).await.is_ok()
+        })
     }
 
     /// Waits until a new leader has applied what was committed before its term. Returns whether it has.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::{MessageId, NodeId, Timestamp};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -90,28 +91,34 @@ impl Replica {
     }
 
     /// Asks every member for its status.
-    pub async fn reports(&self) -> Vec<NodeReport> {
-        self.request_reports(&wire::MemberStatusRequest::default())
-            .await
+    pub fn reports(&self) -> BoxFuture<'_, Vec<NodeReport>> {
+        Box::pin(async move {
+            self.request_reports(&wire::MemberStatusRequest::default())
+                .await
+        })
     }
 
     /// Asks every member for its status, and whether it has a body.
-    pub async fn reports_on_body(&self, body: MessageId) -> Vec<NodeReport> {
-        let asked = wire::MemberStatusRequest {
-            body: body.to_bytes().to_vec().into(),
-            with_tries: true,
-            ..wire::MemberStatusRequest::default()
-        };
-        self.request_reports(&asked).await
+    pub fn reports_on_body(&self, body: MessageId) -> BoxFuture<'_, Vec<NodeReport>> {
+        Box::pin(async move {
+            let asked = wire::MemberStatusRequest {
+                body: body.to_bytes().to_vec().into(),
+                with_tries: true,
+                ..wire::MemberStatusRequest::default()
+            };
+            self.request_reports(&asked).await
+        })
     }
 
     /// Asks every member for its status, and when it will next try the domains that it delivers for.
-    pub async fn reports_with_tries(&self) -> Vec<NodeReport> {
-        let asked = wire::MemberStatusRequest {
-            with_tries: true,
-            ..wire::MemberStatusRequest::default()
-        };
-        self.request_reports(&asked).await
+    pub fn reports_with_tries(&self) -> BoxFuture<'_, Vec<NodeReport>> {
+        Box::pin(async move {
+            let asked = wire::MemberStatusRequest {
+                with_tries: true,
+                ..wire::MemberStatusRequest::default()
+            };
+            self.request_reports(&asked).await
+        })
     }
 
     async fn request_reports(&self, asked: &wire::MemberStatusRequest) -> Vec<NodeReport> {

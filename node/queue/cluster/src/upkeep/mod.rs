@@ -15,6 +15,7 @@ use holdfast_ledger::customers::allowance;
 use holdfast_ledger::{Command, Effect, KvError, Reply, level, query};
 use holdfast_mail::MessageId;
 use holdfast_storage::Disk;
+use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::sync::broadcast;
@@ -61,7 +62,7 @@ impl Replica {
     /// which comes later in the log.
     pub(crate) fn discard(&self, message: MessageId) {
         let replica = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let deadline = Instant::now() + DISCARD_TIME_MAX;
             let cancelled = replica.propose(Command::Cancel { message }, deadline);
             if let Err(why) = cancelled.await {
@@ -105,9 +106,9 @@ pub(crate) fn check_disk(inner: &Inner, disk: &Disk) {
 /// Checks the free disk space regularly, independent of other work, because a flood of mail can fill the rest of
 /// the disk within seconds. While the disk is nearly full, this also frees the space of deleted bodies.
 pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
-    let mut reclaiming = tokio::spawn(std::future::ready(()));
-    let mut evicting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
-    let mut counting = AbortOnDropHandle::new(tokio::spawn(std::future::ready(())));
+    let mut reclaiming = spawn(std::future::ready(()));
+    let mut evicting = AbortOnDropHandle::new(spawn(std::future::ready(())));
+    let mut counting = AbortOnDropHandle::new(spawn(std::future::ready(())));
     let mut every = tokio::time::interval(DISK_CHECK_EVERY);
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -124,16 +125,16 @@ pub(crate) async fn watch_disk(replica: Replica, disk: Arc<Disk>) {
         if replica.0.disk_space.quorum_room().is_none() {
             replica.0.disk_space.set_stored(None);
         } else if counting.is_finished() {
-            counting = AbortOnDropHandle::new(tokio::spawn(count_stored(replica.clone())));
+            counting = AbortOnDropHandle::new(spawn(count_stored(replica.clone())));
         }
         if !replica.0.disk_space.is_tight() {
             continue;
         }
         if reclaiming.is_finished() {
-            reclaiming = tokio::spawn(reclaim(replica.clone()));
+            reclaiming = spawn(reclaim(replica.clone()));
         }
         if evicting.is_finished() {
-            evicting = AbortOnDropHandle::new(tokio::spawn(evict(replica.clone())));
+            evicting = AbortOnDropHandle::new(spawn(evict(replica.clone())));
         }
     }
 }

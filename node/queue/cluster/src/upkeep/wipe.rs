@@ -7,6 +7,7 @@
 use std::io;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::Command;
 use holdfast_system::blocking;
 use openraft::async_runtime::watch::WatchReceiver;
@@ -28,18 +29,22 @@ impl Replica {
     ///
     /// # Errors
     /// There is no quorum or too little disk space, or a reader keeps old rows. A later call does the rest.
-    pub async fn wipe(&self) -> io::Result<()> {
-        let upto = self.applied_index();
-        let unneeded = self.bodies().blocking(|it| it.unneeded()).await?;
-        sleep(FOLLOWER_GRACE).await;
-        // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
-        self.apply_an_entry().await?;
-        let bodies = self.bodies().clone();
-        blocking(move || (unneeded.chunks(1024)).try_for_each(|ids| bodies.store().delete(ids)))
+    pub fn wipe(&self) -> BoxFuture<'_, io::Result<()>> {
+        Box::pin(async move {
+            let upto = self.applied_index();
+            let unneeded = self.bodies().blocking(|it| it.unneeded()).await?;
+            sleep(FOLLOWER_GRACE).await;
+            // An entry that will be refused may name one of these bodies, and a follower needs the body for it.
+            self.apply_an_entry().await?;
+            let bodies = self.bodies().clone();
+            blocking(move || {
+                (unneeded.chunks(1024)).try_for_each(|ids| bodies.store().delete(ids))
+            })
             .await??;
-        self.purge_log(upto).await?;
-        self.wipe_ledger().await?;
-        self.wipe_bodies().await
+            self.purge_log(upto).await?;
+            self.wipe_ledger().await?;
+            self.wipe_bodies().await
+        })
     }
 
     fn applied_index(&self) -> u64 {

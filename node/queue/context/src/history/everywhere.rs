@@ -2,6 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
+use futures::future::BoxFuture;
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{Envelope, TraceEvent, TraceReply, TraceRequest};
 use holdfast_ledger::level;
@@ -74,19 +75,24 @@ impl Cluster {
             .map_err(|error| format!("its history cannot be read: {error}"))
     }
 
-    pub async fn trace_everywhere(&self, asked: &TraceRequest) -> Vec<NodeHistory> {
-        let asks = self.members().into_iter().map(|member| async move {
-            let asked = asked.clone();
-            let reply = if member.id == self.me().id {
-                self.trace_here(asked).await
-            } else {
-                self.ask::<Trace>(member.id, asked).await
-            };
-            NodeHistory {
-                node: member.name,
-                reply,
-            }
-        });
-        futures::future::join_all(asks).await
+    pub fn trace_everywhere<'a>(
+        &'a self,
+        asked: &'a TraceRequest,
+    ) -> BoxFuture<'a, Vec<NodeHistory>> {
+        Box::pin(async move {
+            let asks = self.members().into_iter().map(|member| async move {
+                let asked = asked.clone();
+                let reply = if member.id == self.me().id {
+                    self.trace_here(asked).await
+                } else {
+                    self.ask::<Trace>(member.id, asked).await
+                };
+                NodeHistory {
+                    node: member.name,
+                    reply,
+                }
+            });
+            futures::future::join_all(asks).await
+        })
     }
 }

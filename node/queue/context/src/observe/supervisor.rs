@@ -9,6 +9,7 @@ use std::sync::Once;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use holdfast_system::spawn;
 use sd_notify::NotifyState;
 use tokio::runtime::Handle;
 
@@ -74,7 +75,7 @@ fn start_watchdog(consensus: Handle) {
     let Some(limit) = sd_notify::watchdog_enabled() else {
         return;
     };
-    tokio::spawn(async move {
+    spawn(async move {
         let mut every = tokio::time::interval(watchdog_interval(limit));
         loop {
             every.tick().await;

@@ -13,7 +13,7 @@ use holdfast_ledger::{KvError, Outcome, Seq, Verdict, level, query};
 use holdfast_mail::Envelope;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::routing::retry;
-use holdfast_system::select;
+use holdfast_system::{select, spawn};
 use holdfast_transport::primary::dial::SESSIONS_MAX;
 use holdfast_transport::primary::failed_hosts::FailedHosts;
 use holdfast_transport::primary::target::Unreachable;
@@ -319,7 +319,7 @@ impl DeliveryConnection {
         let session = if session.connection.has_others && !attempt.for_next_host(&job).is_empty() {
             needs.tried.push(session.connection.address());
             needs.avoid_tls = false;
-            tokio::spawn(session.connection.quit());
+            spawn(session.connection.quit());
             self.fail_over(needs, &offer, &mut attempt).await;
             None
         } else {
@@ -393,7 +393,7 @@ impl DeliveryConnection {
             let goes_on = next.connection.has_others && !attempt.for_next_host(job).is_empty();
             if next.connection.is_ready() {
                 // The outcome must not wait for the answer.
-                tokio::spawn(next.connection.quit());
+                spawn(next.connection.quit());
             }
             if !goes_on {
                 return;

@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_mail::NodeId;
-use holdfast_system::select;
 use holdfast_system::ticker::Ticker;
+use holdfast_system::{select, spawn};
 use holdfast_transport::primary::health::{self, Compared};
 use holdfast_transport::primary::target::Unreachable;
 use tokio::sync::mpsc;
@@ -150,7 +150,7 @@ impl Drop for NextTry {
 pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> Finish {
     // The limit of unrecorded messages bounds this channel.
     let (reports, incoming) = mpsc::unbounded_channel();
-    let recorder = tokio::spawn(recorder::run(Arc::clone(&state), incoming));
+    let recorder = spawn(recorder::run(Arc::clone(&state), incoming));
     let recorder = AbortOnDropHandle::new(recorder);
     let mut delivery = DomainDelivery {
         state: Arc::clone(&state),
@@ -392,7 +392,7 @@ impl DomainDelivery {
             Ok(slot) => slot.map(Arc::new),
             Err(wait) => {
                 if let Some(session) = session {
-                    tokio::spawn(session.connection.quit());
+                    spawn(session.connection.quit());
                 }
                 return Err(wait);
             }

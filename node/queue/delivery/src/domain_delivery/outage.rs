@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use holdfast_ledger::Observation;
 use holdfast_mail::{DownReason, NodeId, released};
+use holdfast_system::spawn;
 use holdfast_transport::primary::health::{self, Compared, Failed};
 use holdfast_transport::primary::target::Unreachable;
 use tokio::time::Instant;
@@ -278,7 +279,7 @@ impl DomainDelivery {
                 health::judged(&state.destination, failed).await
             };
             // This needs its own task, because the domain's delivery may end as soon as the primary is back.
-            let recorded = tokio::spawn(async move {
+            let recorded = spawn(async move {
                 if state.sessions() == sessions {
                     health::note(state.cluster(), vec![seen]).await;
                 }

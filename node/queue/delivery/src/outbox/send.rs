@@ -17,6 +17,7 @@ use holdfast_ledger::{Command, KvError, KvRead, ReportFate, ReportOutcome, Seq};
 use holdfast_mail::answer::Subject;
 use holdfast_mail::{Domain, Envelope, Timestamp};
 use holdfast_smtp::client::{Fate, Mail, Outcome};
+use holdfast_system::spawn;
 use holdfast_transport::primary::dial::SESSIONS_MAX;
 use holdfast_transport::smtp_io::client::Connection;
 use tokio::sync::Notify;
@@ -247,7 +248,7 @@ pub(super) async fn send_alone(
     let mut connection = None;
     let sent = send_here(context, lease, domain, mail, &mut connection).await;
     if let Some(connection) = connection {
-        tokio::spawn(connection.quit());
+        spawn(connection.quit());
     }
     match sent.fate() {
         Some(_) => sent,
@@ -334,7 +335,7 @@ async fn send_one(
             break outcome;
         }
         match route::open(context, domain, &tried).await {
-            Ok(next) => drop(tokio::spawn(std::mem::replace(connection, next).quit())),
+            Ok(next) => drop(spawn(std::mem::replace(connection, next).quit())),
             Err(_) => break outcome,
         }
         deferral = Some(outcome);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_mail::Domain;
+use holdfast_system::spawn;
 use holdfast_transport::primary::health;
 use holdfast_transport::primary::server::Server;
 use holdfast_transport::primary::target::Destination;
@@ -88,14 +89,14 @@ impl Scheduler {
         let stop = self.stop.child_token();
         self.tasks.spawn(async move {
             // A separate task keeps a panic from losing the result for the scheduler.
-            let delivery = tokio::spawn(domain_delivery::run(Arc::clone(&state), stop));
+            let delivery = spawn(domain_delivery::run(Arc::clone(&state), stop));
             let finish = AbortOnDropHandle::new(delivery).await;
             match &finish {
                 Ok(Finish::LeaseLost) => {}
                 Ok(Finish::HandOver { to, flushes }) if state.has_mail() == Ok(true) => {
                     requests::release(&state, Some(*to)).await;
                     if state.flushes() != *flushes {
-                        tokio::spawn(requests::repeat_flush(state));
+                        spawn(requests::repeat_flush(state));
                     }
                 }
                 Ok(_) => requests::release(&state, None).await,

@@ -24,6 +24,7 @@ use holdfast_mail::{Domain, Envelope, Recipient, Status};
 use holdfast_smtp::client::{Fate, Mail, OriginalClient, Outcome, RecipientResult};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request;
+use holdfast_system::spawn;
 use holdfast_transport::primary::callout::callout_envelope;
 use holdfast_transport::primary::original_client;
 use holdfast_transport::primary::reversed::ReversedConnections;
@@ -239,7 +240,7 @@ impl PrimarySession {
         let Self {
             slot, connection, ..
         } = self;
-        tokio::spawn(async move {
+        spawn(async move {
             connection.into_inner().quit().await;
             drop(slot);
         });

@@ -12,6 +12,7 @@ use holdfast_ledger::mail::round::ServerRecord;
 use holdfast_ledger::{Command, KvError, Policy, Probation, level};
 use holdfast_mail::answer::{likeness, names_unknown_mailbox};
 use holdfast_mail::{Domain, Timestamp};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -98,7 +99,7 @@ impl Welcomes {
             node: me,
         };
         let cluster = cluster.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             if let Err(error) = cluster
                 .propose(command, Instant::now() + NOTE_TIME_MAX)
                 .await

@@ -5,6 +5,7 @@ use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::rsa::KeyPair;
 use aws_lc_rs::signature::RSA_PKCS1_SHA256;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::signing::PrivateKey;
@@ -59,19 +60,21 @@ pub enum NotSigned {
 ///
 /// # Errors
 /// The message should be signed, and cannot be now.
-pub async fn sign(
-    cluster: &Cluster,
-    account: &Account,
+pub fn sign<'a>(
+    cluster: &'a Cluster,
+    account: &'a Account,
     message: Bytes,
-) -> Result<Option<String>, NotSigned> {
-    let Some(mut signer) = Signer::for_header(&cluster.view(), account, &message)? else {
-        return Ok(None);
-    };
-    let signing = SIGNING.run(move || {
-        signer.read(&message);
-        signer.field()
-    });
-    signing.await?.map(Some)
+) -> BoxFuture<'a, Result<Option<String>, NotSigned>> {
+    Box::pin(async move {
+        let Some(mut signer) = Signer::for_header(&cluster.view(), account, &message)? else {
+            return Ok(None);
+        };
+        let signing = SIGNING.run(move || {
+            signer.read(&message);
+            signer.field()
+        });
+        signing.await?.map(Some)
+    })
 }
 
 /// Reads a message in pieces. Only the signed fields stay in memory.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hickory_resolver::caching_client::CachingClient;
 use hickory_resolver::config::{ResolveHosts, ResolverConfig, ResolverOpts};
 use hickory_resolver::lookup::Lookup;
@@ -208,9 +209,15 @@ impl Sources {
     }
 
     /// Asks the cache, and then the name servers.
-    pub(super) async fn lookup(&self, name: Name, kind: RecordType) -> Result<Lookup, NetError> {
-        let query = Query::query(name, kind);
-        self.cached.lookup(query, self.request).await
+    pub(super) fn lookup(
+        &self,
+        name: Name,
+        kind: RecordType,
+    ) -> BoxFuture<'_, Result<Lookup, NetError>> {
+        Box::pin(async move {
+            let query = Query::query(name, kind);
+            self.cached.lookup(query, self.request).await
+        })
     }
 
     /// The addresses of the host in the hosts file, if it is there. Then the DNS is not asked, not even for the

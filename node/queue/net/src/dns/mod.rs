@@ -18,6 +18,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hickory_resolver::config::{ConnectionConfig, NameServerConfig, ResolverConfig, ResolverOpts};
 use hickory_resolver::lookup::Lookup;
 use hickory_resolver::net::{DnsError, NetError};
@@ -175,58 +176,68 @@ impl Resolver {
     ///
     /// # Errors
     /// No address is known. The error says whether the host has none or the DNS does not answer.
-    pub async fn addresses(&self, host: &str) -> io::Result<Vec<IpAddr>> {
-        let Addresses { known, missing } = self.look_up(host).await;
-        match missing {
-            _ if !known.is_empty() => Ok(known),
-            Some(why) => Err(io::Error::other(why)),
-            None => Err(io::Error::new(
-                io::ErrorKind::NotFound,
-                "it has no address in the DNS",
-            )),
-        }
+    pub fn addresses<'a>(&'a self, host: &'a str) -> BoxFuture<'a, io::Result<Vec<IpAddr>>> {
+        Box::pin(async move {
+            let Addresses { known, missing } = self.look_up(host).await;
+            match missing {
+                _ if !known.is_empty() => Ok(known),
+                Some(why) => Err(io::Error::other(why)),
+                None => Err(io::Error::new(
+                    io::ErrorKind::NotFound,
+                    "it has no address in the DNS",
+                )),
+            }
+        })
     }
 
     /// All addresses of `host`, and whether one family got no answer. `localhost` needs no DNS (RFC 6761 section
     /// 6.3).
-    pub async fn look_up(&self, host: &str) -> Addresses {
-        if let Ok(address) = host.parse() {
-            return Addresses::all([address]);
-        }
-        if host.eq_ignore_ascii_case("localhost") {
-            return Addresses::all([Ipv4Addr::LOCALHOST.into()]);
-        }
-        let families = self.families(host, None).await;
-        let mut missing = None;
-        let [v6, v4] = families.map(|family| {
-            family.unwrap_or_else(|why| {
-                missing.get_or_insert(why);
-                Vec::new()
-            })
-        });
-        let mut known = interleaved(&v6, &v4);
-        known.truncate(ADDRESSES_MAX);
-        Addresses { known, missing }
+    pub fn look_up<'a>(&'a self, host: &'a str) -> BoxFuture<'a, Addresses> {
+        Box::pin(async move {
+            if let Ok(address) = host.parse() {
+                return Addresses::all([address]);
+            }
+            if host.eq_ignore_ascii_case("localhost") {
+                return Addresses::all([Ipv4Addr::LOCALHOST.into()]);
+            }
+            let families = self.families(host, None).await;
+            let mut missing = None;
+            let [v6, v4] = families.map(|family| {
+                family.unwrap_or_else(|why| {
+                    missing.get_or_insert(why);
+                    Vec::new()
+                })
+            });
+            let mut known = interleaved(&v6, &v4);
+            known.truncate(ADDRESSES_MAX);
+            Addresses { known, missing }
+        })
     }
 
     /// The addresses of a host that is needed even if the DNS is down. A family without an answer within `wait_max`
     /// keeps its last known addresses. If a host suddenly has no address at all, this is a fault in its zone, so
     /// its last known addresses stay too.
-    pub async fn last_known_addresses(&self, host: &str, wait_max: Duration) -> Vec<IpAddr> {
-        let families = self.families(host, Some(wait_max)).await;
-        let mut last_known = self.0.last_known.lock();
-        let known = last_known.entry(host.to_ascii_lowercase()).or_default();
-        let is_nowhere = families
-            .iter()
-            .all(|family| family.as_ref().is_ok_and(Vec::is_empty));
-        for (last, family) in known.iter_mut().zip(families) {
-            if let Ok(addresses) = family
-                && !is_nowhere
-            {
-                *last = addresses;
+    pub fn last_known_addresses<'a>(
+        &'a self,
+        host: &'a str,
+        wait_max: Duration,
+    ) -> BoxFuture<'a, Vec<IpAddr>> {
+        Box::pin(async move {
+            let families = self.families(host, Some(wait_max)).await;
+            let mut last_known = self.0.last_known.lock();
+            let known = last_known.entry(host.to_ascii_lowercase()).or_default();
+            let is_nowhere = families
+                .iter()
+                .all(|family| family.as_ref().is_ok_and(Vec::is_empty));
+            for (last, family) in known.iter_mut().zip(families) {
+                if let Ok(addresses) = family
+                    && !is_nowhere
+                {
+                    *last = addresses;
+                }
             }
-        }
-        known.concat()
+            known.concat()
+        })
     }
 
     /// The addresses of both families, IPv6 first, each with its own result. Their records have different TTLs, and
@@ -261,29 +272,31 @@ impl Resolver {
     ///
     /// # Errors
     /// The DNS does not answer. This is temporary.
-    pub async fn exchangers(&self, domain: &str) -> io::Result<Exchangers> {
-        let found = self.sources().lookup(name(domain)?, RecordType::MX).await;
-        let records = match judged(found)? {
-            Answer::Records(records) => records,
-            Answer::NoRecord => return Ok(Exchangers::Implicit),
-            Answer::NoName => return Ok(Exchangers::NoDomain),
-        };
-        let mut exchangers: Vec<_> = records
-            .iter()
-            .filter_map(|record| match &record.data {
-                RData::MX(mx) => Some(Exchanger {
-                    preference: mx.preference,
-                    host: text(&mx.exchange).to_ascii_lowercase(),
-                }),
-                _ => None,
-            })
-            .collect();
-        exchangers.sort_by_key(|mx| mx.preference);
-        exchangers.truncate(EXCHANGERS_MAX);
-        if exchangers.is_empty() {
-            return Ok(Exchangers::Implicit);
-        }
-        Ok(Exchangers::Mx(exchangers))
+    pub fn exchangers<'a>(&'a self, domain: &'a str) -> BoxFuture<'a, io::Result<Exchangers>> {
+        Box::pin(async move {
+            let found = self.sources().lookup(name(domain)?, RecordType::MX).await;
+            let records = match judged(found)? {
+                Answer::Records(records) => records,
+                Answer::NoRecord => return Ok(Exchangers::Implicit),
+                Answer::NoName => return Ok(Exchangers::NoDomain),
+            };
+            let mut exchangers: Vec<_> = records
+                .iter()
+                .filter_map(|record| match &record.data {
+                    RData::MX(mx) => Some(Exchanger {
+                        preference: mx.preference,
+                        host: text(&mx.exchange).to_ascii_lowercase(),
+                    }),
+                    _ => None,
+                })
+                .collect();
+            exchangers.sort_by_key(|mx| mx.preference);
+            exchangers.truncate(EXCHANGERS_MAX);
+            if exchangers.is_empty() {
+                return Ok(Exchangers::Implicit);
+            }
+            Ok(Exchangers::Mx(exchangers))
+        })
     }
 
     /// The records of a type. Empty if the DNS says that there are none.

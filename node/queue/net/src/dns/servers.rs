@@ -21,6 +21,7 @@ use hickory_resolver::proto::op::{
     DnsRequest, DnsRequestOptions, DnsResponse, Query, ResponseCode,
 };
 use hickory_resolver::proto::rr::{Name, RecordType};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout, timeout_at};
 
@@ -169,7 +170,7 @@ impl Servers {
         if !open.is_empty()
             && let Ok(guard) = self.listening.clone().try_lock_owned()
         {
-            tokio::spawn(open.count().map(move |_| drop(guard)));
+            spawn(open.count().map(move |_| drop(guard)));
         }
     }
 }
@@ -241,7 +242,7 @@ impl Server {
 
     fn probe_once(self: Arc<Self>) {
         if !self.is_probed.swap(true, Ordering::Relaxed) {
-            tokio::spawn(self.is_validating());
+            spawn(self.is_validating());
         }
     }
 }

@@ -8,8 +8,10 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use futures::future::BoxFuture;
 use hickory_resolver::proto::op::Query;
 use hickory_resolver::proto::rr::{Name, RData, Record, RecordType};
+use holdfast_system::spawn;
 
 use super::sender_checks::family;
 use super::{Resolver, name, text, without_records};
@@ -29,40 +31,46 @@ impl Resolver {
     ///
     /// # Errors
     /// The DNS does not answer, or a signature is wrong. Then mail must not go to the host.
-    pub async fn dane(&self, host: &str, address: SocketAddr) -> io::Result<Option<Dane>> {
-        let host = name(host)?;
-        // Some name servers of unsigned zones fail at a question for TLSA, so the address is asked for first.
-        let found = self.flagged(host.clone(), family(address.ip())).await?;
-        let last = found.records.iter().find(|it| it.data.ip_addr().is_some());
-        let target = last.map(|it| it.name.clone()).filter(|it| *it != host);
-        let bases = match target {
-            Some(target) if found.is_validated => vec![target, host],
-            None if found.is_validated => vec![host],
-            // An alias in a signed zone may lead to a host in an unsigned one.
-            Some(_)
-                if self
-                    .flagged(host.clone(), RecordType::CNAME)
-                    .await?
-                    .is_validated =>
-            {
-                vec![host]
+    pub fn dane<'a>(
+        &'a self,
+        host: &'a str,
+        address: SocketAddr,
+    ) -> BoxFuture<'a, io::Result<Option<Dane>>> {
+        Box::pin(async move {
+            let host = name(host)?;
+            // Some name servers of unsigned zones fail at a question for TLSA, so the address is asked for first.
+            let found = self.flagged(host.clone(), family(address.ip())).await?;
+            let last = found.records.iter().find(|it| it.data.ip_addr().is_some());
+            let target = last.map(|it| it.name.clone()).filter(|it| *it != host);
+            let bases = match target {
+                Some(target) if found.is_validated => vec![target, host],
+                None if found.is_validated => vec![host],
+                // An alias in a signed zone may lead to a host in an unsigned one.
+                Some(_)
+                    if self
+                        .flagged(host.clone(), RecordType::CNAME)
+                        .await?
+                        .is_validated =>
+                {
+                    vec![host]
+                }
+                _ => {
+                    self.warn_unless_validating();
+                    return Ok(None);
+                }
+            };
+            for base in bases {
+                let base = text(&base);
+                let at = name(&tlsa_name(&base, address))?;
+                let found = self.flagged(at, RecordType::TLSA).await?;
+                let records: Vec<Tlsa> = found.records.iter().filter_map(tlsa).collect();
+                if found.is_validated && !records.is_empty() {
+                    let names = vec![base];
+                    return Ok(Some(Dane { names, records }));
+                }
             }
-            _ => {
-                self.warn_unless_validating();
-                return Ok(None);
-            }
-        };
-        for base in bases {
-            let base = text(&base);
-            let at = name(&tlsa_name(&base, address))?;
-            let found = self.flagged(at, RecordType::TLSA).await?;
-            let records: Vec<Tlsa> = found.records.iter().filter_map(tlsa).collect();
-            if found.is_validated && !records.is_empty() {
-                let names = vec![base];
-                return Ok(Some(Dane { names, records }));
-            }
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     /// Does what [`Self::dane`] does, for a check of a zone, which sends no mail. While the validating name server is
@@ -119,15 +127,17 @@ impl Resolver {
         ))
     }
 
-    async fn flagged(&self, name: Name, kind: RecordType) -> io::Result<Found> {
-        let sources = self.sources();
-        match sources.servers.flagged(Query::query(name, kind)).await {
-            Ok(answer) => Ok(Found {
-                records: answer.answers.clone(),
-                is_validated: answer.metadata.authentic_data,
-            }),
-            Err(error) => without_records(error).map(|_| Found::default()),
-        }
+    fn flagged(&self, name: Name, kind: RecordType) -> BoxFuture<'_, io::Result<Found>> {
+        Box::pin(async move {
+            let sources = self.sources();
+            match sources.servers.flagged(Query::query(name, kind)).await {
+                Ok(answer) => Ok(Found {
+                    records: answer.answers.clone(),
+                    is_validated: answer.metadata.authentic_data,
+                }),
+                Err(error) => without_records(error).map(|_| Found::default()),
+            }
+        })
     }
 
     /// Warns once per process if the answer for the signed root zone lacks the flag AD.
@@ -136,7 +146,7 @@ impl Resolver {
             return;
         }
         let resolver = self.clone();
-        tokio::spawn(async move {
+        spawn(async move {
             let root = resolver.flagged(Name::root(), RecordType::NS).await;
             if root.is_ok_and(|root| !root.is_validated) {
                 tracing::warn!(

@@ -11,6 +11,7 @@ use std::io::ErrorKind::{
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::ip::ip_scope::is_public;
@@ -19,6 +20,7 @@ use holdfast_mail::{Domain, DownReason};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
+use holdfast_system::spawn;
 
 use super::failed_hosts::FailedHosts;
 use super::hosts::Host;
@@ -171,62 +173,64 @@ impl NoSession {
 
 /// Opens a session with the first address that accepts one. `tried` are the addresses that have deferred the message
 /// in this attempt: then only an address that has not failed lately is worth another session.
-pub async fn dial(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    dialing: &Dialing,
-    target: &Target<'_>,
-    tried: &[SocketAddr],
-) -> Result<Connection, NoSession> {
-    let failed = cluster.cache::<FailedHosts>();
-    let all = target.addresses();
-    let has_choice = all.len() > 1;
-    let untried = all.into_iter().filter(|(_, it)| !tried.contains(it));
-    let (mut addresses, last): (Vec<_>, Vec<_>) =
-        untried.partition(|(_, it)| !has_choice || !failed.has(target.domain, *it));
-    let promising = addresses.len();
-    addresses.extend(last.into_iter().filter(|_| tried.is_empty()));
-    if addresses.is_empty() {
-        return Err(target.without_address());
-    }
-    let ours = OwnNodes::at(cluster, resolver, target.port).await;
-    // With a pinned key, the operator has said which server is the right one.
-    let policy = match dialing.security {
-        Security::Required(Trust::Key(_)) => None,
-        _ if target.is_by_mx => {
-            Some(TlsPolicy::of(cluster, resolver, target.domain, target.private).await)
+pub fn dial<'a>(
+    cluster: &'a Cluster,
+    resolver: &'a Resolver,
+    dialing: &'a Dialing,
+    target: &'a Target<'_>,
+    tried: &'a [SocketAddr],
+) -> BoxFuture<'a, Result<Connection, NoSession>> {
+    Box::pin(async move {
+        let failed = cluster.cache::<FailedHosts>();
+        let all = target.addresses();
+        let has_choice = all.len() > 1;
+        let untried = all.into_iter().filter(|(_, it)| !tried.contains(it));
+        let (mut addresses, last): (Vec<_>, Vec<_>) =
+            untried.partition(|(_, it)| !has_choice || !failed.has(target.domain, *it));
+        let promising = addresses.len();
+        addresses.extend(last.into_iter().filter(|_| tried.is_empty()));
+        if addresses.is_empty() {
+            return Err(target.without_address());
         }
-        _ => None,
-    };
-    let mut reason = None;
-    let mut own_rank = usize::MAX;
-    for (index, (host, address)) in addresses.into_iter().enumerate().take(ADDRESSES_MAX) {
-        if host.rank >= own_rank {
-            continue;
-        }
-        match dial_one(&ours, policy.as_ref(), dialing, target, &host.name, address).await {
-            Ok(mut connection) => {
-                connection.has_others = index + 1 < promising;
-                connection.chunking_failures = cluster.cache();
-                return Ok(connection);
+        let ours = OwnNodes::at(cluster, resolver, target.port).await;
+        // With a pinned key, the operator has said which server is the right one.
+        let policy = match dialing.security {
+            Security::Required(Trust::Key(_)) => None,
+            _ if target.is_by_mx => {
+                Some(TlsPolicy::of(cluster, resolver, target.domain, target.private).await)
             }
-            // This MX host turns out to be a node, so hosts of equal or worse preference are skipped. An earlier error
-            // is kept, because other nodes may reach that better host.
-            Err(why) if why.is_loop() && target.is_by_mx => {
-                own_rank = host.rank;
-                reason.get_or_insert(why);
+            _ => None,
+        };
+        let mut reason = None;
+        let mut own_rank = usize::MAX;
+        for (index, (host, address)) in addresses.into_iter().enumerate().take(ADDRESSES_MAX) {
+            if host.rank >= own_rank {
+                continue;
             }
-            Err(why) => {
-                if has_choice {
-                    failed.remember(target.domain, address);
+            match dial_one(&ours, policy.as_ref(), dialing, target, &host.name, address).await {
+                Ok(mut connection) => {
+                    connection.has_others = index + 1 < promising;
+                    connection.chunking_failures = cluster.cache();
+                    return Ok(connection);
                 }
-                if reason.is_none() || !why.is_without_route() {
-                    reason = Some(why);
+                // This MX host turns out to be a node, so hosts of equal or worse preference are skipped. An earlier error
+                // is kept, because other nodes may reach that better host.
+                Err(why) if why.is_loop() && target.is_by_mx => {
+                    own_rank = host.rank;
+                    reason.get_or_insert(why);
+                }
+                Err(why) => {
+                    if has_choice {
+                        failed.remember(target.domain, address);
+                    }
+                    if reason.is_none() || !why.is_without_route() {
+                        reason = Some(why);
+                    }
                 }
             }
         }
-    }
-    Err(reason.unwrap_or_else(|| target.without_address()))
+        Err(reason.unwrap_or_else(|| target.without_address()))
+    })
 }
 
 impl Target<'_> {
@@ -314,7 +318,7 @@ async fn dial_one(
         }
     };
     if ours.has_greeting(connection.greeting()) {
-        tokio::spawn(connection.quit());
+        spawn(connection.quit());
         return Err(NoSession::Ourselves { host, address });
     }
     Ok(connection)

@@ -7,11 +7,13 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Command, Observation, Policy, WhileUp, level, query};
 use holdfast_mail::checkup::Leaves;
 use holdfast_mail::{Domain, DownReason, NodeId, Timestamp};
 use holdfast_net::ping;
+use holdfast_system::spawn;
 use tokio::time::Instant;
 
 use crate::primary::other_nodes;
@@ -86,19 +88,21 @@ pub struct Reached {
 ///
 /// # Errors
 /// The primary does not answer EHLO.
-pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> {
-    let connection = if destination.is_external()? {
-        destination.open_external(Purpose::own(WAIT_MAX)).await?
-    } else {
-        destination.open(WAIT_MAX).await?
-    };
-    let client_refusal = connection.client_refusal().map(str::to_owned);
-    let activity = destination.cluster.activity();
-    activity.client_refused(&destination.domain, client_refusal.as_deref());
-    let me = destination.cluster.me().id;
-    activity.blocked().reached(me, destination.domain.as_str());
-    connection.quit().await;
-    Ok(Reached { client_refusal })
+pub fn reached(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unreachable>> {
+    Box::pin(async move {
+        let connection = if destination.is_external()? {
+            destination.open_external(Purpose::own(WAIT_MAX)).await?
+        } else {
+            destination.open(WAIT_MAX).await?
+        };
+        let client_refusal = connection.client_refusal().map(str::to_owned);
+        let activity = destination.cluster.activity();
+        activity.client_refused(&destination.domain, client_refusal.as_deref());
+        let me = destination.cluster.me().id;
+        activity.blocked().reached(me, destination.domain.as_str());
+        connection.quit().await;
+        Ok(Reached { client_refusal })
+    })
 }
 
 /// Like [`reached`], for a check that a person asks for. If the primary answers and the cluster does not know that, it
@@ -106,30 +110,32 @@ pub async fn reached(destination: &Destination) -> Result<Reached, Unreachable> 
 ///
 /// # Errors
 /// The primary does not answer EHLO.
-pub async fn check_now(destination: &Destination) -> Result<Reached, Unreachable> {
-    let Destination {
-        cluster, domain, ..
-    } = destination;
-    let began = cluster.time();
-    let server = Server::of_domain(cluster, domain);
-    let reached = reached(destination).await?;
-    let is_news = query::reach(&cluster.view(), domain)?.is_none_or(|it| it.down.is_some());
-    // No periodic check would ever correct the record of such a domain.
-    let needs_sign_in = query::policy(&cluster.view(), domain)?.signed_in_only;
-    // The barrier shows whether the domain has got another server meanwhile, also on a node that was behind.
-    if is_news
-        && !needs_sign_in
-        && cluster.read_barrier().await
-        && Server::of_domain(cluster, domain) == server
-    {
-        let seen = Observation {
-            domain: domain.clone(),
-            down: None,
-            began: (cluster.level() >= level::CHECK_TIMES).then_some(began),
-        };
-        note(cluster, vec![seen]).await;
-    }
-    Ok(reached)
+pub fn check_now(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unreachable>> {
+    Box::pin(async move {
+        let Destination {
+            cluster, domain, ..
+        } = destination;
+        let began = cluster.time();
+        let server = Server::of_domain(cluster, domain);
+        let reached = reached(destination).await?;
+        let is_news = query::reach(&cluster.view(), domain)?.is_none_or(|it| it.down.is_some());
+        // No periodic check would ever correct the record of such a domain.
+        let needs_sign_in = query::policy(&cluster.view(), domain)?.signed_in_only;
+        // The barrier shows whether the domain has got another server meanwhile, also on a node that was behind.
+        if is_news
+            && !needs_sign_in
+            && cluster.read_barrier().await
+            && Server::of_domain(cluster, domain) == server
+        {
+            let seen = Observation {
+                domain: domain.clone(),
+                down: None,
+                began: (cluster.level() >= level::CHECK_TIMES).then_some(began),
+            };
+            note(cluster, vec![seen]).await;
+        }
+        Ok(reached)
+    })
 }
 
 /// Whether other nodes reach a server that this node has not reached.
@@ -142,48 +148,55 @@ pub enum Compared {
 }
 
 /// Asks the other nodes whether they reach the server. If only this node fails, its status reports that.
-pub async fn compare(destination: &Destination) -> Compared {
-    let cluster = &destination.cluster;
-    let domain = &destination.domain;
-    let me = cluster.me().id;
-    let members = cluster.members().into_iter().map(|member| member.id);
-    let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
-    let Some(other) = other_nodes::first_that_reaches(cluster, domain, &others).await else {
-        return Compared::Down;
-    };
-    let Err(why) = reached(destination).await else {
-        return Compared::Up;
-    };
-    if !why.is_rate_limit() {
-        let blocked = cluster.activity().blocked();
-        blocked.note(
-            me,
-            domain.as_str(),
-            &why.reason().cause,
-            why.refuses_cluster(),
-        );
-    }
-    Compared::UpFor(other)
+pub fn compare(destination: &Destination) -> BoxFuture<'_, Compared> {
+    Box::pin(async move {
+        let cluster = &destination.cluster;
+        let domain = &destination.domain;
+        let me = cluster.me().id;
+        let members = cluster.members().into_iter().map(|member| member.id);
+        let others: Vec<NodeId> = members.filter(|node| *node != me).collect();
+        let Some(other) = other_nodes::first_that_reaches(cluster, domain, &others).await else {
+            return Compared::Down;
+        };
+        let Err(why) = reached(destination).await else {
+            return Compared::Up;
+        };
+        if !why.is_rate_limit() {
+            let blocked = cluster.activity().blocked();
+            blocked.note(
+                me,
+                domain.as_str(),
+                &why.reason().cause,
+                why.refuses_cluster(),
+            );
+        }
+        Compared::UpFor(other)
+    })
 }
 
 /// What the cluster should record about a primary that this node does not reach, and the node that can deliver instead.
-pub async fn judged(destination: &Destination, failed: Failed) -> (Observation, Option<NodeId>) {
-    let cluster = &destination.cluster;
-    let domain = destination.domain.clone();
-    let other = match compare(destination).await {
-        Compared::Up => None,
-        Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
-        Compared::Down => {
-            let policy = query::policy(&cluster.view(), &domain);
-            let mut why = failed.why;
-            if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
-                why = DownReason::kept(format!("{}; {}", why.cause, ping_hint(host).await));
+pub fn judged(
+    destination: &Destination,
+    failed: Failed,
+) -> BoxFuture<'_, (Observation, Option<NodeId>)> {
+    Box::pin(async move {
+        let cluster = &destination.cluster;
+        let domain = destination.domain.clone();
+        let other = match compare(destination).await {
+            Compared::Up => None,
+            Compared::UpFor(node) => cluster.on_duty().contains(&node).then_some(node),
+            Compared::Down => {
+                let policy = query::policy(&cluster.view(), &domain);
+                let mut why = failed.why;
+                if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
+                    why = DownReason::kept(format!("{}; {}", why.cause, ping_hint(host).await));
+                }
+                let down = Some(why.to_string());
+                return (Observation::current(domain, down), None);
             }
-            let down = Some(why.to_string());
-            return (Observation::current(domain, down), None);
-        }
-    };
-    (Observation::current(domain, None), other)
+        };
+        (Observation::current(domain, None), other)
+    })
 }
 
 /// What a ping says about a host without an SMTP session. This is only a hint: firewalls answer for other hosts, or
@@ -202,15 +215,17 @@ async fn ping_hint(host: IpAddr) -> String {
     }
 }
 
-pub async fn note(cluster: &Cluster, seen: Vec<Observation>) {
-    let command = Command::Observe {
-        node: cluster.me().id,
-        seen,
-    };
-    let noted = cluster.propose(command, Instant::now() + RECORD_TIME_MAX);
-    if let Err(error) = noted.await {
-        tracing::debug!(%error, "the state of primaries was not recorded");
-    }
+pub fn note(cluster: &Cluster, seen: Vec<Observation>) -> BoxFuture<'_, ()> {
+    Box::pin(async move {
+        let command = Command::Observe {
+            node: cluster.me().id,
+            seen,
+        };
+        let noted = cluster.propose(command, Instant::now() + RECORD_TIME_MAX);
+        if let Err(error) = noted.await {
+            tracing::debug!(%error, "the state of primaries was not recorded");
+        }
+    })
 }
 
 /// Records an outage although this node will not probe for its end. The record restarts the primary's probation, in
@@ -254,7 +269,7 @@ pub fn mark_up(cluster: &Cluster, domain: &Domain) {
     }
     let seen = Observation::current(domain.clone(), None);
     let cluster = cluster.clone();
-    tokio::spawn(async move { note(&cluster, vec![seen]).await });
+    spawn(async move { note(&cluster, vec![seen]).await });
 }
 
 /// The primary accepts sessions again. Even a short outage is recorded: a server may come back without its users, so
@@ -266,7 +281,7 @@ pub fn record_recovery(cluster: &Cluster, domain: &Domain) {
         seen.insert(0, of(Some("it was down for a moment")));
     }
     let cluster = cluster.clone();
-    tokio::spawn(async move { note(&cluster, seen).await });
+    spawn(async move { note(&cluster, seen).await });
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_ledger::{KvError, query};
 use holdfast_mail::Domain;
@@ -52,45 +53,47 @@ impl Host {
 /// The hosts that accept a domain's mail, the best first. They end before the first preference that a node of this
 /// cluster has, by its name or by an address: such hosts may send the mail back (RFC 5321 section 5.1). For a
 /// customer's domain they also end before a former name of a node. `draw` shuffles hosts of equal preference.
-pub async fn exchangers(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    domain: &Domain,
+pub fn exchangers<'a>(
+    cluster: &'a Cluster,
+    resolver: &'a Resolver,
+    domain: &'a Domain,
     draw: u32,
-) -> Result<Vec<Host>, NoSession> {
-    let ranks = names_by_preference(resolver, domain, draw).await?;
-    let nodes = cluster.members();
-    let ours = OwnNodes::at(cluster, resolver, PORT).await;
-    let former = former_names(cluster, domain)?;
-    let mut better: Vec<Host> = Vec::new();
-    for (rank, names) in ranks.iter().enumerate() {
-        let usable = better.iter().filter(|it| !it.addresses.known.is_empty());
-        let wait_max = match usable.count() {
-            0 => Duration::MAX,
-            1..EXCHANGERS_ENOUGH => SPARE_LOOK_UP_TIME_MAX,
-            _ => break,
-        };
-        let looping = if names
-            .iter()
-            .any(|it| own_nodes::is_name_of_ours(&nodes, it))
-        {
-            NoSession::Loop
-        } else if let Some(host) = names.iter().find(|it| former.contains(it)) {
-            NoSession::FormerNode(host.clone())
-        } else {
-            let equals =
-                join_all(names.iter().map(|it| look_up(resolver, it, rank, wait_max))).await;
-            let own = |host: &Host| Some((host.name.clone(), host.own_address(&ours)?));
-            let Some((host, ip)) = equals.iter().find_map(own) else {
-                better.extend(equals);
-                continue;
+) -> BoxFuture<'a, Result<Vec<Host>, NoSession>> {
+    Box::pin(async move {
+        let ranks = names_by_preference(resolver, domain, draw).await?;
+        let nodes = cluster.members();
+        let ours = OwnNodes::at(cluster, resolver, PORT).await;
+        let former = former_names(cluster, domain)?;
+        let mut better: Vec<Host> = Vec::new();
+        for (rank, names) in ranks.iter().enumerate() {
+            let usable = better.iter().filter(|it| !it.addresses.known.is_empty());
+            let wait_max = match usable.count() {
+                0 => Duration::MAX,
+                1..EXCHANGERS_ENOUGH => SPARE_LOOK_UP_TIME_MAX,
+                _ => break,
             };
-            let address = SocketAddr::new(ip, PORT);
-            NoSession::Ourselves { host, address }
-        };
-        return if rank == 0 { Err(looping) } else { Ok(better) };
-    }
-    Ok(better)
+            let looping = if names
+                .iter()
+                .any(|it| own_nodes::is_name_of_ours(&nodes, it))
+            {
+                NoSession::Loop
+            } else if let Some(host) = names.iter().find(|it| former.contains(it)) {
+                NoSession::FormerNode(host.clone())
+            } else {
+                let equals =
+                    join_all(names.iter().map(|it| look_up(resolver, it, rank, wait_max))).await;
+                let own = |host: &Host| Some((host.name.clone(), host.own_address(&ours)?));
+                let Some((host, ip)) = equals.iter().find_map(own) else {
+                    better.extend(equals);
+                    continue;
+                };
+                let address = SocketAddr::new(ip, PORT);
+                NoSession::Ourselves { host, address }
+            };
+            return if rank == 0 { Err(looping) } else { Ok(better) };
+        }
+        Ok(better)
+    })
 }
 
 /// The former names of nodes. They must get no mail of a customer, because a stranger may own them now. For an external
@@ -153,15 +156,22 @@ pub(crate) async fn of_subdomain(
 
 /// Whether mail for this primary would come back to this cluster, as far as the DNS says now. A domain may be set up
 /// before its records.
-pub async fn leads_to_us(cluster: &Cluster, resolver: &Resolver, host: &str, port: u16) -> bool {
-    if own_nodes::is_name_of_ours(&cluster.members(), host) {
-        return true;
-    }
-    let ours = OwnNodes::at(cluster, resolver, port).await;
-    Host::named(resolver, host)
-        .await
-        .own_address(&ours)
-        .is_some()
+pub fn leads_to_us<'a>(
+    cluster: &'a Cluster,
+    resolver: &'a Resolver,
+    host: &'a str,
+    port: u16,
+) -> BoxFuture<'a, bool> {
+    Box::pin(async move {
+        if own_nodes::is_name_of_ours(&cluster.members(), host) {
+            return true;
+        }
+        let ours = OwnNodes::at(cluster, resolver, port).await;
+        Host::named(resolver, host)
+            .await
+            .own_address(&ours)
+            .is_some()
+    })
 }
 
 /// Whether mail would come back to this cluster if the domain's MX records named its primary.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::now;
 use holdfast_ledger::{KvError, Observation, SEEN_MAX, level};
@@ -75,43 +76,49 @@ struct Pass {
 }
 
 /// Returns when `stop` is cancelled.
-pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
-    let mut monitor = Monitor {
-        cluster,
-        resolver,
-        waiting: VecDeque::new(),
-        checks: JoinSet::new(),
-        checked: Vec::new(),
-        under_way: HashSet::new(),
-        passes: JoinSet::new(),
-        search_at: Instant::now(),
-    };
-    let [mut next_pass, mut next_check] = [PASS_EVERY, CHECK_EVERY].map(|period| {
-        let mut ticks = interval(period);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        ticks
-    });
-    let mut ticker = Ticker::of("checks of primaries");
-    loop {
-        let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
-        tokio::select! {
-            () = stop.cancelled() => return,
-            _ = next_pass.tick(), if monitor.passes.is_empty() => monitor.begin_pass(),
-            () = ticker.asked(monitor.is_busy()), if monitor.passes.is_empty() => {
-                monitor.search_at = Instant::now();
-                monitor.begin_pass();
+pub fn run(
+    cluster: Cluster,
+    resolver: Arc<Resolver>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut monitor = Monitor {
+            cluster,
+            resolver,
+            waiting: VecDeque::new(),
+            checks: JoinSet::new(),
+            checked: Vec::new(),
+            under_way: HashSet::new(),
+            passes: JoinSet::new(),
+            search_at: Instant::now(),
+        };
+        let [mut next_pass, mut next_check] = [PASS_EVERY, CHECK_EVERY].map(|period| {
+            let mut ticks = interval(period);
+            ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+            ticks
+        });
+        let mut ticker = Ticker::of("checks of primaries");
+        loop {
+            let may_check = !monitor.waiting.is_empty() && monitor.checks.len() < CHECKS_MAX;
+            tokio::select! {
+                () = stop.cancelled() => return,
+                _ = next_pass.tick(), if monitor.passes.is_empty() => monitor.begin_pass(),
+                () = ticker.asked(monitor.is_busy()), if monitor.passes.is_empty() => {
+                    monitor.search_at = Instant::now();
+                    monitor.begin_pass();
+                }
+                _ = next_check.tick(), if may_check => monitor.begin_check(),
+                Some(pass) = monitor.passes.join_next() => match pass {
+                    Ok(pass) => monitor.end_pass(pass),
+                    Err(error) => monitor.failed(&error),
+                },
+                Some(checked) = monitor.checks.join_next() => match checked {
+                    Ok(checked) => monitor.checked.push(checked),
+                    Err(error) => monitor.failed(&error),
+                },
             }
-            _ = next_check.tick(), if may_check => monitor.begin_check(),
-            Some(pass) = monitor.passes.join_next() => match pass {
-                Ok(pass) => monitor.end_pass(pass),
-                Err(error) => monitor.failed(&error),
-            },
-            Some(checked) = monitor.checks.join_next() => match checked {
-                Ok(checked) => monitor.checked.push(checked),
-                Err(error) => monitor.failed(&error),
-            },
         }
-    }
+    })
 }
 
 impl Monitor {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdfast_cluster::PeerRequest;
 use holdfast_cluster_proto::{Envelope, ReachReply, ReachRequest};
@@ -63,30 +64,32 @@ pub fn answer_others(cluster: &Cluster, resolver: &Resolver, relay: Option<Arc<R
 
 /// Asks all of `nodes` at once, and returns the first one that reaches the domain's server. A node on duty is preferred
 /// to one in maintenance.
-pub async fn first_that_reaches(
-    cluster: &Cluster,
-    domain: &Domain,
-    nodes: &[NodeId],
-) -> Option<NodeId> {
-    let ask = async |node: NodeId| {
-        let asked = ReachRequest {
-            envelope: None,
-            domain: domain.to_string(),
+pub fn first_that_reaches<'a>(
+    cluster: &'a Cluster,
+    domain: &'a Domain,
+    nodes: &'a [NodeId],
+) -> BoxFuture<'a, Option<NodeId>> {
+    Box::pin(async move {
+        let ask = async |node: NodeId| {
+            let asked = ReachRequest {
+                envelope: None,
+                domain: domain.to_string(),
+            };
+            let reply = cluster.ask::<TryPrimary>(node, asked).await;
+            reply.is_ok_and(|it| it.error.is_empty()).then_some(node)
         };
-        let reply = cluster.ask::<TryPrimary>(node, asked).await;
-        reply.is_ok_and(|it| it.error.is_empty()).then_some(node)
-    };
-    let mut asks = FuturesUnordered::new();
-    for node in nodes {
-        asks.push(ask(*node));
-    }
-    let on_duty = cluster.on_duty();
-    let mut drained = None;
-    while let Some(answer) = asks.next().await {
-        match answer {
-            Some(node) if on_duty.contains(&node) => return Some(node),
-            _ => drained = drained.or(answer),
+        let mut asks = FuturesUnordered::new();
+        for node in nodes {
+            asks.push(ask(*node));
         }
-    }
-    drained
+        let on_duty = cluster.on_duty();
+        let mut drained = None;
+        while let Some(answer) = asks.next().await {
+            match answer {
+                Some(node) if on_duty.contains(&node) => return Some(node),
+                _ => drained = drained.or(answer),
+            }
+        }
+        drained
+    })
 }

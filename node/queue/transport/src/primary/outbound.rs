@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster_proto::Trial;
 use holdfast_cluster_proto::trial::Outcome;
 use holdfast_context::Cluster;
@@ -11,6 +12,7 @@ use holdfast_mail::Domain;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_net::dns::Addresses;
 use holdfast_smtp::PORT;
+use holdfast_system::spawn;
 use tokio::time::timeout;
 
 use super::dial::{CONNECT_TIMEOUT, NoSession, Target, dial};
@@ -33,13 +35,18 @@ const ADDRESSES_MAX: usize = 2;
 type Tried = Result<SocketAddr, (Outcome, String)>;
 
 /// Whether the host sends anything, even a refusal. `private`: it may have a private address.
-pub async fn try_server(cluster: &Cluster, host: String, port: u16, private: bool) -> Trial {
-    limited(host.clone(), any_answer(cluster, &host, port, private)).await
+pub fn try_server(
+    cluster: &Cluster,
+    host: String,
+    port: u16,
+    private: bool,
+) -> BoxFuture<'_, Trial> {
+    Box::pin(async move { limited(host.clone(), any_answer(cluster, &host, port, private)).await })
 }
 
 /// Whether the relay opens a session as for mail, with TLS and login.
-pub async fn try_relay(cluster: &Cluster, relay: Relay) -> Trial {
-    limited(relay.host.clone(), session(cluster, relay)).await
+pub fn try_relay(cluster: &Cluster, relay: Relay) -> BoxFuture<'_, Trial> {
+    Box::pin(async move { limited(relay.host.clone(), session(cluster, relay)).await })
 }
 
 async fn limited(host: String, trying: impl Future<Output = Tried>) -> Trial {
@@ -77,7 +84,7 @@ async fn session(cluster: &Cluster, relay: Relay) -> Tried {
         .await;
     let connection = opened.map_err(|why| (Outcome::Failed, why.reason().cause))?;
     let address = connection.address();
-    tokio::spawn(connection.quit());
+    spawn(connection.quit());
     Ok(address)
 }
 
@@ -108,7 +115,7 @@ async fn any_answer(cluster: &Cluster, host: &str, port: u16, private: bool) -> 
         };
         let why = match dial(cluster, cluster.resolver(), &dialing, &target, &[]).await {
             Ok(connection) => {
-                tokio::spawn(connection.quit());
+                spawn(connection.quit());
                 return Ok((ip, port).into());
             }
             Err(why) => why,

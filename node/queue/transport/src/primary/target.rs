@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
@@ -185,21 +186,31 @@ impl Destination {
         self.open_for(Purpose::own(opening_wait_max)).await
     }
 
-    pub async fn open_for(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        let NextHop { endpoint, route } = self.read_next_hop()?;
-        match endpoint {
-            Endpoint::Reversed => self
-                .reversed
-                .take(&self.domain)
-                .ok_or(Unreachable::NotSignedIn),
-            endpoint => self.open_at(endpoint, route, purpose).await,
-        }
+    pub fn open_for<'a>(
+        &'a self,
+        purpose: Purpose<'a>,
+    ) -> BoxFuture<'a, Result<Connection, Unreachable>> {
+        Box::pin(async move {
+            let NextHop { endpoint, route } = self.read_next_hop()?;
+            match endpoint {
+                Endpoint::Reversed => self
+                    .reversed
+                    .take(&self.domain)
+                    .ok_or(Unreachable::NotSignedIn),
+                endpoint => self.open_at(endpoint, route, purpose).await,
+            }
+        })
     }
 
     /// Opens a session for a domain that belongs to no customer, even if no mail is queued for it.
-    pub async fn open_external(&self, purpose: Purpose<'_>) -> Result<Connection, Unreachable> {
-        self.open_at(self.external(), Route::default(), purpose)
-            .await
+    pub fn open_external<'a>(
+        &'a self,
+        purpose: Purpose<'a>,
+    ) -> BoxFuture<'a, Result<Connection, Unreachable>> {
+        Box::pin(async move {
+            self.open_at(self.external(), Route::default(), purpose)
+                .await
+        })
     }
 
     /// The hosts that mail goes to now. There are none if the customer makes the connection.
@@ -257,37 +268,39 @@ impl Destination {
         })
     }
 
-    async fn open_at(
-        &self,
+    fn open_at<'a>(
+        &'a self,
         endpoint: Endpoint,
         route: Route,
-        purpose: Purpose<'_>,
-    ) -> Result<Connection, Unreachable> {
-        let route = match &endpoint {
-            Endpoint::Relay(relay) => relay.route().await?,
-            _ => route,
-        };
-        let cluster = &self.cluster;
-        let target = self.hosts_at(&endpoint, &route).await?;
-        let client_info = self.client_info(&route, purpose.client).await;
-        let identity = cluster.certificate().filter(|_| route.certificate);
-        let dialing = Dialing {
-            security: security(&route, purpose.avoid_tls),
-            protocol: if route.lmtp {
-                Protocol::Lmtp
-            } else {
-                Protocol::Smtp
-            },
-            login: route.login.map(|(user, secret)| Login { user, secret }),
-            client_info,
-            identity,
-            ..Dialing::new(
-                &cluster.me().smtp_name,
-                CONNECT_TIMEOUT,
-                purpose.opening_wait_max,
-            )
-        };
-        Ok(dial::dial(cluster, &self.resolver, &dialing, &target, purpose.tried).await?)
+        purpose: Purpose<'a>,
+    ) -> BoxFuture<'a, Result<Connection, Unreachable>> {
+        Box::pin(async move {
+            let route = match &endpoint {
+                Endpoint::Relay(relay) => relay.route().await?,
+                _ => route,
+            };
+            let cluster = &self.cluster;
+            let target = self.hosts_at(&endpoint, &route).await?;
+            let client_info = self.client_info(&route, purpose.client).await;
+            let identity = cluster.certificate().filter(|_| route.certificate);
+            let dialing = Dialing {
+                security: security(&route, purpose.avoid_tls),
+                protocol: if route.lmtp {
+                    Protocol::Lmtp
+                } else {
+                    Protocol::Smtp
+                },
+                login: route.login.map(|(user, secret)| Login { user, secret }),
+                client_info,
+                identity,
+                ..Dialing::new(
+                    &cluster.me().smtp_name,
+                    CONNECT_TIMEOUT,
+                    purpose.opening_wait_max,
+                )
+            };
+            Ok(dial::dial(cluster, &self.resolver, &dialing, &target, purpose.tried).await?)
+        })
     }
 
     async fn client_info(&self, route: &Route, client: Option<&OriginalClient>) -> ClientInfo {

@@ -16,6 +16,7 @@ mod signatures;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_mail::auth::spf::{self, Verdict};
 use holdfast_mail::{Authentication, Domain, Envelope, Proof, ReversePath};
 use holdfast_net::dns::Resolver;
@@ -68,13 +69,15 @@ pub enum Rejection {
     Unverified(Domain),
 }
 
-pub async fn check(resolver: &Resolver, arrived: Arrived) -> Result<Checked, Busy> {
-    if arrived.header.len() <= SHORT_HEADER_OCTETS_MAX {
-        return Ok(examine(resolver, arrived).await);
-    }
-    let resolver = resolver.clone();
-    let examined = async move { examine(&resolver, arrived).await };
-    LONG_HEADERS.drive(examined).await
+pub fn check(resolver: &Resolver, arrived: Arrived) -> BoxFuture<'_, Result<Checked, Busy>> {
+    Box::pin(async move {
+        if arrived.header.len() <= SHORT_HEADER_OCTETS_MAX {
+            return Ok(examine(resolver, arrived).await);
+        }
+        let resolver = resolver.clone();
+        let examined = async move { examine(&resolver, arrived).await };
+        LONG_HEADERS.drive(examined).await
+    })
 }
 
 async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
@@ -142,31 +145,34 @@ async fn examine(resolver: &Resolver, arrived: Arrived) -> Checked {
 /// Checks the sender of an accepted message again. The DNS failed when the message came.
 ///
 /// Signatures are not verified again. A signature whose key look-up failed counts neither for nor against.
-pub async fn check_again(resolver: &Resolver, envelope: &Envelope) -> Proof {
-    let domain = match &envelope.reverse_path {
-        ReversePath::Null => None,
-        ReversePath::Mailbox(address) => address.domain().filter(|it| !it.is_literal()),
-    };
-    let client = envelope.client.parse().map(|it: IpAddr| it.to_canonical());
-    let (Some(domain), Ok(client), Some(first)) = (domain, client, &envelope.authentication) else {
-        return Proof::Unknown;
-    };
-    let mut evidence = Evidence::in_results(&first.results, Some(domain));
-    if evidence.signature == MethodResult::DnsFailed {
-        evidence.signature = MethodResult::Nothing;
-    }
-    // An answer from the day of the message is better than one from today.
-    if evidence.spf == MethodResult::DnsFailed {
-        let helo = name(&envelope.helo);
-        let path = &envelope.reverse_path;
-        let spf = check_spf(resolver, client, Some(domain), helo.as_ref(), path).await;
-        evidence.spf = MethodResult::of_spf(spf.word());
-    }
-    if evidence.proof() != Proof::Proven {
-        let deadline = Instant::now() + TIME_MAX;
-        evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
-    }
-    evidence.proof()
+pub fn check_again<'a>(resolver: &'a Resolver, envelope: &'a Envelope) -> BoxFuture<'a, Proof> {
+    Box::pin(async move {
+        let domain = match &envelope.reverse_path {
+            ReversePath::Null => None,
+            ReversePath::Mailbox(address) => address.domain().filter(|it| !it.is_literal()),
+        };
+        let client = envelope.client.parse().map(|it: IpAddr| it.to_canonical());
+        let (Some(domain), Ok(client), Some(first)) = (domain, client, &envelope.authentication)
+        else {
+            return Proof::Unknown;
+        };
+        let mut evidence = Evidence::in_results(&first.results, Some(domain));
+        if evidence.signature == MethodResult::DnsFailed {
+            evidence.signature = MethodResult::Nothing;
+        }
+        // An answer from the day of the message is better than one from today.
+        if evidence.spf == MethodResult::DnsFailed {
+            let helo = name(&envelope.helo);
+            let path = &envelope.reverse_path;
+            let spf = check_spf(resolver, client, Some(domain), helo.as_ref(), path).await;
+            evidence.spf = MethodResult::of_spf(spf.word());
+        }
+        if evidence.proof() != Proof::Proven {
+            let deadline = Instant::now() + TIME_MAX;
+            evidence.own_server = own_server::ask(resolver, domain, client, deadline).await;
+        }
+        evidence.proof()
+    })
 }
 
 async fn check_spf(

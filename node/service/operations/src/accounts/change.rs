@@ -1,5 +1,6 @@
 //! Adds, changes and removes accounts, for operators and billing systems.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{AccountChange, account_name, is_account_name};
 use holdfast_ledger::{Command, Refusal, Role, query};
@@ -44,63 +45,65 @@ pub fn check_role(cluster: &Cluster, role: Role, name: &str) -> Result<(), Error
 }
 
 /// Returns the generated password, or an empty text if none was generated.
-pub async fn set(
-    cluster: &Cluster,
-    person: &Person,
-    authenticator: &Authenticator,
+pub fn set<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    authenticator: &'a Authenticator,
     change: Change,
-) -> Result<String, Error> {
-    let name = parse(&change.name)?;
-    let domains = change
-        .domains
-        .iter()
-        .flatten()
-        .map(|name| names::parse(cluster, name));
-    let domains = domains.collect::<Result<Vec<_>, _>>()?;
-    let (hash, generated) = match change.password {
-        Some(given) => Some(hashed(authenticator, given).await?).unzip(),
-        None => (None, None),
-    };
-    let mut changes = Vec::new();
-    if change.add {
-        let password = hash.unwrap_or_default();
-        changes.push(AccountChange::Add { password, domains });
-    } else if change.remove {
-        changes.push(AccountChange::Remove);
-    } else {
-        changes.extend(hash.map(AccountChange::Password));
-        changes.extend(change.may_read.map(AccountChange::MayRead));
-        changes.extend(change.domains.map(|_| AccountChange::Domains(domains)));
-        if let (Some(recipients), Some(bytes)) = (change.send_recipients, change.send_bytes) {
-            changes.push(AccountChange::SendLimits { recipients, bytes });
-        } else if change.send_recipients.is_some() || change.send_bytes.is_some() {
-            // The other limit stays.
-            let known = query::account(&cluster.view(), &name)?;
-            let known = known.ok_or(Refusal::UnknownAccount)?.send_limits;
-            changes.push(AccountChange::SendLimits {
-                recipients: change.send_recipients.unwrap_or(known.recipients),
-                bytes: change.send_bytes.unwrap_or(known.bytes),
-            });
+) -> BoxFuture<'a, Result<String, Error>> {
+    Box::pin(async move {
+        let name = parse(&change.name)?;
+        let domains = change
+            .domains
+            .iter()
+            .flatten()
+            .map(|name| names::parse(cluster, name));
+        let domains = domains.collect::<Result<Vec<_>, _>>()?;
+        let (hash, generated) = match change.password {
+            Some(given) => Some(hashed(authenticator, given).await?).unzip(),
+            None => (None, None),
+        };
+        let mut changes = Vec::new();
+        if change.add {
+            let password = hash.unwrap_or_default();
+            changes.push(AccountChange::Add { password, domains });
+        } else if change.remove {
+            changes.push(AccountChange::Remove);
+        } else {
+            changes.extend(hash.map(AccountChange::Password));
+            changes.extend(change.may_read.map(AccountChange::MayRead));
+            changes.extend(change.domains.map(|_| AccountChange::Domains(domains)));
+            if let (Some(recipients), Some(bytes)) = (change.send_recipients, change.send_bytes) {
+                changes.push(AccountChange::SendLimits { recipients, bytes });
+            } else if change.send_recipients.is_some() || change.send_bytes.is_some() {
+                // The other limit stays.
+                let known = query::account(&cluster.view(), &name)?;
+                let known = known.ok_or(Refusal::UnknownAccount)?.send_limits;
+                changes.push(AccountChange::SendLimits {
+                    recipients: change.send_recipients.unwrap_or(known.recipients),
+                    bytes: change.send_bytes.unwrap_or(known.bytes),
+                });
+            }
+            let without = change.without_second_factor;
+            changes.extend(without.then_some(AccountChange::SecondFactor(None)));
+            changes.extend(change.unlock.then_some(AccountChange::Unlock));
+            changes.extend(change.sign_out.then_some(AccountChange::SignOut));
         }
-        let without = change.without_second_factor;
-        changes.extend(without.then_some(AccountChange::SecondFactor(None)));
-        changes.extend(change.unlock.then_some(AccountChange::Unlock));
-        changes.extend(change.sign_out.then_some(AccountChange::SignOut));
-    }
-    if let Some(may) = change.may_act {
-        let name = name.clone();
-        person
-            .execute(cluster, Command::SetMayAct { name, may })
-            .await?;
-    } else if changes.is_empty() {
-        return Err(Error::wrong("there is nothing to change"));
-    }
-    for change in changes {
-        let name = name.clone();
-        let command = Command::OfAccount { name, change };
-        person.execute(cluster, command).await?;
-    }
-    Ok(generated.unwrap_or_default())
+        if let Some(may) = change.may_act {
+            let name = name.clone();
+            person
+                .execute(cluster, Command::SetMayAct { name, may })
+                .await?;
+        } else if changes.is_empty() {
+            return Err(Error::wrong("there is nothing to change"));
+        }
+        for change in changes {
+            let name = name.clone();
+            let command = Command::OfAccount { name, change };
+            person.execute(cluster, command).await?;
+        }
+        Ok(generated.unwrap_or_default())
+    })
 }
 
 pub fn parse(text: &str) -> Result<String, Error> {

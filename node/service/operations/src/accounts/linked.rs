@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::issuer::{IssuerId, Link, Subject};
@@ -99,37 +100,39 @@ impl Arrival {
     }
 
     /// This leaves the count of wrong passwords as it is. Otherwise an issuer could guess them without a limit.
-    pub async fn sign_in(
-        &self,
-        cluster: &Cluster,
-        key: &SessionKey,
-        browser: &str,
-    ) -> Result<Admitted, Refused> {
-        let subject = self.subject()?;
-        let account = query::linked_account(
-            &cluster.view(),
-            self.domain.as_ref(),
-            &self.issuer,
-            &subject,
-        )?;
-        let account = account.ok_or(Refused::NotLinked)?;
-        let person = self.person(&account);
-        if account.is_locked_for(&person.from, cluster.time()) {
-            return Err(Refused::Locked);
-        }
-        let command = Command::UseAccountSignIn {
-            name: account.name.clone(),
-            domain: self.domain.clone(),
-            issuer: self.issuer,
-            subject,
-            begun_at: self.begun_at,
-        };
-        person.execute(cluster, command).await?;
-        let now = holdfast_cluster::now();
-        Ok(if account.second_factor.is_some() {
-            Admitted::NeedsCode(key.ticket(&account, &self.issuer, browser, now))
-        } else {
-            Admitted::Session(key.begin_linked(&account, &self.issuer, now))
+    pub fn sign_in<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        key: &'a SessionKey,
+        browser: &'a str,
+    ) -> BoxFuture<'a, Result<Admitted, Refused>> {
+        Box::pin(async move {
+            let subject = self.subject()?;
+            let account = query::linked_account(
+                &cluster.view(),
+                self.domain.as_ref(),
+                &self.issuer,
+                &subject,
+            )?;
+            let account = account.ok_or(Refused::NotLinked)?;
+            let person = self.person(&account);
+            if account.is_locked_for(&person.from, cluster.time()) {
+                return Err(Refused::Locked);
+            }
+            let command = Command::UseAccountSignIn {
+                name: account.name.clone(),
+                domain: self.domain.clone(),
+                issuer: self.issuer,
+                subject,
+                begun_at: self.begun_at,
+            };
+            person.execute(cluster, command).await?;
+            let now = holdfast_cluster::now();
+            Ok(if account.second_factor.is_some() {
+                Admitted::NeedsCode(key.ticket(&account, &self.issuer, browser, now))
+            } else {
+                Admitted::Session(key.begin_linked(&account, &self.issuer, now))
+            })
         })
     }
 

@@ -20,6 +20,7 @@ mod token;
 use std::net::IpAddr;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::membership::Behind;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
@@ -115,12 +116,12 @@ impl NotSignedIn {
 }
 
 impl Authenticator {
-    pub async fn sign_in(
-        &self,
-        cluster: &Cluster,
-        attempt: &Attempt<'_>,
-    ) -> Result<Account, NotSignedIn> {
-        self.by_password(cluster, attempt, None).await
+    pub fn sign_in<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        attempt: &'a Attempt<'_>,
+    ) -> BoxFuture<'a, Result<Account, NotSignedIn>> {
+        Box::pin(async move { self.by_password(cluster, attempt, None).await })
     }
 
     /// Like [`Self::sign_in`], for an account that gets `secret` as its second factor. The code is from the new
@@ -210,36 +211,38 @@ impl Authenticator {
 
     /// Authenticates an SMTP AUTH client by a name and a secret. The secret is a token with the `wanted` scopes, or the
     /// password of an account without a second factor. The credentials are checked again during a long session.
-    pub async fn program(
-        &self,
-        cluster: &Cluster,
-        login: &Login,
+    pub fn program<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        login: &'a Login,
         from: IpAddr,
         wanted: Scopes,
-    ) -> Result<(Account, Credentials), NotSignedIn> {
-        if token::is_token(&login.secret) {
-            let check = self.admit(cluster, from, Secret::Token).await?;
-            let outcome = match bearer(cluster, &login.secret, wanted, now()) {
-                Ok((account, token)) if account.name == account_name(&login.user) => {
-                    let shown = Credentials::token(&account, token.id, wanted);
-                    Ok((account, shown))
-                }
-                Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
-                Ok(_) | Err(_) => Err(NotSignedIn::Wrong),
+    ) -> BoxFuture<'a, Result<(Account, Credentials), NotSignedIn>> {
+        Box::pin(async move {
+            if token::is_token(&login.secret) {
+                let check = self.admit(cluster, from, Secret::Token).await?;
+                let outcome = match bearer(cluster, &login.secret, wanted, now()) {
+                    Ok((account, token)) if account.name == account_name(&login.user) => {
+                        let shown = Credentials::token(&account, token.id, wanted);
+                        Ok((account, shown))
+                    }
+                    Err(why @ TokenError::Unreadable) => Err(NotSignedIn::Unable(why.to_string())),
+                    Ok(_) | Err(_) => Err(NotSignedIn::Wrong),
+                };
+                return counted(check, outcome);
+            }
+            // Without a code, this fails for an account with a second factor.
+            let attempt = Attempt {
+                name: &login.user,
+                password: &login.secret,
+                code: "",
+                from,
+                interface: Interface::Customers,
             };
-            return counted(check, outcome);
-        }
-        // Without a code, this fails for an account with a second factor.
-        let attempt = Attempt {
-            name: &login.user,
-            password: &login.secret,
-            code: "",
-            from,
-            interface: Interface::Customers,
-        };
-        let account = self.sign_in(cluster, &attempt).await?;
-        let shown = Credentials::password(&account);
-        Ok((account, shown))
+            let account = self.sign_in(cluster, &attempt).await?;
+            let shown = Credentials::password(&account);
+            Ok((account, shown))
+        })
     }
 
     /// Like [`Self::program`], with CRAM-MD5. Only tokens work, not passwords.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::{Method, Request, Response, StatusCode, header};
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::acme::is_acme_token;
 use holdfast_ledger::{KvError, query};
@@ -46,14 +47,20 @@ const PATH: &str = "/.well-known/acme-challenge/";
 pub(crate) const PROBE_PATH: &str = "/.well-known/acme-challenge/holdfast-doctor";
 
 /// Serves `listener` until `stop` is cancelled.
-pub async fn run(cluster: Cluster, listener: Listener, stop: CancellationToken) {
-    let port = Port {
-        cluster,
-        connections: ConnectionCounter::default(),
-    };
-    let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // The open connections end by themselves within `CONNECTION_TIME_MAX`.
-    open.detach_all();
+pub fn run(
+    cluster: Cluster,
+    listener: Listener,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let port = Port {
+            cluster,
+            connections: ConnectionCounter::default(),
+        };
+        let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
+        // The open connections end by themselves within `CONNECTION_TIME_MAX`.
+        open.detach_all();
+    })
 }
 
 struct Port {

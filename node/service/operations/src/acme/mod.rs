@@ -32,6 +32,7 @@ mod portal;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::acme::{ACME_WHY_OCTETS_MAX, AcmeChange};
@@ -60,25 +61,31 @@ const ORDER_TIME_MAX: Duration = Duration::from_secs(240);
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(20);
 
 /// Orders a certificate when it is due and this node leads. Returns when `stop` is cancelled.
-pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
-    let mut ticks = interval(CHECK_EVERY);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut ticker = Ticker::of("certificate");
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = ticker.after(ticks.tick()) => {}
+pub fn run(
+    cluster: Cluster,
+    resolver: Arc<Resolver>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let mut ticks = interval(CHECK_EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = Ticker::of("certificate");
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = ticker.after(ticks.tick()) => {}
+            }
+            if !cluster.is_acting_leader() {
+                continue;
+            }
+            tokio::select! {
+                () = stop.cancelled() => return,
+                checked = order_if_due(&cluster, &resolver) => if let Err(error) = checked {
+                    tracing::error!("cannot check whether a certificate must be ordered: {error}");
+                },
+            }
         }
-        if !cluster.is_acting_leader() {
-            continue;
-        }
-        tokio::select! {
-            () = stop.cancelled() => return,
-            checked = order_if_due(&cluster, &resolver) => if let Err(error) = checked {
-                tracing::error!("cannot check whether a certificate must be ordered: {error}");
-            },
-        }
-    }
+    })
 }
 
 async fn order_if_due(cluster: &Cluster, resolver: &Arc<Resolver>) -> Result<(), KvError> {

@@ -1,5 +1,6 @@
 //! Adds a domain, or changes its primary, its route, its settings and its plan.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Order, PolicyChange, Refusal, level, query};
 use holdfast_mail::Domain;
@@ -43,65 +44,71 @@ pub enum Changed {
     },
 }
 
-pub async fn set(cluster: &Cluster, person: &Person, change: Change) -> Result<Changed, Error> {
-    let domain = parse(cluster, &change.name)?;
-    if let Some(order) = query::order(&cluster.view(), &domain)? {
-        if !change.route.is_empty() {
-            return Err(Refusal::NotProven.into());
+pub fn set<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    change: Change,
+) -> BoxFuture<'a, Result<Changed, Error>> {
+    Box::pin(async move {
+        let domain = parse(cluster, &change.name)?;
+        if let Some(order) = query::order(&cluster.view(), &domain)? {
+            if !change.route.is_empty() {
+                return Err(Refusal::NotProven.into());
+            }
+            let order = orders::change(cluster, person, order, change).await?;
+            return Ok(Changed::Order(Box::new(order)));
         }
-        let order = orders::change(cluster, person, order, change).await?;
-        return Ok(Changed::Order(Box::new(order)));
-    }
-    if !change.must_be_new && !change.must_exist {
-        super::contract::retired::refuse_import(cluster, &domain)?;
-    }
-    let known = query::domain(&cluster.view(), &domain)?;
-    let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
-    let (name, new_primary) = match change.primary.as_str() {
-        "" => (change.name, None),
-        typed => (
-            domain.to_string(),
-            Some(checked_primary(cluster, &domain, typed).await?),
-        ),
-    };
-    let primary = match (&new_primary, &known) {
-        (Some((primary, _)), _) => primary_text(primary),
-        (None, Some(record)) => primary_text(&record.primary),
-        (None, None) => return Err(Refusal::UnknownDomain.into()),
-    };
-    // The ledger checks this, but a dry run does not reach the ledger.
-    if known.is_none() && change.dry_run && change.must_exist {
-        return Err(Refusal::UnknownDomain.into());
-    }
-    let plan = Plan {
-        domain: &domain,
-        primary: new_primary,
-        route: change.route,
-        must_be_new: change.must_be_new,
-        must_exist: change.must_exist,
-    };
-    let planned = plan.make(cluster, change.dry_run).await?;
-    let primary = if planned.new.by_mx {
-        BY_MX.to_owned()
-    } else {
-        primary
-    };
-    let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
-    if change.must_be_new && !change.dry_run {
-        super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
-    }
-    let entries = [planned.commands].into_iter().chain(others);
-    let change = SettingsChange {
-        scope: Scope::Domain(domain),
-        entries: entries.filter(|commands| !commands.is_empty()).collect(),
-        expire_now: change.expire_now,
-        dry_run: change.dry_run,
-    };
-    let shortened = change.commit(cluster, person).await?;
-    Ok(Changed::Domain {
-        name,
-        primary,
-        shortened,
+        if !change.must_be_new && !change.must_exist {
+            super::contract::retired::refuse_import(cluster, &domain)?;
+        }
+        let known = query::domain(&cluster.view(), &domain)?;
+        let subscribe = plans::subscription(&cluster.view(), &domain, &change)?;
+        let (name, new_primary) = match change.primary.as_str() {
+            "" => (change.name, None),
+            typed => (
+                domain.to_string(),
+                Some(checked_primary(cluster, &domain, typed).await?),
+            ),
+        };
+        let primary = match (&new_primary, &known) {
+            (Some((primary, _)), _) => primary_text(primary),
+            (None, Some(record)) => primary_text(&record.primary),
+            (None, None) => return Err(Refusal::UnknownDomain.into()),
+        };
+        // The ledger checks this, but a dry run does not reach the ledger.
+        if known.is_none() && change.dry_run && change.must_exist {
+            return Err(Refusal::UnknownDomain.into());
+        }
+        let plan = Plan {
+            domain: &domain,
+            primary: new_primary,
+            route: change.route,
+            must_be_new: change.must_be_new,
+            must_exist: change.must_exist,
+        };
+        let planned = plan.make(cluster, change.dry_run).await?;
+        let primary = if planned.new.by_mx {
+            BY_MX.to_owned()
+        } else {
+            primary
+        };
+        let others = [set_policy(cluster, &domain, change.policy)?, subscribe].map(Vec::from_iter);
+        if change.must_be_new && !change.dry_run {
+            super::contract::retired::purge_before_reuse(cluster, person, &domain).await?;
+        }
+        let entries = [planned.commands].into_iter().chain(others);
+        let change = SettingsChange {
+            scope: Scope::Domain(domain),
+            entries: entries.filter(|commands| !commands.is_empty()).collect(),
+            expire_now: change.expire_now,
+            dry_run: change.dry_run,
+        };
+        let shortened = change.commit(cluster, person).await?;
+        Ok(Changed::Domain {
+            name,
+            primary,
+            shortened,
+        })
     })
 }
 

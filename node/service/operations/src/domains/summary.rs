@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, Counts, DomainRecord};
@@ -45,18 +46,20 @@ pub enum Stage {
 }
 
 impl Summary {
-    pub async fn of(cluster: &Cluster, name: &str) -> Result<Self, Error> {
-        if let Some(order) = query::order(&cluster.view(), &names::parse(cluster, name)?)? {
-            return Ok(Self::of_order(&cluster.view(), &order)?);
-        }
-        let record = names::current_record(cluster, name).await?;
-        let service = cluster.service();
-        // This is a long read: after a shortened lifetime, the state is computed from the domain's queued mail.
-        let summary = cluster.read_long(move |view| {
-            let state = States::new(view, &service, now()).of(&record.name)?;
-            Self::of_domain(view, &record, state)
-        });
-        Ok(summary.await?)
+    pub fn of<'a>(cluster: &'a Cluster, name: &'a str) -> BoxFuture<'a, Result<Self, Error>> {
+        Box::pin(async move {
+            if let Some(order) = query::order(&cluster.view(), &names::parse(cluster, name)?)? {
+                return Ok(Self::of_order(&cluster.view(), &order)?);
+            }
+            let record = names::current_record(cluster, name).await?;
+            let service = cluster.service();
+            // This is a long read: after a shortened lifetime, the state is computed from the domain's queued mail.
+            let summary = cluster.read_long(move |view| {
+                let state = States::new(view, &service, now()).of(&record.name)?;
+                Self::of_domain(view, &record, state)
+            });
+            Ok(summary.await?)
+        })
     }
 
     fn of_domain(

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_cluster::acceptor::{self, NotAccepted, Sender};
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::{Cluster, history};
@@ -18,6 +19,7 @@ use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient,
     ReversePath, Timestamp,
 };
+use holdfast_system::spawn;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::audit::{commit, deadline};
@@ -77,38 +79,40 @@ pub struct Tested {
 }
 
 /// Sends a message to a mailbox of the domain, and waits for the answer.
-pub async fn send(
-    cluster: &Cluster,
-    person: &Person,
-    record: &DomainRecord,
-    mailbox: &str,
-) -> Result<Tested, Error> {
-    let to = recipient(&cluster.view(), record, mailbox)?;
-    if !cluster.has_quorum() {
-        return Err(Error::unavailable(
-            "the cluster accepts no mail now: no quorum of its nodes answers",
-        ));
-    }
-    let mut tested = send_one(cluster, record, &to, Writer::External).await?;
-    let id = tested.message;
-    let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
-    if tested.outcome == Outcome::Accepted && may_write && cluster.level() >= level::FATES {
-        let own = send_one(cluster, record, &to, Writer::Internal).await?;
-        if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {
-            remove(cluster, person, record, own.message).await?;
+pub fn send<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    record: &'a DomainRecord,
+    mailbox: &'a str,
+) -> BoxFuture<'a, Result<Tested, Error>> {
+    Box::pin(async move {
+        let to = recipient(&cluster.view(), record, mailbox)?;
+        if !cluster.has_quorum() {
+            return Err(Error::unavailable(
+                "the cluster accepts no mail now: no quorum of its nodes answers",
+            ));
         }
-        if own.outcome == Outcome::Refused {
-            let reply = format!(
-                "it takes strangers' mail, but not what your own people write here: {}",
-                own.reply
-            );
-            tested = Tested { reply, ..own };
+        let mut tested = send_one(cluster, record, &to, Writer::External).await?;
+        let id = tested.message;
+        let may_write = query::policy(&cluster.view(), &record.name)?.reading != Reading::Forbidden;
+        if tested.outcome == Outcome::Accepted && may_write && cluster.level() >= level::FATES {
+            let own = send_one(cluster, record, &to, Writer::Internal).await?;
+            if matches!(own.outcome, Outcome::Refused | Outcome::Queued) {
+                remove(cluster, person, record, own.message).await?;
+            }
+            if own.outcome == Outcome::Refused {
+                let reply = format!(
+                    "it takes strangers' mail, but not what your own people write here: {}",
+                    own.reply
+                );
+                tested = Tested { reply, ..own };
+            }
         }
-    }
-    person
-        .notes(cluster, format!("test message {id} sent to {mailbox}"))
-        .await;
-    Ok(tested)
+        person
+            .notes(cluster, format!("test message {id} sent to {mailbox}"))
+            .await;
+        Ok(tested)
+    })
 }
 
 /// The kind of sender that a test message imitates: an external one, or a person in the domain itself.
@@ -136,7 +140,7 @@ async fn send_one(
     let commit = draft.commit(Sender::default(), move |body| {
         envelope(&host, to, writer, body, at)
     });
-    let outcome = timeout(ACCEPT_TIME_MAX, tokio::spawn(commit)).await;
+    let outcome = timeout(ACCEPT_TIME_MAX, spawn(commit)).await;
     let outcome = outcome.ok().and_then(Result::ok);
     accepted(outcome.unwrap_or_else(|| acceptor::Outcome::Unknown("no answer in time".into())))?;
     Ok(wait(cluster, record, id, writer).await?)

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
@@ -45,29 +46,31 @@ pub async fn begin(
 }
 
 /// Ends the failure at every node that answers.
-pub async fn stop(cluster: &Cluster, person: &Person) -> Result<Drill, Error> {
-    let open = cluster.drill_under_way()?;
-    let drill =
-        open.ok_or_else(|| Error::not_found("No drill is running.").with(Fix::NotNeeded))?;
-    let members = cluster.members();
-    let stops = members
-        .iter()
-        .map(|member| cluster.inject_at(member.id, drill.id, Duration::ZERO));
-    let done = futures::future::join_all(stops).await;
-    let failed: Vec<String> = members
-        .iter()
-        .zip(done)
-        .filter_map(|(member, done)| Some(format!("{}: {}", member.name, done.err()?)))
-        .collect();
-    let stopped = format!("drill {} stopped", kind_name(drill.plan.kind()));
-    person.notes(cluster, stopped).await;
-    if !failed.is_empty() {
-        return Err(Error::unavailable(format!(
-            "not every node was reached ({}). These nodes end the drill by themselves, {} s after they last heard from \
-                 the node that runs it",
-            failed.join("; "),
-            DRILL_LEASE.as_secs()
-        )));
-    }
-    Ok(drill)
+pub fn stop<'a>(cluster: &'a Cluster, person: &'a Person) -> BoxFuture<'a, Result<Drill, Error>> {
+    Box::pin(async move {
+        let open = cluster.drill_under_way()?;
+        let drill =
+            open.ok_or_else(|| Error::not_found("No drill is running.").with(Fix::NotNeeded))?;
+        let members = cluster.members();
+        let stops = members
+            .iter()
+            .map(|member| cluster.inject_at(member.id, drill.id, Duration::ZERO));
+        let done = futures::future::join_all(stops).await;
+        let failed: Vec<String> = members
+            .iter()
+            .zip(done)
+            .filter_map(|(member, done)| Some(format!("{}: {}", member.name, done.err()?)))
+            .collect();
+        let stopped = format!("drill {} stopped", kind_name(drill.plan.kind()));
+        person.notes(cluster, stopped).await;
+        if !failed.is_empty() {
+            return Err(Error::unavailable(format!(
+                "not every node was reached ({}). These nodes end the drill by themselves, {} s after they last heard from \
+                     the node that runs it",
+                failed.join("; "),
+                DRILL_LEASE.as_secs()
+            )));
+        }
+        Ok(drill)
+    })
 }

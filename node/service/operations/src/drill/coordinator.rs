@@ -10,6 +10,7 @@ use holdfast_ledger::members::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
 use holdfast_mail::{Address, Domain, MessageId, NodeId};
 use holdfast_net::dns::Resolver;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -173,7 +174,7 @@ impl Coordinator {
             began: self.began,
             tally: self.tally.clone(),
         };
-        let sending = tokio::spawn(sender.run(self.drill.plan.rate, stop.clone()));
+        let sending = spawn(sender.run(self.drill.plan.rate, stop.clone()));
         match self.warm_up().await {
             Ok(()) => {
                 self.simulate_failure().await;
@@ -246,7 +247,7 @@ impl Coordinator {
         }
         let all = stay.iter().chain(&lost).map(|(node, _)| *node).collect();
         let renewing = renew(self.cluster.clone(), self.drill.id, all, injected + lasts);
-        let _renewing = AbortOnDropHandle::new(tokio::spawn(renewing));
+        let _renewing = AbortOnDropHandle::new(spawn(renewing));
         self.timeline.injected = Some(self.elapsed());
         self.note_event(self.failure_text(&lost));
         let mut silences = vec![0_u32; stay.len()];

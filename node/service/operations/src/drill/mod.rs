@@ -37,6 +37,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
@@ -46,6 +47,7 @@ use holdfast_ledger::members::drill::{
 use holdfast_ledger::{Command, Effect, KvError, Reply, level};
 use holdfast_mail::{MessageId, NodeId};
 use holdfast_net::dns::Resolver;
+use holdfast_system::spawn;
 use holdfast_system::ticker::Ticker;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -72,39 +74,45 @@ struct DrillScheduler {
     running: Option<AbortOnDropHandle<()>>,
 }
 
-pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
-    let sink = match sink::listen(&cluster) {
-        Ok(listener) => tokio::spawn(sink::run(cluster.clone(), listener)),
-        Err(error) => {
-            tracing::error!("cannot listen for canaries, so every drill will fail: {error}");
-            stop.cancelled().await;
-            return;
+pub fn run(
+    cluster: Cluster,
+    resolver: Arc<Resolver>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let sink = match sink::listen(&cluster) {
+            Ok(listener) => spawn(sink::run(cluster.clone(), listener)),
+            Err(error) => {
+                tracing::error!("cannot listen for canaries, so every drill will fail: {error}");
+                stop.cancelled().await;
+                return;
+            }
+        };
+        let _sink = AbortOnDropHandle::new(sink);
+        let mut effects = cluster.effects(|it| matches!(it, Effect::DrillChanged));
+        let mut scheduler = DrillScheduler {
+            cluster,
+            resolver,
+            known: HashSet::new(),
+            running: None,
+        };
+        let mut ticks = interval(TICK);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut ticker = Ticker::of("drills");
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                () = ticker.after(ticks.tick()) => {}
+                effect = effects.recv() => match effect {
+                    Ok(_) | Err(RecvError::Lagged(_)) => {}
+                    Err(RecvError::Closed) => return,
+                },
+            }
+            if let Err(error) = scheduler.poll().await {
+                tracing::error!("cannot read the drills: {}", error.0);
+            }
         }
-    };
-    let _sink = AbortOnDropHandle::new(sink);
-    let mut effects = cluster.effects(|it| matches!(it, Effect::DrillChanged));
-    let mut scheduler = DrillScheduler {
-        cluster,
-        resolver,
-        known: HashSet::new(),
-        running: None,
-    };
-    let mut ticks = interval(TICK);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut ticker = Ticker::of("drills");
-    loop {
-        tokio::select! {
-            () = stop.cancelled() => return,
-            () = ticker.after(ticks.tick()) => {}
-            effect = effects.recv() => match effect {
-                Ok(_) | Err(RecvError::Lagged(_)) => {}
-                Err(RecvError::Closed) => return,
-            },
-        }
-        if let Err(error) = scheduler.poll().await {
-            tracing::error!("cannot read the drills: {}", error.0);
-        }
-    }
+    })
 }
 
 impl DrillScheduler {
@@ -161,7 +169,7 @@ impl DrillScheduler {
 
     fn coordinate(&mut self, drill: Drill) {
         let coordinator = Coordinator::new(self.cluster.clone(), self.resolver.clone(), drill);
-        self.running = coordinator.map(|it| AbortOnDropHandle::new(tokio::spawn(it.run())));
+        self.running = coordinator.map(|it| AbortOnDropHandle::new(spawn(it.run())));
     }
 
     fn end_abandoned(&self, drill: &Drill) {
@@ -173,7 +181,7 @@ impl DrillScheduler {
         };
         let cluster = self.cluster.clone();
         let drill = drill.clone();
-        tokio::spawn(async move { coordinator::end(&cluster, &drill, report).await });
+        spawn(async move { coordinator::end(&cluster, &drill, report).await });
     }
 
     /// Begins a scheduled drill, if it is safe now.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::membership::Fitness;
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
@@ -40,38 +41,42 @@ struct Candidate {
 }
 
 /// Makes the plan of a drill. This node coordinates the drill, unless it is one of the failing nodes.
-pub async fn make(cluster: &Cluster, request: &DrillRequest) -> Result<DrillPlan, Error> {
-    let reports = cluster.reports().await;
-    if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
-        let why = format!("{link}: with a bad link, a drill would risk the quorum");
-        return Err(Error::conflict(why).operator_fix(link.fix()));
-    }
-    let leader = cluster.leader();
-    if leader.is_none() || !cluster.has_quorum() {
-        let why = "the cluster has no quorum now, and this is a real failure";
-        let fix = "see which nodes do not answer: holdfast cluster status";
-        return Err(Error::conflict(why).operator_fix(fix));
-    }
-    if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
-        let why =
-            "the mail of a refused node moves to another one only after the upgrade is finalized";
-        return Err(Error::conflict(why).operator_fix("holdfast cluster finalize-upgrade"));
-    }
-    let nodes: Vec<Candidate> = Fitness::of_all(&reports)
-        .map(|(report, fitness)| {
-            let is_drained = report.status.as_ref().is_ok_and(|it| it.drained);
-            let fault = fitness.fault().map(ToString::to_string);
-            Candidate {
-                fault: fault.or_else(|| is_drained.then(|| "is drained".to_owned())),
-                leads: leader == Some(report.member.id),
-                id: report.member.id,
-                name: report.member.name.clone(),
-                region: report.member.region.clone(),
-                voter: report.member.voter,
-            }
-        })
-        .collect();
-    choose(&nodes, cluster.me().id, request)
+pub fn make<'a>(
+    cluster: &'a Cluster,
+    request: &'a DrillRequest,
+) -> BoxFuture<'a, Result<DrillPlan, Error>> {
+    Box::pin(async move {
+        let reports = cluster.reports().await;
+        if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
+            let why = format!("{link}: with a bad link, a drill would risk the quorum");
+            return Err(Error::conflict(why).operator_fix(link.fix()));
+        }
+        let leader = cluster.leader();
+        if leader.is_none() || !cluster.has_quorum() {
+            let why = "the cluster has no quorum now, and this is a real failure";
+            let fix = "see which nodes do not answer: holdfast cluster status";
+            return Err(Error::conflict(why).operator_fix(fix));
+        }
+        if request.kind == DrillKind::NodeBlocked && cluster.level() < level::BLOCKS {
+            let why = "the mail of a refused node moves to another one only after the upgrade is finalized";
+            return Err(Error::conflict(why).operator_fix("holdfast cluster finalize-upgrade"));
+        }
+        let nodes: Vec<Candidate> = Fitness::of_all(&reports)
+            .map(|(report, fitness)| {
+                let is_drained = report.status.as_ref().is_ok_and(|it| it.drained);
+                let fault = fitness.fault().map(ToString::to_string);
+                Candidate {
+                    fault: fault.or_else(|| is_drained.then(|| "is drained".to_owned())),
+                    leads: leader == Some(report.member.id),
+                    id: report.member.id,
+                    name: report.member.name.clone(),
+                    region: report.member.region.clone(),
+                    voter: report.member.voter,
+                }
+            })
+            .collect();
+        choose(&nodes, cluster.me().id, request)
+    })
 }
 
 /// Whether an operator may name the node that fails.

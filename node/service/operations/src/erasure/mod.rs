@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::io;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_context::history::Whose;
 use holdfast_ledger::query::{self, LogPoint};
@@ -32,9 +33,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(60);
 
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(30);
 
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let work = async { tokio::join!(erase_loop(&cluster), wipe_loop(&cluster)) };
-    stop.run_until_cancelled(work).await;
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let work = async { tokio::join!(erase_loop(&cluster), wipe_loop(&cluster)) };
+        stop.run_until_cancelled(work).await;
+    })
 }
 
 async fn erase_loop(cluster: &Cluster) {

@@ -6,6 +6,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::outage_mail::{DOWNTIMES, MAILS_PER_STEP, Step};
 use holdfast_ledger::{Command, query};
@@ -66,11 +67,17 @@ pub async fn decline(cluster: &Cluster, person: &Person, domain: &Domain) -> Res
 }
 
 /// Returns when `stop` is cancelled.
-pub async fn run(cluster: Cluster, portal_url: Option<String>, stop: CancellationToken) {
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = keep_mailing(&cluster, portal_url.as_deref()) => {}
-    }
+pub fn run(
+    cluster: Cluster,
+    portal_url: Option<String>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = keep_mailing(&cluster, portal_url.as_deref()) => {}
+        }
+    })
 }
 
 async fn keep_mailing(cluster: &Cluster, portal_url: Option<&str>) {

@@ -3,6 +3,7 @@
 //! The address for which the issuer vouches chooses the person, at each sign-in. The first sign-in also binds the
 //! subject, so an address that the company gives to another user opens nothing.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::inbox::{Inbox, is_name};
 use holdfast_ledger::issuer::{IssuerId, Subject};
@@ -73,34 +74,36 @@ fn owner(view: &dyn KvRead, domain: &Domain, address: &Address) -> Result<Option
 }
 
 /// Gives the person `name` a key that is in use already, and returns its hash. No person learns its code.
-pub async fn open(
-    cluster: &Cluster,
+pub fn open<'a>(
+    cluster: &'a Cluster,
     sign_in: SignIn,
-    name: &str,
-) -> Result<Result<[u8; 32], Closed>, Error> {
-    let hash = code::hash(&code::new()?);
-    let mut browser = [0; 16];
-    getrandom::fill(&mut browser).map_err(Error::broken)?;
-    let command = Command::OpenInbox {
-        domain: sign_in.domain,
-        name: name.to_owned(),
-        issuer: sign_in.issuer,
-        subject: sign_in.subject,
-        begun_at: sign_in.begun_at,
-        hash,
-        browser,
-    };
-    let Err(error) = commit(cluster, command, deadline()).await else {
-        return Ok(Ok(hash));
-    };
-    Ok(Err(match error.reason {
-        Some(Refusal::NotLinked) => Closed::NotListed,
-        Some(Refusal::PersonDisabled) => Closed::Barred,
-        Some(Refusal::SubjectTaken) => Closed::OtherSubject,
-        Some(Refusal::CodeUsed) => Closed::Used,
-        Some(Refusal::UnknownIssuer) => Closed::Ended,
-        _ => return Err(error),
-    }))
+    name: &'a str,
+) -> BoxFuture<'a, Result<Result<[u8; 32], Closed>, Error>> {
+    Box::pin(async move {
+        let hash = code::hash(&code::new()?);
+        let mut browser = [0; 16];
+        getrandom::fill(&mut browser).map_err(Error::broken)?;
+        let command = Command::OpenInbox {
+            domain: sign_in.domain,
+            name: name.to_owned(),
+            issuer: sign_in.issuer,
+            subject: sign_in.subject,
+            begun_at: sign_in.begun_at,
+            hash,
+            browser,
+        };
+        let Err(error) = commit(cluster, command, deadline()).await else {
+            return Ok(Ok(hash));
+        };
+        Ok(Err(match error.reason {
+            Some(Refusal::NotLinked) => Closed::NotListed,
+            Some(Refusal::PersonDisabled) => Closed::Barred,
+            Some(Refusal::SubjectTaken) => Closed::OtherSubject,
+            Some(Refusal::CodeUsed) => Closed::Used,
+            Some(Refusal::UnknownIssuer) => Closed::Ended,
+            _ => return Err(error),
+        }))
+    })
 }
 
 /// The address at which a domain's people begin to sign in.

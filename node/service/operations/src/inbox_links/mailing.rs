@@ -7,6 +7,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::allowance::mailing::{
     MAILS_PER_ADDRESS, Mailbox, Mailing, Purpose,
@@ -15,6 +16,7 @@ use holdfast_ledger::customers::inbox::{Inbox, LinkState, NEW_KEYS_MAX, USUAL_EN
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
 use holdfast_mail::{Address, Domain, Timestamp};
 use holdfast_net::rate_limit::RateLimit;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 
 use super::LinkLifetime;
@@ -78,7 +80,7 @@ pub async fn mail(
     cluster.read_barrier().await;
     let (cluster, portal_url) = (cluster.clone(), portal_url.to_owned());
     let (person, domain) = (person.clone(), domain.clone());
-    let mailing = tokio::spawn(async move {
+    let mailing = spawn(async move {
         let _lock = lock;
         let mailer = Mailer {
             cluster: &cluster,
@@ -229,33 +231,35 @@ fn add_keys(
 }
 
 /// Mails the link that a person has asked for at the inbox sign-in. `account` has given the private address.
-pub async fn mail_on_request(
-    cluster: &Cluster,
-    portal_url: &str,
-    domain: &Domain,
-    inbox: &Inbox,
-    account: &str,
+pub fn mail_on_request<'a>(
+    cluster: &'a Cluster,
+    portal_url: &'a str,
+    domain: &'a Domain,
+    inbox: &'a Inbox,
+    account: &'a str,
     client: IpAddr,
-) -> Result<(), Error> {
-    let address = {
-        let (view, purpose) = (cluster.view(), Purpose::RequestedLink);
-        let mut limits = Mailing::new(&view, domain, purpose, cluster.time())?;
-        check(cluster, &view, domain, &inbox.name, purpose, &mut limits)??
-    };
-    let person = Person {
-        who: super::VISITOR.to_owned(),
-        from: client.to_string(),
-    };
-    let mailer = Mailer {
-        cluster,
-        portal_url,
-        domain,
-        account,
-        person: &person,
-        occasion: Occasion::Request,
-    };
-    let to = [(inbox.name.clone(), address)];
-    let command = |prepared| add_keys(&mailer, "", prepared, USUAL_END);
-    let results = mailer.send(&to, command).await?;
-    results.into_iter().collect()
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let address = {
+            let (view, purpose) = (cluster.view(), Purpose::RequestedLink);
+            let mut limits = Mailing::new(&view, domain, purpose, cluster.time())?;
+            check(cluster, &view, domain, &inbox.name, purpose, &mut limits)??
+        };
+        let person = Person {
+            who: super::VISITOR.to_owned(),
+            from: client.to_string(),
+        };
+        let mailer = Mailer {
+            cluster,
+            portal_url,
+            domain,
+            account,
+            person: &person,
+            occasion: Occasion::Request,
+        };
+        let to = [(inbox.name.clone(), address)];
+        let command = |prepared| add_keys(&mailer, "", prepared, USUAL_END);
+        let results = mailer.send(&to, command).await?;
+        results.into_iter().collect()
+    })
 }

@@ -7,6 +7,7 @@ mod plan;
 #[cfg(test)]
 mod tests;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
@@ -77,42 +78,44 @@ pub fn named(word: &str) -> Option<Disposal> {
 ///
 /// # Errors
 /// Much mail is changed in several commands. Those before the error stay in force.
-pub async fn run(
-    cluster: &Cluster,
-    person: &Person,
-    action: &Action,
-    only: Option<&Domain>,
+pub fn run<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    action: &'a Action,
+    only: Option<&'a Domain>,
     mut selection: Selection,
-) -> Result<Done, Error> {
-    if let Selection::Search(wanted) = &mut selection {
-        // New mail is left out, because it could keep the search going.
-        wanted.received_before = wanted.received_before.or(Some(now()));
-    }
-    let has_fates = cluster.level() >= level::FATES;
-    let mut plan = Plan::new(action, only, selection, has_fates)?;
-    let mut done = Done::default();
-    // A retired domain is reported at the end, so that the mail of the other domains is still redelivered.
-    let mut retired = None;
-    // Each page has its own view. Mail of earlier pages does not come again.
-    while let Some(pieces) = plan.next(&cluster.view(), &mut done)? {
-        for piece in pieces {
-            done.bytes += piece.bytes;
-            done.messages += if action.dry_run {
-                piece.messages.len() as u64
-            } else {
-                let domain = piece.domain.clone();
-                match propose(cluster, person, action, piece).await {
-                    Err(error) if error.reason == Some(Refusal::Retired) => {
-                        retired = Some(domain);
-                        0
-                    }
-                    messages => messages?,
-                }
-            };
+) -> BoxFuture<'a, Result<Done, Error>> {
+    Box::pin(async move {
+        if let Selection::Search(wanted) = &mut selection {
+            // New mail is left out, because it could keep the search going.
+            wanted.received_before = wanted.received_before.or(Some(now()));
         }
-        tokio::task::yield_now().await;
-    }
-    retired.map_or(Ok(done), |domain| Err(not_redelivered(&domain, done)))
+        let has_fates = cluster.level() >= level::FATES;
+        let mut plan = Plan::new(action, only, selection, has_fates)?;
+        let mut done = Done::default();
+        // A retired domain is reported at the end, so that the mail of the other domains is still redelivered.
+        let mut retired = None;
+        // Each page has its own view. Mail of earlier pages does not come again.
+        while let Some(pieces) = plan.next(&cluster.view(), &mut done)? {
+            for piece in pieces {
+                done.bytes += piece.bytes;
+                done.messages += if action.dry_run {
+                    piece.messages.len() as u64
+                } else {
+                    let domain = piece.domain.clone();
+                    match propose(cluster, person, action, piece).await {
+                        Err(error) if error.reason == Some(Refusal::Retired) => {
+                            retired = Some(domain);
+                            0
+                        }
+                        messages => messages?,
+                    }
+                };
+            }
+            tokio::task::yield_now().await;
+        }
+        retired.map_or(Ok(done), |domain| Err(not_redelivered(&domain, done)))
+    })
 }
 
 /// Starts the next attempt for a domain at an operator's request. Returns the number of its queued messages.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::Duties;
 use holdfast_cluster::membership::{self, Fitness, Unfit};
 use holdfast_context::Cluster;
@@ -18,42 +19,50 @@ pub const POLL_EVERY: Duration = Duration::from_millis(250);
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
 
 /// Says what [`set`] would do, or fails as it would.
-pub async fn dry_run(cluster: &Cluster, node: NodeId, drained: bool) -> Result<String, Error> {
-    let name = name_of(cluster, node);
-    let is_drained = cluster.drained_since(node).is_some();
-    Ok(match (drained, is_drained) {
-        (true, _) => would_drain(cluster, node, &name, is_drained).await?,
-        (false, false) => format!("{name} is not drained"),
-        (false, true) => format!("{name} would take mail again, and its share of the work"),
+pub fn dry_run(
+    cluster: &Cluster,
+    node: NodeId,
+    drained: bool,
+) -> BoxFuture<'_, Result<String, Error>> {
+    Box::pin(async move {
+        let name = name_of(cluster, node);
+        let is_drained = cluster.drained_since(node).is_some();
+        Ok(match (drained, is_drained) {
+            (true, _) => would_drain(cluster, node, &name, is_drained).await?,
+            (false, false) => format!("{name} is not drained"),
+            (false, true) => format!("{name} would take mail again, and its share of the work"),
+        })
     })
 }
 
 /// Drains or undrains the node. A drained node then hands over its work, which [`progress`] follows.
-pub async fn set(
-    cluster: &Cluster,
-    person: &Person,
+pub fn set<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
     node: NodeId,
     drained: bool,
-) -> Result<(), Error> {
-    dry_run(cluster, node, drained).await?;
-    let is_done = || cluster.drained_since(node).is_some() == drained;
-    if is_done() {
-        return Ok(());
-    }
-    if cluster.is_cut_off() {
-        let why = "this node has a bad link with the leader, and can change nothing";
-        let fix = "repeat this at a node that `holdfast status` does not call cut off";
-        return Err(Error::conflict(why).operator_fix(fix));
-    }
-    person
-        .execute(cluster, Command::SetDrained { node, drained })
-        .await?;
-    // The entry is committed. This node applies it a moment later.
-    let until = Instant::now() + APPLY_TIME_MAX;
-    while !is_done() && Instant::now() < until {
-        sleep(POLL_EVERY).await;
-    }
-    Ok(())
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        dry_run(cluster, node, drained).await?;
+        let is_done = || cluster.drained_since(node).is_some() == drained;
+        if is_done() {
+            return Ok(());
+        }
+        if cluster.is_cut_off() {
+            let why = "this node has a bad link with the leader, and can change nothing";
+            let fix = "repeat this at a node that `holdfast status` does not call cut off";
+            return Err(Error::conflict(why).operator_fix(fix));
+        }
+        person
+            .execute(cluster, Command::SetDrained { node, drained })
+            .await?;
+        // The entry is committed. This node applies it a moment later.
+        let until = Instant::now() + APPLY_TIME_MAX;
+        while !is_done() && Instant::now() < until {
+            sleep(POLL_EVERY).await;
+        }
+        Ok(())
+    })
 }
 
 fn name_of(cluster: &Cluster, node: NodeId) -> String {

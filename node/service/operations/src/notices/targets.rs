@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use axum::http::Uri;
+use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
@@ -185,31 +186,33 @@ impl Targets<'_> {
     }
 
     /// Sends a test, or the request for confirmation again, and waits a moment for the result.
-    pub async fn test(&self, name: &str) -> Result<Line, Error> {
-        crate::is_no_rehearsal(self.cluster)?;
-        let target = find(&self.cluster.view(), self.owner, name)?;
-        self.check_confirmation_allowed(&target)?;
-        let event = self.new_id();
-        self.propose(Command::TestTarget {
-            domain: self.owner.cloned(),
-            target: target.id,
-            event,
-        })
-        .await?;
-        let id = format!("evt_{event}");
-        let until = Instant::now() + TEST_TIME_MAX;
-        loop {
-            let lines = lines(&self.cluster.view(), self.owner)?;
-            let line = lines.into_iter().find(|line| line.id == id);
-            // After a failed attempt, the notice stays queued with a later `next_at`.
-            let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
-            match line {
-                Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
-                // The list has only the first notices of a target.
-                None if Instant::now() >= until => return Ok(self.waiting_test(id, &target)),
-                _ => sleep(TEST_POLL).await,
+    pub fn test<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Line, Error>> {
+        Box::pin(async move {
+            crate::is_no_rehearsal(self.cluster)?;
+            let target = find(&self.cluster.view(), self.owner, name)?;
+            self.check_confirmation_allowed(&target)?;
+            let event = self.new_id();
+            self.propose(Command::TestTarget {
+                domain: self.owner.cloned(),
+                target: target.id,
+                event,
+            })
+            .await?;
+            let id = format!("evt_{event}");
+            let until = Instant::now() + TEST_TIME_MAX;
+            loop {
+                let lines = lines(&self.cluster.view(), self.owner)?;
+                let line = lines.into_iter().find(|line| line.id == id);
+                // After a failed attempt, the notice stays queued with a later `next_at`.
+                let is_tried = |line: &Line| line.next_at.is_none_or(|next| next > line.at);
+                match line {
+                    Some(line) if is_tried(&line) || Instant::now() >= until => return Ok(line),
+                    // The list has only the first notices of a target.
+                    None if Instant::now() >= until => return Ok(self.waiting_test(id, &target)),
+                    _ => sleep(TEST_POLL).await,
+                }
             }
-        }
+        })
     }
 
     fn waiting_test(&self, id: String, target: &Target) -> Line {

@@ -9,6 +9,7 @@ use axum::body::{Body, Bytes};
 use axum::http::{Request, Response, StatusCode, Uri, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use futures::future::BoxFuture;
 use hmac::{Hmac, KeyInit, Mac};
 use holdfast_cluster_proto::send_reply::Outcome;
 use holdfast_context::Cluster;
@@ -58,44 +59,46 @@ pub(super) fn checked_origin(url: &Uri, is_private: bool) -> Result<UrlOrigin<'_
 }
 
 /// Sends one request about `events`, which is not empty.
-pub async fn send(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    owner: Option<&Domain>,
-    target: &Target,
-    events: &[Event],
-    portal: Option<&str>,
-    brand: &Brand,
-) -> (Outcome, String) {
-    let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
-    let client = Client {
-        resolver,
-        scope: if target.private {
-            Scope::Any
-        } else {
-            Scope::PublicExcept(&nodes)
-        },
-        certificates: Certificates::Trusted(Trust::Roots),
-        time_max: REQUEST_TIME_MAX,
-        answer_max: 0,
-    };
-    let payload = Payload::of(target.kind(), events, portal, brand);
-    let answer = post(&client, target, &payload).await;
-    if let Ok(answer) = &answer {
-        record_backoff(cluster, owner, target, answer).await;
-    }
-    match answer.map(|it| it.status()) {
-        Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
-        Ok(status @ StatusCode::GONE) => (Outcome::Dropped, status.to_string()),
-        // A server with an allowlist answers 403 to a node that is not on it.
-        Ok(status @ StatusCode::FORBIDDEN) => (Outcome::RefusedNode, status.to_string()),
-        Ok(status) => (Outcome::Deferred, status.to_string()),
-        Err(Failure::Request(
-            why @ (Error::NoAddress(..) | Error::NotPublic(_) | Error::Connection(..)),
-        )) => (Outcome::Unreached, why.to_string()),
-        Err(Failure::Request(why @ Error::Late)) => (Outcome::InDoubt, why.to_string()),
-        Err(why) => (Outcome::Deferred, why.to_string()),
-    }
+pub fn send<'a>(
+    cluster: &'a Cluster,
+    resolver: &'a Resolver,
+    owner: Option<&'a Domain>,
+    target: &'a Target,
+    events: &'a [Event],
+    portal: Option<&'a str>,
+    brand: &'a Brand,
+) -> BoxFuture<'a, (Outcome, String)> {
+    Box::pin(async move {
+        let nodes = OwnNodes::at(cluster, resolver, holdfast_smtp::PORT).await;
+        let client = Client {
+            resolver,
+            scope: if target.private {
+                Scope::Any
+            } else {
+                Scope::PublicExcept(&nodes)
+            },
+            certificates: Certificates::Trusted(Trust::Roots),
+            time_max: REQUEST_TIME_MAX,
+            answer_max: 0,
+        };
+        let payload = Payload::of(target.kind(), events, portal, brand);
+        let answer = post(&client, target, &payload).await;
+        if let Ok(answer) = &answer {
+            record_backoff(cluster, owner, target, answer).await;
+        }
+        match answer.map(|it| it.status()) {
+            Ok(status) if status.is_success() => (Outcome::Delivered, status.to_string()),
+            Ok(status @ StatusCode::GONE) => (Outcome::Dropped, status.to_string()),
+            // A server with an allowlist answers 403 to a node that is not on it.
+            Ok(status @ StatusCode::FORBIDDEN) => (Outcome::RefusedNode, status.to_string()),
+            Ok(status) => (Outcome::Deferred, status.to_string()),
+            Err(Failure::Request(
+                why @ (Error::NoAddress(..) | Error::NotPublic(_) | Error::Connection(..)),
+            )) => (Outcome::Unreached, why.to_string()),
+            Err(Failure::Request(why @ Error::Late)) => (Outcome::InDoubt, why.to_string()),
+            Err(why) => (Outcome::Deferred, why.to_string()),
+        }
+    })
 }
 
 /// Records a Retry-After or a 410. If that fails, the receiver's next answer repeats it.

@@ -19,6 +19,7 @@ use holdfast_decoder::lists::{Export, People, PeopleInput};
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::{KvRead, RECIPIENTS_MAX, query};
 use holdfast_mail::Domain;
+use holdfast_system::spawn;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::{Error, Fix, Person};
@@ -79,7 +80,7 @@ impl Editor<'_> {
         // A pipe moves 64 KiB at a time. A request would queue behind all waiting pages for each such piece.
         let customer = customer.to_owned();
         let running = async move { holdfast_decoder::run(&customer, job, &[&octets[..]]).await };
-        let task = AbortOnDropHandle::new(tokio::spawn(running));
+        let task = AbortOnDropHandle::new(spawn(running));
         match task.await.map_err(Error::broken)? {
             Ok(done) => done.answer.map_err(Error::wrong),
             Err(Failed::TooCostly) => Err(Error::wrong(

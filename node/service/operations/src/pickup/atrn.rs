@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use futures::future::BoxFuture;
 use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::account::{Account, Scopes};
@@ -82,15 +83,21 @@ pub struct OnDemand {
 
 /// Serves `listener` until `stop` is cancelled. From then on, sessions end before client and server swap roles.
 /// Mail that is under way over such a connection is left to the delivery, which stops later.
-pub async fn run(service: OnDemand, listener: Listener, stop: CancellationToken) {
-    let port = Port {
-        closing: service.cluster.closing(&stop),
-        service,
-        calls: Mutex::default(),
-        connections: ConnectionCounter::default(),
-    };
-    let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    open.detach_all();
+pub fn run(
+    service: OnDemand,
+    listener: Listener,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let port = Port {
+            closing: service.cluster.closing(&stop),
+            service,
+            calls: Mutex::default(),
+            connections: ConnectionCounter::default(),
+        };
+        let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
+        open.detach_all();
+    })
 }
 
 struct Port {

@@ -7,6 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_net::accept;
 use holdfast_net::accept::ConnectionHandler;
@@ -29,20 +30,22 @@ const CONNECTIONS_PER_CLIENT_MAX: usize = 4;
 const WAIT_MAX: Duration = Duration::from_secs(10);
 
 /// Serves `listener` until `stop` is cancelled.
-pub async fn run(
+pub fn run(
     cluster: Cluster,
     requests: Arc<PickupRequests>,
     listener: Listener,
     stop: CancellationToken,
-) {
-    let port = Port {
-        cluster,
-        requests,
-        connections: ConnectionCounter::default(),
-    };
-    let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
-    // The open connections end by themselves after their timeouts.
-    open.detach_all();
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let port = Port {
+            cluster,
+            requests,
+            connections: ConnectionCounter::default(),
+        };
+        let mut open = accept::serve(listener, Arc::new(port), stop.cancelled()).await;
+        // The open connections end by themselves after their timeouts.
+        open.detach_all();
+    })
 }
 
 struct Port {

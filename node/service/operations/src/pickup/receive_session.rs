@@ -7,6 +7,7 @@ use std::time::Duration;
 use holdfast_context::Cluster;
 use holdfast_ledger::Command;
 use holdfast_mail::{Domain, NodeId};
+use holdfast_system::spawn;
 use tokio::time::Instant;
 
 use crate::Error;
@@ -72,7 +73,7 @@ impl Drop for ReceiveSession {
         let domain = self.domain.clone();
         let session = self.id;
         tracing::info!(%domain, to = %self.to, "the receive session ended; mail is queued again");
-        tokio::spawn(async move {
+        spawn(async move {
             let until = Instant::now() + TTL;
             let command = Command::EndReceiveSession { domain, session };
             // If this fails, the session ends by itself after the same time.

@@ -1,5 +1,6 @@
 //! Plans: what customers pay for.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
     Command, EXTRA_STEPS_MAX, KvRead, PLAN_NAME_OCTETS_MAX, PRICE_MAX, Plan, PlanChange,
@@ -25,37 +26,40 @@ pub struct Wanted {
 }
 
 /// Adds or changes a plan, and says what that does to queued mail.
-pub async fn set(
-    cluster: &Cluster,
-    person: &Person,
+pub fn set<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
     wanted: Wanted,
-) -> Result<Option<Shortened>, Error> {
-    let Wanted { name, change, .. } = wanted;
-    let known = query::plan(&cluster.view(), &name)?;
-    check(&name, &change, known.as_ref())?;
-    if wanted.is_new && change.currency.is_none() {
-        return Err(Error::wrong("a new plan needs a currency, such as EUR"));
-    }
-    // The ledger checks this, but a dry run does not reach the ledger.
-    if wanted.dry_run && known.is_some() == wanted.is_new {
-        return Err(known
-            .map_or(Refusal::UnknownPlan, |_| Refusal::PlanExists)
-            .into());
-    }
-    let ends_only_a_grace = wanted.expire_now && known.is_some() && change == PlanChange::default();
-    let command = (!ends_only_a_grace).then(|| Command::SetPlan {
-        name: name.clone(),
-        change,
-        must_be_new: wanted.is_new,
-        must_exist: !wanted.is_new,
-    });
-    let change = SettingsChange {
-        scope: Scope::Plan(name),
-        entries: command.into_iter().map(|it| vec![it]).collect(),
-        expire_now: wanted.expire_now,
-        dry_run: wanted.dry_run,
-    };
-    change.commit(cluster, person).await
+) -> BoxFuture<'a, Result<Option<Shortened>, Error>> {
+    Box::pin(async move {
+        let Wanted { name, change, .. } = wanted;
+        let known = query::plan(&cluster.view(), &name)?;
+        check(&name, &change, known.as_ref())?;
+        if wanted.is_new && change.currency.is_none() {
+            return Err(Error::wrong("a new plan needs a currency, such as EUR"));
+        }
+        // The ledger checks this, but a dry run does not reach the ledger.
+        if wanted.dry_run && known.is_some() == wanted.is_new {
+            return Err(known
+                .map_or(Refusal::UnknownPlan, |_| Refusal::PlanExists)
+                .into());
+        }
+        let ends_only_a_grace =
+            wanted.expire_now && known.is_some() && change == PlanChange::default();
+        let command = (!ends_only_a_grace).then(|| Command::SetPlan {
+            name: name.clone(),
+            change,
+            must_be_new: wanted.is_new,
+            must_exist: !wanted.is_new,
+        });
+        let change = SettingsChange {
+            scope: Scope::Plan(name),
+            entries: command.into_iter().map(|it| vec![it]).collect(),
+            expire_now: wanted.expire_now,
+            dry_run: wanted.dry_run,
+        };
+        change.commit(cluster, person).await
+    })
 }
 
 /// Checks what the ledger checks too, with errors that say what to type.

@@ -39,53 +39,58 @@ pub fn answer_others(cluster: &Cluster, this: ThisNode) {
 
 /// Runs all checks, and stores their faults as remarks. `server` is where the outgoing port 25 is tried, instead of at
 /// customers' primaries.
-pub async fn check(cluster: &Cluster, server: Option<&Primary>) -> Result<Vec<Finding>, Error> {
-    use Subject::{
-        Address, Backup, Certificate, Drill, Notices, Port25, Postmaster, Ptr, Quota, Spf, Tlsa,
-    };
-    let obstacle = if query::is_rehearsal(&cluster.view())? {
-        Some(REHEARSAL)
-    } else {
-        (!cluster.is_current()).then_some(BEHIND)
-    };
-    let of_dns = obstacle.or((!setup::has_zone(cluster)).then_some(SANDBOX));
-    let nodes = nodes(cluster).await;
-    let found = tokio::join!(
-        attempt(
-            &[Port25],
-            obstacle,
-            port_25::check(cluster, &nodes, server).boxed()
-        ),
-        attempt(
-            &[Address, Ptr],
-            of_dns,
-            names::check(cluster, &nodes).boxed()
-        ),
-        attempt(&[Spf], of_dns, spf::check(cluster, &nodes).boxed()),
-        attempt(
-            &[Certificate, Tlsa],
-            of_dns,
-            certificate::check(cluster, &nodes).boxed()
-        ),
-        attempt(
-            &[Postmaster],
-            obstacle,
-            postmaster::check(cluster, &nodes).boxed()
-        ),
-        attempt(
-            &[Notices, Quota, Backup, Drill],
-            obstacle,
-            records::check(cluster).boxed()
-        ),
-    );
-    let mut findings = <[Vec<Finding>; 6]>::from(found).concat();
-    findings.sort_by_key(|it| it.subject);
-    if obstacle.is_none()
-        && let Err(error) = remarks::store(cluster, &findings).await
-    {
-        tracing::warn!(%error, "the result of the readiness check may not be stored");
-    }
-    Ok(findings)
+pub fn check<'a>(
+    cluster: &'a Cluster,
+    server: Option<&'a Primary>,
+) -> BoxFuture<'a, Result<Vec<Finding>, Error>> {
+    Box::pin(async move {
+        use Subject::{
+            Address, Backup, Certificate, Drill, Notices, Port25, Postmaster, Ptr, Quota, Spf, Tlsa,
+        };
+        let obstacle = if query::is_rehearsal(&cluster.view())? {
+            Some(REHEARSAL)
+        } else {
+            (!cluster.is_current()).then_some(BEHIND)
+        };
+        let of_dns = obstacle.or((!setup::has_zone(cluster)).then_some(SANDBOX));
+        let nodes = nodes(cluster).await;
+        let found = tokio::join!(
+            attempt(
+                &[Port25],
+                obstacle,
+                port_25::check(cluster, &nodes, server).boxed()
+            ),
+            attempt(
+                &[Address, Ptr],
+                of_dns,
+                names::check(cluster, &nodes).boxed()
+            ),
+            attempt(&[Spf], of_dns, spf::check(cluster, &nodes).boxed()),
+            attempt(
+                &[Certificate, Tlsa],
+                of_dns,
+                certificate::check(cluster, &nodes).boxed()
+            ),
+            attempt(
+                &[Postmaster],
+                obstacle,
+                postmaster::check(cluster, &nodes).boxed()
+            ),
+            attempt(
+                &[Notices, Quota, Backup, Drill],
+                obstacle,
+                records::check(cluster).boxed()
+            ),
+        );
+        let mut findings = <[Vec<Finding>; 6]>::from(found).concat();
+        findings.sort_by_key(|it| it.subject);
+        if obstacle.is_none()
+            && let Err(error) = remarks::store(cluster, &findings).await
+        {
+            tracing::warn!(%error, "the result of the readiness check may not be stored");
+        }
+        Ok(findings)
+    })
 }
 
 /// Why a check cannot run, and what to do.

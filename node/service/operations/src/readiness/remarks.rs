@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::readiness::{self, REMARK_OCTETS_MAX, REMARKS_MAX, Remark};
 use holdfast_ledger::{Command, KvError, level};
@@ -23,31 +24,33 @@ const RETRY_AFTER: Duration = Duration::from_secs(3600);
 const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 
 /// The leader checks the cluster a day after the last check, or else a day after its own start.
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let checking = async {
-        let first = (!is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
-        let mut not_before = Timestamp(0);
-        let mut ticker = Ticker::of("readiness");
-        loop {
-            ticker.after(sleep(POLL_EVERY)).await;
-            if cluster.time() < not_before {
-                continue;
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let checking = async {
+            let first = (!is_playground(&cluster)).then(|| cluster.time().plus(CHECK_EVERY));
+            let mut not_before = Timestamp(0);
+            let mut ticker = Ticker::of("readiness");
+            loop {
+                ticker.after(sleep(POLL_EVERY)).await;
+                if cluster.time() < not_before {
+                    continue;
+                }
+                let checked = match is_due(&cluster, first) {
+                    Ok(false) => continue,
+                    Ok(true) => super::check(&cluster, None).await,
+                    Err(error) => Err(error.into()),
+                };
+                if let Err(error) = checked {
+                    tracing::warn!(%error, "the daily readiness check has failed");
+                }
+                not_before = cluster.time().plus(RETRY_AFTER);
             }
-            let checked = match is_due(&cluster, first) {
-                Ok(false) => continue,
-                Ok(true) => super::check(&cluster, None).await,
-                Err(error) => Err(error.into()),
-            };
-            if let Err(error) = checked {
-                tracing::warn!(%error, "the daily readiness check has failed");
-            }
-            not_before = cluster.time().plus(RETRY_AFTER);
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = checking => {}
         }
-    };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = checking => {}
-    }
+    })
 }
 
 /// A sandbox that no sender could find, such as `holdfast dev`. Its daily checks begin only after one by hand.

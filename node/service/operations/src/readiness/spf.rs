@@ -5,6 +5,7 @@
 //! From: that of the node that wrote the mail. A brand changes only the display name. Other mail keeps its sender, and a
 //! customer who sends through the nodes includes their common record.
 
+use futures::future::BoxFuture;
 use futures::future::{join_all, join3};
 use holdfast_context::Cluster;
 use holdfast_mail::Domain;
@@ -37,54 +38,57 @@ pub(super) async fn check(cluster: &Cluster, nodes: &[Node]) -> Vec<Finding> {
 }
 
 /// Lists and checks the records of every name under which mail leaves.
-pub async fn records(dns: &Resolver, nodes: &[Node]) -> Records {
-    let hosts = hosts(nodes);
-    let mut published = Published::of(join_all(hosts.iter().map(|it| sending(dns, it))).await);
-    let mut relays = Vec::from_iter(nodes.iter().filter_map(relay_host));
-    relays.sort_unstable();
-    relays.dedup();
-    let names = &published.nodes;
-    let (own, dmarc, relayed) = join3(
-        join_all(names.iter().map(|it| of_node(dns, it, &published.name))),
-        join_all(
-            names
-                .iter()
-                .map(|it| of_dmarc(dns, &it.host, names, !relays.is_empty())),
-        ),
-        join_all(relays.iter().map(|it| of_relay(dns, it))),
-    )
-    .await;
-    let common = NodeAddresses {
-        host: published.name.clone(),
-        addresses: published.addresses(),
-        missing: published.gaps().pop(),
-    };
-    let fix = "publish the lines of: holdfast cluster dns".to_owned();
-    let mut findings = vec![evaluate(dns, &common, fix).await];
-    for node in nodes {
-        if let Err(why) = &node.setup {
-            let name = &node.member.name;
-            let why =
-                format!("the relay and the outgoing addresses of {name} are not known: {why}");
-            findings.push(
-                Spf.not_tried("", why)
-                    .to_try(format!("start or upgrade {name}")),
-            );
+pub fn records<'a>(dns: &'a Resolver, nodes: &'a [Node]) -> BoxFuture<'a, Records> {
+    Box::pin(async move {
+        let hosts = hosts(nodes);
+        let mut published = Published::of(join_all(hosts.iter().map(|it| sending(dns, it))).await);
+        let mut relays = Vec::from_iter(nodes.iter().filter_map(relay_host));
+        relays.sort_unstable();
+        relays.dedup();
+        let names = &published.nodes;
+        let (own, dmarc, relayed) = join3(
+            join_all(names.iter().map(|it| of_node(dns, it, &published.name))),
+            join_all(
+                names
+                    .iter()
+                    .map(|it| of_dmarc(dns, &it.host, names, !relays.is_empty())),
+            ),
+            join_all(relays.iter().map(|it| of_relay(dns, it))),
+        )
+        .await;
+        let common = NodeAddresses {
+            host: published.name.clone(),
+            addresses: published.addresses(),
+            missing: published.gaps().pop(),
+        };
+        let fix = "publish the lines of: holdfast cluster dns".to_owned();
+        let mut findings = vec![evaluate(dns, &common, fix).await];
+        for node in nodes {
+            if let Err(why) = &node.setup {
+                let name = &node.member.name;
+                let why =
+                    format!("the relay and the outgoing addresses of {name} are not known: {why}");
+                findings.push(
+                    Spf.not_tried("", why)
+                        .to_try(format!("start or upgrade {name}")),
+                );
+            }
         }
-    }
-    for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {
-        // Nodes can share a name.
-        if !findings.contains(&finding) {
-            findings.push(finding);
+        for (finding, record) in own.into_iter().chain(dmarc.into_iter().flatten()) {
+            // Nodes can share a name.
+            if !findings.contains(&finding) {
+                findings.push(finding);
+            }
+            let record =
+                record.filter(|new| published.records.iter().all(|it| it.name != new.name));
+            published.records.extend(record);
         }
-        let record = record.filter(|new| published.records.iter().all(|it| it.name != new.name));
-        published.records.extend(record);
-    }
-    findings.extend(relayed);
-    Records {
-        published,
-        findings,
-    }
+        findings.extend(relayed);
+        Records {
+            published,
+            findings,
+        }
+    })
 }
 
 /// The addresses of a node's name, and those that its mail leaves from.

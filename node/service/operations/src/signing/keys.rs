@@ -9,6 +9,7 @@ use aws_lc_rs::rsa::{KeyPair, KeySize};
 use aws_lc_rs::signature::KeyPair as _;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::Key;
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, level, query};
@@ -114,33 +115,39 @@ fn sentence(state: KeyState, next: Option<Timestamp>, now: Timestamp) -> String 
 ///
 /// # Errors
 /// A key waits already, too many were made, or the cluster does not take it.
-pub async fn make_key(cluster: &Cluster, person: &Person, domain: &Domain) -> Result<(), Error> {
-    // The ledger would refuse too, but only after the key is generated.
-    if cluster.level() < level::SIGNING {
-        return Err(Refusal::NotFinalized.into());
-    }
-    if query::signing_keys(&cluster.view(), domain)?
-        .waiting
-        .is_some()
-    {
-        return Err(Refusal::KeyWaits.into());
-    }
-    if !RateLimit::within(&MADE, domain.clone(), MADE_PERIOD, MADE_MAX) {
-        return Err(Error::too_often(
-            "too many keys were made for the domain; try again in an hour",
-        ));
-    }
-    let (public_key, private_key) = KEYGEN
-        .run(generate)
-        .await?
-        .map_err(|_| Error::broken("no key could be made"))?;
-    let command = Command::AddSigningKey {
-        domain: domain.clone(),
-        selector: selector(cluster.time()),
-        public_key,
-        private_key,
-    };
-    person.execute(cluster, command).await
+pub fn make_key<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    domain: &'a Domain,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        // The ledger would refuse too, but only after the key is generated.
+        if cluster.level() < level::SIGNING {
+            return Err(Refusal::NotFinalized.into());
+        }
+        if query::signing_keys(&cluster.view(), domain)?
+            .waiting
+            .is_some()
+        {
+            return Err(Refusal::KeyWaits.into());
+        }
+        if !RateLimit::within(&MADE, domain.clone(), MADE_PERIOD, MADE_MAX) {
+            return Err(Error::too_often(
+                "too many keys were made for the domain; try again in an hour",
+            ));
+        }
+        let (public_key, private_key) = KEYGEN
+            .run(generate)
+            .await?
+            .map_err(|_| Error::broken("no key could be made"))?;
+        let command = Command::AddSigningKey {
+            domain: domain.clone(),
+            selector: selector(cluster.time()),
+            public_key,
+            private_key,
+        };
+        person.execute(cluster, command).await
+    })
 }
 
 /// Deletes the domain's private keys. Its mail is not signed any more.

@@ -1,5 +1,6 @@
 //! Looks for a DKIM key in the DNS. A waiting key signs only after it was found there.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::signing::{Key, WaitingKey};
 use holdfast_ledger::{Command, KvError, KvRead, Refusal, query};
@@ -15,8 +16,10 @@ use crate::audit::{commit, deadline};
 use crate::domains::awaited::{self, Awaited, CHECKER};
 
 /// The leader looks for all waiting keys. Returns when `stop` is cancelled.
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    awaited::run::<WaitingKey>(cluster, stop).await;
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        awaited::run::<WaitingKey>(cluster, stop).await;
+    })
 }
 
 impl Awaited for WaitingKey {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::DOMAINS_PER_COMMAND_MAX;
 use holdfast_ledger::{Command, KvError, level, query};
@@ -42,19 +43,25 @@ const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
 #[derive(Default)]
 pub struct Surveys(ArcSwapOption<Survey>);
 
-pub async fn run(cluster: Cluster, surveys: Arc<Surveys>, stop: CancellationToken) {
-    let asking = async {
-        let mut ticker = Ticker::of("reports");
-        loop {
-            cluster.note_reports(&cluster.reports().await);
-            ticker.after(sleep(ASK_EVERY)).await;
+pub fn run(
+    cluster: Cluster,
+    surveys: Arc<Surveys>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let asking = async {
+            let mut ticker = Ticker::of("reports");
+            loop {
+                cluster.note_reports(&cluster.reports().await);
+                ticker.after(sleep(ASK_EVERY)).await;
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => {}
+            () = asking => {}
+            () = keep_surveying(&cluster, &surveys) => {}
         }
-    };
-    tokio::select! {
-        () = stop.cancelled() => {}
-        () = asking => {}
-        () = keep_surveying(&cluster, &surveys) => {}
-    }
+    })
 }
 
 async fn keep_surveying(cluster: &Cluster, surveys: &Surveys) {
@@ -134,14 +141,19 @@ impl Surveys {
     }
 
     /// A new survey if the domains are few, and else the last one.
-    pub async fn recent(&self, cluster: &Cluster) -> Result<Option<Arc<Survey>>, KvError> {
-        let is_quick = match self.last() {
-            Some(last) => last.took <= QUICK_SURVEY_MAX,
-            None => survey::is_small(&cluster.view())?,
-        };
-        if is_quick {
-            survey(cluster, self, None).await?;
-        }
-        Ok(self.last())
+    pub fn recent<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+    ) -> BoxFuture<'a, Result<Option<Arc<Survey>>, KvError>> {
+        Box::pin(async move {
+            let is_quick = match self.last() {
+                Some(last) => last.took <= QUICK_SURVEY_MAX,
+                None => survey::is_small(&cluster.view())?,
+            };
+            if is_quick {
+                survey(cluster, self, None).await?;
+            }
+            Ok(self.last())
+        })
     }
 }

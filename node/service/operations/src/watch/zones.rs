@@ -6,6 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::{StreamExt as _, stream};
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
@@ -58,23 +59,29 @@ struct Names {
     since: Timestamp,
 }
 
-pub async fn run(cluster: Cluster, resolver: Arc<Resolver>, stop: CancellationToken) {
-    let watching = async {
-        let mut known: Option<Names> = None;
-        let mut ticker = Ticker::of("zones");
-        loop {
-            let hash = members_hash(&cluster.members());
-            let since = cluster.time();
-            let names = known
-                .filter(|it| it.hash == hash)
-                .unwrap_or(Names { hash, since });
-            known = Some(names);
-            let delay = check_due_zones(&cluster, &resolver, names).await;
-            let delay = delay.clamp(SEARCH_DELAY_MIN, SEARCH_DELAY_MAX);
-            ticker.after(sleep(delay)).await;
-        }
-    };
-    stop.run_until_cancelled(watching).await;
+pub fn run(
+    cluster: Cluster,
+    resolver: Arc<Resolver>,
+    stop: CancellationToken,
+) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let watching = async {
+            let mut known: Option<Names> = None;
+            let mut ticker = Ticker::of("zones");
+            loop {
+                let hash = members_hash(&cluster.members());
+                let since = cluster.time();
+                let names = known
+                    .filter(|it| it.hash == hash)
+                    .unwrap_or(Names { hash, since });
+                known = Some(names);
+                let delay = check_due_zones(&cluster, &resolver, names).await;
+                let delay = delay.clamp(SEARCH_DELAY_MIN, SEARCH_DELAY_MAX);
+                ticker.after(sleep(delay)).await;
+            }
+        };
+        stop.run_until_cancelled(watching).await;
+    })
 }
 
 /// Checks the domain now, because a person has asked.

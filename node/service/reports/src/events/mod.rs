@@ -31,6 +31,7 @@ use holdfast_operations::domains::setup::node_addresses::{Dependents, NodeChange
 use holdfast_operations::mail_search::finished;
 use holdfast_operations::watch::Surveys;
 use holdfast_report_proto as report;
+use holdfast_system::spawn;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
@@ -99,7 +100,7 @@ pub fn events(
     follow: bool,
 ) -> ResultStream<report::Event> {
     let (out, events) = mpsc::channel(64);
-    tokio::spawn(async move {
+    spawn(async move {
         let watch = UndeliveredCounter::begin(&cluster);
         let mut before: Option<ClusterState> = None;
         loop {

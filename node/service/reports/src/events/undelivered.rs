@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use holdfast_context::Cluster;
 use holdfast_ledger::{Effect, Fate};
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::task::AbortOnDropHandle;
@@ -26,7 +27,7 @@ impl UndeliveredCounter {
         let ended = Arc::new(Mutex::new(ByDomain::new()));
         let mut effects = cluster.effects(|it| matches!(it, Effect::Ended { .. }));
         let counts = ended.clone();
-        let task = tokio::spawn(async move {
+        let task = spawn(async move {
             loop {
                 match effects.recv().await {
                     Ok(Effect::Ended { domain, mail })

@@ -12,6 +12,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_cluster::membership::{self, Fitness, Unfit};
 use holdfast_cluster::{BrokenLink, NodeReport, broken_links, now};
 use holdfast_cluster_proto::MemberStatus;
@@ -41,182 +42,184 @@ pub async fn status(cluster: &Cluster, surveys: &Surveys) -> Result<report::Stat
 }
 
 /// The status, and the parts of its text `health`.
-pub async fn with_health(
-    cluster: &Cluster,
-    surveys: &Surveys,
-) -> Result<(report::StatusReply, Health), Error> {
-    let members = cluster.members();
-    let reports = cluster.reports_with_tries().await;
-    let links = broken_links(&reports);
-    let Consensus {
-        leader,
-        quorum,
-        stalled,
-    } = Consensus::of(cluster, &reports, &links);
-    let logs = answers(&reports).filter_map(|status| status.last_log.as_ref());
-    let newest = logs.map(|log| log.index).max().unwrap_or(0);
-    let mut term = 0;
-    let mut nodes = Vec::new();
-    let blocked = membership::blocked(&cluster.view(), &reports)?;
-    for (report, fitness) in Fitness::of_all(&reports) {
-        let raft = &report.member;
-        let rtt = report.round_trip;
-        let blocked = blocked.iter().filter(|it| it.node == raft.id.0);
-        let member = members.iter().find(|member| member.id == raft.id);
-        let from_here = links.iter().filter(|link| link.from.id == raft.id);
-        let mut node = report::NodeStatus {
-            id: raft.id.0,
-            name: raft.name.clone(),
-            region: raft.region.clone(),
-            role: match (leader == Some(raft.id), raft.voter) {
-                (true, _) => "leader",
-                (false, true) => "voter",
-                (false, false) => "learner",
-            }
-            .into(),
-            smtp_name: member.map(|m| m.smtp_name.clone()).unwrap_or_default(),
-            smtp_address: member.map(|m| m.smtp_address.clone()).unwrap_or_default(),
-            cluster_address: member
-                .map(|m| m.cluster_address.clone())
-                .unwrap_or_default(),
-            drained: cluster.drained_since(raft.id).is_some(),
-            current: fitness.is_current(),
-            spare: fitness.is_spare(),
-            bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
-            blocked: blocked.map(blocked_at).collect(),
-            broken_links: from_here.map(broken_link).collect(),
-            ..report::NodeStatus::default()
-        };
-        match &report.status {
-            Ok(status) => {
-                term = term.max(status.term);
-                node.reachable = true;
-                node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
-                node.applied = status.applied.as_ref().map_or(0, |log| log.index);
-                node.lag = newest.saturating_sub(node.applied);
-                node.behind_ms = status.behind_ms;
-                node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
-                node.disk_free_bytes = status.disk_free_bytes;
-                node.disk_total_bytes = status.disk_total_bytes;
-                node.level = status.level.max(1);
-                node.version = status.version.clone();
-                node.wan_profile = status.wan_profile.clone();
-                node.bodies_missing = status.bodies_missing;
-                node.bodies_unchecked = status.bodies_unchecked;
-                node.certificate_ends_ms = status.certificate_ends_ms;
-                node.certificate_late = status.certificate_late;
-                let tally = status.tally.unwrap_or_default();
-                node.accepted = tally.accepted;
-                node.delivered = tally.delivered;
-                node.held = tally.held;
-                node.disk_low = status.disk_low;
-                node.closed = status.closed;
-                node.cut_off = status.cut_off;
-                if raft.id != cluster.me().id {
-                    node.clock_ahead_ms = clock_ahead(status.clock_ms, report.answered_at, rtt);
+pub fn with_health<'a>(
+    cluster: &'a Cluster,
+    surveys: &'a Surveys,
+) -> BoxFuture<'a, Result<(report::StatusReply, Health), Error>> {
+    Box::pin(async move {
+        let members = cluster.members();
+        let reports = cluster.reports_with_tries().await;
+        let links = broken_links(&reports);
+        let Consensus {
+            leader,
+            quorum,
+            stalled,
+        } = Consensus::of(cluster, &reports, &links);
+        let logs = answers(&reports).filter_map(|status| status.last_log.as_ref());
+        let newest = logs.map(|log| log.index).max().unwrap_or(0);
+        let mut term = 0;
+        let mut nodes = Vec::new();
+        let blocked = membership::blocked(&cluster.view(), &reports)?;
+        for (report, fitness) in Fitness::of_all(&reports) {
+            let raft = &report.member;
+            let rtt = report.round_trip;
+            let blocked = blocked.iter().filter(|it| it.node == raft.id.0);
+            let member = members.iter().find(|member| member.id == raft.id);
+            let from_here = links.iter().filter(|link| link.from.id == raft.id);
+            let mut node = report::NodeStatus {
+                id: raft.id.0,
+                name: raft.name.clone(),
+                region: raft.region.clone(),
+                role: match (leader == Some(raft.id), raft.voter) {
+                    (true, _) => "leader",
+                    (false, true) => "voter",
+                    (false, false) => "learner",
                 }
+                .into(),
+                smtp_name: member.map(|m| m.smtp_name.clone()).unwrap_or_default(),
+                smtp_address: member.map(|m| m.smtp_address.clone()).unwrap_or_default(),
+                cluster_address: member
+                    .map(|m| m.cluster_address.clone())
+                    .unwrap_or_default(),
+                drained: cluster.drained_since(raft.id).is_some(),
+                current: fitness.is_current(),
+                spare: fitness.is_spare(),
+                bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
+                blocked: blocked.map(blocked_at).collect(),
+                broken_links: from_here.map(broken_link).collect(),
+                ..report::NodeStatus::default()
+            };
+            match &report.status {
+                Ok(status) => {
+                    term = term.max(status.term);
+                    node.reachable = true;
+                    node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
+                    node.applied = status.applied.as_ref().map_or(0, |log| log.index);
+                    node.lag = newest.saturating_sub(node.applied);
+                    node.behind_ms = status.behind_ms;
+                    node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
+                    node.disk_free_bytes = status.disk_free_bytes;
+                    node.disk_total_bytes = status.disk_total_bytes;
+                    node.level = status.level.max(1);
+                    node.version = status.version.clone();
+                    node.wan_profile = status.wan_profile.clone();
+                    node.bodies_missing = status.bodies_missing;
+                    node.bodies_unchecked = status.bodies_unchecked;
+                    node.certificate_ends_ms = status.certificate_ends_ms;
+                    node.certificate_late = status.certificate_late;
+                    let tally = status.tally.unwrap_or_default();
+                    node.accepted = tally.accepted;
+                    node.delivered = tally.delivered;
+                    node.held = tally.held;
+                    node.disk_low = status.disk_low;
+                    node.closed = status.closed;
+                    node.cut_off = status.cut_off;
+                    if raft.id != cluster.me().id {
+                        node.clock_ahead_ms = clock_ahead(status.clock_ms, report.answered_at, rtt);
+                    }
+                }
+                Err(why) => node.error = why.clone(),
             }
-            Err(why) => node.error = why.clone(),
+            nodes.push(node);
         }
-        nodes.push(node);
-    }
-    let view = cluster.view();
-    let copies = Copies::of(&view, &reports)?;
-    let mut tolerance = Tolerance::of(&nodes, copies.fewest);
-    tolerance.has_unreadable_mail = copies.min() == Some(0);
-    let total = query::total(&view)?;
-    cluster.note_reports(&reports);
-    let service = cluster.service();
-    let oldest =
-        cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
-    let oldest = oldest.await?;
-    let domains = oldest.domains.into_iter();
-    let domains = domains.map(|queue| of_domain(&view, &reports, queue));
-    let domains = domains.collect::<Result<Vec<_>, _>>()?;
-    let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
-    let missed = missed.await?.into_iter();
-    let has_fates = cluster.level() >= level::FATES;
-    let finished = query::finished_total(&view)?;
-    let mut health = if quorum && stalled {
-        stall(&nodes)
-    } else {
-        health(quorum, &nodes, tolerance)
-    };
-    health.add_missed(finished.missed);
-    health.add_concern(copies.attention());
-    let mut incidents = incidents::of(&reports);
-    incidents.extend(bounces::refused(&view, now())?);
-    health.add_concern(incidents::attention(&incidents));
-    let survey = surveys.recent(cluster).await?;
-    let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
-    let lost = lost.map(|lost| {
-        let domains = count_is(lost, "domain");
-        format!("{domains} no longer protected (holdfast domain list --state unprotected).")
-    });
-    health.add_concern(lost);
-    let rehearsal = query::is_rehearsal(&view)?;
-    if rehearsal {
-        health = Health::impaired(format!(
-            "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
-        ));
-    }
-    let drill = cluster.drill_under_way()?;
-    let drill = drill.map_or_else(String::new, |drill| {
-        running_drill(&crate::drill::of(cluster, drill))
-    });
-    let rotation = query::rotation(&view)?;
-    let certificates = certificates::health(rotation.as_ref(), &nodes, holdfast_system::now());
-    for sentence in [drill, certificates].iter().filter(|it| !it.is_empty()) {
-        health.details.extend([" ", sentence]);
-    }
-    let status = report::StatusReply {
-        cluster_id: hex(&cluster.cluster_id()),
-        node_id: cluster.me().id.0,
-        leader: leader.map_or(0, |node| node.0),
-        term,
-        quorum,
-        nodes_may_fail: tolerance.nodes,
-        regions_may_fail: tolerance.regions,
-        no_room: lacks_room(&nodes),
-        rehearsal,
-        stalled,
-        incidents,
-        copies_min: copies.min(),
-        unreadable: copies.unreadable,
-        damaged: copies.damaged,
-        damaged_messages: copies.damaged_count,
-        health: health.to_string(),
-        impaired: matches!(health.verdict, Verdict::Impaired),
-        rotation: rotation.as_ref().map(certificates::progress),
-        nodes,
-        held_messages: total.messages,
-        held_bytes: total.bytes,
-        domains,
-        domains_more: oldest.more,
-        // A message for two domains counts once.
-        waiting_messages: oldest.waiting.min(total.messages),
-        returned: returned(&reports),
-        clients_unknown: clients_unknown(&reports),
-        drills: crate::drill::last_of_each(cluster)?,
-        placement_safe: tolerance.placement_safe,
-        now_ms: now().0,
-        level: cluster.level(),
-        protection: survey.map(|survey| report::Protection {
-            unprotected: survey.unprotected,
-            lost: survey.lost,
-            unchecked: survey.unchecked,
-            unproven: survey.unproven,
-        }),
-        finished: has_fates.then_some(finished),
-        fates: has_fates.then_some(query::fates(&view)?),
-        missed: missed
-            .map(|(domain, messages)| report::Missed {
-                domain: domain.to_string(),
-                messages,
-            })
-            .collect(),
-    };
-    Ok((status, health))
+        let view = cluster.view();
+        let copies = Copies::of(&view, &reports)?;
+        let mut tolerance = Tolerance::of(&nodes, copies.fewest);
+        tolerance.has_unreadable_mail = copies.min() == Some(0);
+        let total = query::total(&view)?;
+        cluster.note_reports(&reports);
+        let service = cluster.service();
+        let oldest =
+            cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
+        let oldest = oldest.await?;
+        let domains = oldest.domains.into_iter();
+        let domains = domains.map(|queue| of_domain(&view, &reports, queue));
+        let domains = domains.collect::<Result<Vec<_>, _>>()?;
+        let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
+        let missed = missed.await?.into_iter();
+        let has_fates = cluster.level() >= level::FATES;
+        let finished = query::finished_total(&view)?;
+        let mut health = if quorum && stalled {
+            stall(&nodes)
+        } else {
+            health(quorum, &nodes, tolerance)
+        };
+        health.add_missed(finished.missed);
+        health.add_concern(copies.attention());
+        let mut incidents = incidents::of(&reports);
+        incidents.extend(bounces::refused(&view, now())?);
+        health.add_concern(incidents::attention(&incidents));
+        let survey = surveys.recent(cluster).await?;
+        let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
+        let lost = lost.map(|lost| {
+            let domains = count_is(lost, "domain");
+            format!("{domains} no longer protected (holdfast domain list --state unprotected).")
+        });
+        health.add_concern(lost);
+        let rehearsal = query::is_rehearsal(&view)?;
+        if rehearsal {
+            health = Health::impaired(format!(
+                "Rehearsal of a restore: no mail is accepted, and nothing is sent or fetched. {health}"
+            ));
+        }
+        let drill = cluster.drill_under_way()?;
+        let drill = drill.map_or_else(String::new, |drill| {
+            running_drill(&crate::drill::of(cluster, drill))
+        });
+        let rotation = query::rotation(&view)?;
+        let certificates = certificates::health(rotation.as_ref(), &nodes, holdfast_system::now());
+        for sentence in [drill, certificates].iter().filter(|it| !it.is_empty()) {
+            health.details.extend([" ", sentence]);
+        }
+        let status = report::StatusReply {
+            cluster_id: hex(&cluster.cluster_id()),
+            node_id: cluster.me().id.0,
+            leader: leader.map_or(0, |node| node.0),
+            term,
+            quorum,
+            nodes_may_fail: tolerance.nodes,
+            regions_may_fail: tolerance.regions,
+            no_room: lacks_room(&nodes),
+            rehearsal,
+            stalled,
+            incidents,
+            copies_min: copies.min(),
+            unreadable: copies.unreadable,
+            damaged: copies.damaged,
+            damaged_messages: copies.damaged_count,
+            health: health.to_string(),
+            impaired: matches!(health.verdict, Verdict::Impaired),
+            rotation: rotation.as_ref().map(certificates::progress),
+            nodes,
+            held_messages: total.messages,
+            held_bytes: total.bytes,
+            domains,
+            domains_more: oldest.more,
+            // A message for two domains counts once.
+            waiting_messages: oldest.waiting.min(total.messages),
+            returned: returned(&reports),
+            clients_unknown: clients_unknown(&reports),
+            drills: crate::drill::last_of_each(cluster)?,
+            placement_safe: tolerance.placement_safe,
+            now_ms: now().0,
+            level: cluster.level(),
+            protection: survey.map(|survey| report::Protection {
+                unprotected: survey.unprotected,
+                lost: survey.lost,
+                unchecked: survey.unchecked,
+                unproven: survey.unproven,
+            }),
+            finished: has_fates.then_some(finished),
+            fates: has_fates.then_some(query::fates(&view)?),
+            missed: missed
+                .map(|(domain, messages)| report::Missed {
+                    domain: domain.to_string(),
+                    messages,
+                })
+                .collect(),
+        };
+        Ok((status, health))
+    })
 }
 
 /// Whether the cluster commits entries, and under which leader.

@@ -5,6 +5,7 @@ mod text;
 
 use std::collections::{BTreeSet, HashSet};
 
+use futures::future::BoxFuture;
 use holdfast_cluster::now;
 use holdfast_cluster_proto::{TraceEvent, TraceRequest};
 use holdfast_context::Cluster;
@@ -20,80 +21,82 @@ pub use text::{gaps, words};
 /// The most messages that a search follows up with a request for all their events. It takes the newest.
 const MESSAGES_MAX: usize = 500;
 
-pub async fn trace(
+pub fn trace(
     cluster: Cluster,
     request: &report::MailTraceRequest,
-) -> Result<report::MailTraceReply, Error> {
-    let at = now();
-    // The request has ages, but the nodes search by timestamps. In both, 0 means no bound.
-    let age_to_timestamp = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
-    let mut ids = BTreeSet::new();
-    for id in &request.ids {
-        ids.insert(message_id(id)?);
-    }
-    let has_address = !request.from.is_empty() || !request.to.is_empty();
-    let names_messages = !ids.is_empty() || !request.header_id.is_empty();
-    if !names_messages && !has_address && request.client.is_empty() {
-        return Err(Error::wrong(
-            "name messages, or whose mail is meant: by sender, recipient, client or Message-ID",
-        ));
-    }
-    let asked = TraceRequest {
-        messages: wire_ids(&ids),
-        from: request.from.clone(),
-        to: request.to.clone(),
-        client: request.client.clone(),
-        header_id: request.header_id.trim_matches(['<', '>']).to_owned(),
-        since_ms: age_to_timestamp(request.since_ms),
-        until_ms: age_to_timestamp(request.until_ms),
-        ..TraceRequest::default()
-    };
-    let mut timeline = Timeline::default();
-    timeline.add(cluster.trace_everywhere(&asked).await);
-    // The search by address has found some events of these messages. All their events are needed, and those of
-    // notifications about them.
-    let found: BTreeSet<MessageId> = timeline.messages().difference(&ids).copied().collect();
-    let found: BTreeSet<MessageId> = found.into_iter().rev().take(MESSAGES_MAX).collect();
-    if !found.is_empty() {
+) -> BoxFuture<'_, Result<report::MailTraceReply, Error>> {
+    Box::pin(async move {
+        let at = now();
+        // The request has ages, but the nodes search by timestamps. In both, 0 means no bound.
+        let age_to_timestamp = |ms: u64| if ms == 0 { 0 } else { at.0.saturating_sub(ms) };
+        let mut ids = BTreeSet::new();
+        for id in &request.ids {
+            ids.insert(message_id(id)?);
+        }
+        let has_address = !request.from.is_empty() || !request.to.is_empty();
+        let names_messages = !ids.is_empty() || !request.header_id.is_empty();
+        if !names_messages && !has_address && request.client.is_empty() {
+            return Err(Error::wrong(
+                "name messages, or whose mail is meant: by sender, recipient, client or Message-ID",
+            ));
+        }
         let asked = TraceRequest {
-            messages: wire_ids(&found),
+            messages: wire_ids(&ids),
+            from: request.from.clone(),
+            to: request.to.clone(),
+            client: request.client.clone(),
+            header_id: request.header_id.trim_matches(['<', '>']).to_owned(),
+            since_ms: age_to_timestamp(request.since_ms),
+            until_ms: age_to_timestamp(request.until_ms),
             ..TraceRequest::default()
         };
+        let mut timeline = Timeline::default();
         timeline.add(cluster.trace_everywhere(&asked).await);
-    }
-    // For messages that the request names, add the outages of their primaries, which explain why they were queued.
-    for id in &ids {
-        let envelope = query::envelope(&cluster.view(), *id)?;
-        timeline.arrivals.extend(envelope.map(|it| {
-            TraceEvent {
-                at_ms: it.received_at.0,
-                to: it
-                    .recipients
-                    .iter()
-                    .map(|to| to.address.to_string())
-                    .collect(),
-                ..TraceEvent::default()
-            }
-        }));
-    }
-    if names_messages && let Some(asked) = timeline.outages_request() {
-        timeline.add(cluster.trace_everywhere(&asked).await);
-    }
-    // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
-    for message in ids.union(&found) {
-        for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
-            let is_selected =
-                |fate: &_| found.contains(message) || history::is_asked_for(&asked, fate);
-            let fates = history::ends(&domain, &mail).into_iter();
-            timeline.ledger_fates.extend(fates.filter(is_selected));
+        // The search by address has found some events of these messages. All their events are needed, and those of
+        // notifications about them.
+        let found: BTreeSet<MessageId> = timeline.messages().difference(&ids).copied().collect();
+        let found: BTreeSet<MessageId> = found.into_iter().rev().take(MESSAGES_MAX).collect();
+        if !found.is_empty() {
+            let asked = TraceRequest {
+                messages: wire_ids(&found),
+                ..TraceRequest::default()
+            };
+            timeline.add(cluster.trace_everywhere(&asked).await);
         }
-    }
-    let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
-    // One bounce can cover several messages. Leave out its events about a message (`other`) that is not shown.
-    let is_shown = |other: MessageId| shown.contains(&other);
-    (timeline.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
-    let actions = actions(&cluster, &shown)?;
-    Ok(timeline.into_reply(actions, at))
+        // For messages that the request names, add the outages of their primaries, which explain why they were queued.
+        for id in &ids {
+            let envelope = query::envelope(&cluster.view(), *id)?;
+            timeline.arrivals.extend(envelope.map(|it| {
+                TraceEvent {
+                    at_ms: it.received_at.0,
+                    to: it
+                        .recipients
+                        .iter()
+                        .map(|to| to.address.to_string())
+                        .collect(),
+                    ..TraceEvent::default()
+                }
+            }));
+        }
+        if names_messages && let Some(asked) = timeline.outages_request() {
+            timeline.add(cluster.trace_everywhere(&asked).await);
+        }
+        // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
+        for message in ids.union(&found) {
+            for (domain, mail) in query::finished_message(&cluster.view(), *message)? {
+                let is_selected =
+                    |fate: &_| found.contains(message) || history::is_asked_for(&asked, fate);
+                let fates = history::ends(&domain, &mail).into_iter();
+                timeline.ledger_fates.extend(fates.filter(is_selected));
+            }
+        }
+        let shown: BTreeSet<MessageId> = ids.union(&found).copied().collect();
+        // One bounce can cover several messages. Leave out its events about a message (`other`) that is not shown.
+        let is_shown = |other: MessageId| shown.contains(&other);
+        (timeline.seen).retain(|(_, seen)| MessageId::from_bytes(&seen.other).is_none_or(is_shown));
+        let actions = actions(&cluster, &shown)?;
+        Ok(timeline.into_reply(actions, at))
+    })
 }
 
 pub fn message_id(text: &str) -> Result<MessageId, Error> {

@@ -8,6 +8,7 @@ pub(crate) mod succession;
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_mail::{Advised, NodeId};
 use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
@@ -24,9 +25,14 @@ const OTHER_SUCCESSOR: &str =
     "name another node, or none: `holdfast cluster transfer-leader` then chooses one that can";
 
 /// Transfers leadership to `to`, or to the voter with the newest log. Any node may call this.
-pub async fn hand_over(replica: &Replica, to: Option<NodeId>) -> Result<(), MembershipError> {
-    let others = replica.members().iter().map(|m| m.id.0).collect();
-    at_leader(replica, Step::HandOver(to), others, STEP_TIME_MAX).await
+pub fn hand_over(
+    replica: &Replica,
+    to: Option<NodeId>,
+) -> BoxFuture<'_, Result<(), MembershipError>> {
+    Box::pin(async move {
+        let others = replica.members().iter().map(|m| m.id.0).collect();
+        at_leader(replica, Step::HandOver(to), others, STEP_TIME_MAX).await
+    })
 }
 
 pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Result<(), NotDone> {
@@ -38,76 +44,82 @@ pub(crate) async fn hand_over_here(replica: &Replica, to: Option<NodeId>) -> Res
 
 /// The next leader: `to`, or the voter with the most good links and the newest log. Never a drained node, and never one
 /// that cannot win an election at once. An unreachable successor would interrupt the mail until the next election.
-pub async fn next_leader(replica: &Replica, to: Option<NodeId>) -> Result<NodeId, MembershipError> {
-    let refuse = |why: Advised| Err(MembershipError::Refused(why));
-    let leader = replica.leader();
-    if let Some(node) = to {
-        let name = name_of(replica, node);
-        if !voters(replica).contains(&node.0) {
-            return refuse(Advised::new(
-                format!("{name} is not a voter; nothing was changed"),
-                OTHER_SUCCESSOR,
-            ));
-        }
-        if replica.drained_since(node).is_some() {
-            return refuse(Advised::new(
-                format!("{name} is drained; nothing was changed"),
-                format!("{OTHER_SUCCESSOR}; or undrain it first: holdfast node undrain {name}"),
-            ));
-        }
-        if leader == to {
-            return Ok(node);
-        }
-    }
-    let reports = replica.reports().await;
-    let newest = newest(&reports);
-    let on_duty = replica.on_duty();
-    let table = Table::of(&reports);
-    let sets = voter_sets(replica);
-    let links = broken_links(&reports);
-    let mut best = None;
-    let mut objections = Vec::new();
-    for NodeReport { member, status, .. } in &reports {
-        let is_asked_for = to.is_none_or(|node| node == member.id);
-        let is_eligible = member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
-        if !is_asked_for || !is_eligible {
-            continue;
-        }
-        let can_lead = table.can_lead(member.id.0, &sets);
-        let hinders = |other: NodeId| !can_lead || Some(other) == leader;
-        let bad = links
-            .iter()
-            .find(|it| it.other_end(member.id).is_some_and(hinders));
-        let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
-        match (bad.or_else(|| why_not_ready(status, newest)), status) {
-            (None, Ok(status)) => {
-                let score = (table.reach(member.id.0, &sets), last_index(status));
-                best = best.max(Some((score, member.id)));
+pub fn next_leader(
+    replica: &Replica,
+    to: Option<NodeId>,
+) -> BoxFuture<'_, Result<NodeId, MembershipError>> {
+    Box::pin(async move {
+        let refuse = |why: Advised| Err(MembershipError::Refused(why));
+        let leader = replica.leader();
+        if let Some(node) = to {
+            let name = name_of(replica, node);
+            if !voters(replica).contains(&node.0) {
+                return refuse(Advised::new(
+                    format!("{name} is not a voter; nothing was changed"),
+                    OTHER_SUCCESSOR,
+                ));
             }
-            (why, _) => objections.push(format!("{} {}", member.name, why.unwrap_or_default())),
+            if replica.drained_since(node).is_some() {
+                return refuse(Advised::new(
+                    format!("{name} is drained; nothing was changed"),
+                    format!("{OTHER_SUCCESSOR}; or undrain it first: holdfast node undrain {name}"),
+                ));
+            }
+            if leader == to {
+                return Ok(node);
+            }
         }
-    }
-    match (best, to) {
-        (Some((_, node)), _) => Ok(node),
-        (None, Some(_)) => refuse(Advised::new(
-            format!(
-                "{}, and no mail would be accepted until another node is elected; nothing was changed",
-                objections.join(", ")
-            ),
-            OTHER_SUCCESSOR,
-        )),
-        (None, None) if objections.is_empty() => refuse(Advised::new(
-            "there is no other voter that is not drained; nothing was changed",
-            "let another node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)",
-        )),
-        (None, None) => refuse(Advised::new(
-            format!(
-                "no other voter can lead now: {}; nothing was changed",
-                objections.join(", ")
-            ),
-            "bring them back, and wait until they have caught up: holdfast cluster status",
-        )),
-    }
+        let reports = replica.reports().await;
+        let newest = newest(&reports);
+        let on_duty = replica.on_duty();
+        let table = Table::of(&reports);
+        let sets = voter_sets(replica);
+        let links = broken_links(&reports);
+        let mut best = None;
+        let mut objections = Vec::new();
+        for NodeReport { member, status, .. } in &reports {
+            let is_asked_for = to.is_none_or(|node| node == member.id);
+            let is_eligible =
+                member.voter && Some(member.id) != leader && on_duty.contains(&member.id);
+            if !is_asked_for || !is_eligible {
+                continue;
+            }
+            let can_lead = table.can_lead(member.id.0, &sets);
+            let hinders = |other: NodeId| !can_lead || Some(other) == leader;
+            let bad = links
+                .iter()
+                .find(|it| it.other_end(member.id).is_some_and(hinders));
+            let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
+            match (bad.or_else(|| why_not_ready(status, newest)), status) {
+                (None, Ok(status)) => {
+                    let score = (table.reach(member.id.0, &sets), last_index(status));
+                    best = best.max(Some((score, member.id)));
+                }
+                (why, _) => objections.push(format!("{} {}", member.name, why.unwrap_or_default())),
+            }
+        }
+        match (best, to) {
+            (Some((_, node)), _) => Ok(node),
+            (None, Some(_)) => refuse(Advised::new(
+                format!(
+                    "{}, and no mail would be accepted until another node is elected; nothing was changed",
+                    objections.join(", ")
+                ),
+                OTHER_SUCCESSOR,
+            )),
+            (None, None) if objections.is_empty() => refuse(Advised::new(
+                "there is no other voter that is not drained; nothing was changed",
+                "let another node join (holdfast cluster invite), or undrain one (holdfast node undrain NODE)",
+            )),
+            (None, None) => refuse(Advised::new(
+                format!(
+                    "no other voter can lead now: {}; nothing was changed",
+                    objections.join(", ")
+                ),
+                "bring them back, and wait until they have caught up: holdfast cluster status",
+            )),
+        }
+    })
 }
 
 /// Transfers leadership to `to`, or to the voter with the newest log, and waits `wait_max` for it. Only the leader

@@ -9,6 +9,7 @@ use holdfast_cluster::now;
 use holdfast_mail::routing::sts::{Mode, Policy};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
+use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::timeout;
 
@@ -53,7 +54,7 @@ impl Policies {
         let resolver = resolver.clone();
         let domain = domain.clone();
         // The fetch has a task of its own, so that its result is cached even if the caller times out.
-        let fetching = tokio::spawn(async move {
+        let fetching = spawn(async move {
             let fetched = super::policy(&resolver, &domain, private).await;
             if let Err(why) = &fetched {
                 tracing::warn!(%domain, "the MTA-STS policy cannot be fetched, so only an earlier one counts: {why}");

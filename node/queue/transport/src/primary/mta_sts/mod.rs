@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode, header};
+use futures::future::BoxFuture;
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::Sts;
 use holdfast_mail::routing::sts::{POLICY_OCTETS_MAX, Policy, policy_id};
@@ -23,14 +24,16 @@ pub(crate) use cache::Policies;
 const FETCH_TIME_MAX: Duration = Duration::from_secs(15);
 
 /// Fetches the policy as a sender would, without the cache. `private` allows a private address for its host.
-pub async fn look(resolver: &Resolver, domain: &Domain, private: bool) -> Sts {
-    match current_id(resolver, domain).await {
-        Ok(Some(_)) => {}
-        Ok(None) => return Sts::None,
-        Err(why) => return Sts::Unknown(why.to_string()),
-    }
-    let fetched = policy(resolver, domain, private).await;
-    fetched.map_or_else(Sts::Unusable, Sts::Policy)
+pub fn look<'a>(resolver: &'a Resolver, domain: &'a Domain, private: bool) -> BoxFuture<'a, Sts> {
+    Box::pin(async move {
+        match current_id(resolver, domain).await {
+            Ok(Some(_)) => {}
+            Ok(None) => return Sts::None,
+            Err(why) => return Sts::Unknown(why.to_string()),
+        }
+        let fetched = policy(resolver, domain, private).await;
+        fetched.map_or_else(Sts::Unusable, Sts::Policy)
+    })
 }
 
 /// The id in the domain's record. `None`: it has no record that senders accept, so it has no policy (section 3.1).

@@ -17,6 +17,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use holdfast_ledger::query::Clearance;
 use holdfast_mail::Envelope;
 use holdfast_smtp::client::{Closed, Mail, Options, OriginalClient, Outcome, Session, Step, Tls};
@@ -72,18 +73,20 @@ pub struct Connection {
 
 impl Connection {
     /// Opens a session on a customer's connection after ATRN. The customer's server greets (RFC 2645 section 5.2.1).
-    pub async fn reversed(
+    pub fn reversed(
         mut stream: Box<dyn Duplex>,
         address: SocketAddr,
         dialing: &Dialing,
         chunking_failures: Arc<ChunkingFailures>,
-    ) -> Result<Self, Unavailable> {
-        let session = Session::new(Options::new(&dialing.helo, Tls::Never));
-        let mut driver = Driver::new(session, dialing.opening_wait_max);
-        let step = driver.drive(&mut *stream, &mut NoContent).await;
-        Ok(Self {
-            chunking_failures,
-            ..driver.opened(step, stream, address)?
+    ) -> BoxFuture<'_, Result<Self, Unavailable>> {
+        Box::pin(async move {
+            let session = Session::new(Options::new(&dialing.helo, Tls::Never));
+            let mut driver = Driver::new(session, dialing.opening_wait_max);
+            let step = driver.drive(&mut *stream, &mut NoContent).await;
+            Ok(Self {
+                chunking_failures,
+                ..driver.opened(step, stream, address)?
+            })
         })
     }
 
@@ -202,14 +205,16 @@ impl Connection {
     }
 
     /// A callout: sends MAIL and RCPT, but no content. `None`: the session was not ready.
-    pub async fn ask(&mut self, envelope: Envelope) -> Option<Outcome> {
-        let recipients = (0..).take(envelope.recipients.len()).collect();
-        let mail = Mail {
-            envelope: Arc::new(envelope),
-            recipients,
-            only_ask: true,
-        };
-        self.send(mail, &mut NoContent).await
+    pub fn ask(&mut self, envelope: Envelope) -> BoxFuture<'_, Option<Outcome>> {
+        Box::pin(async move {
+            let recipients = (0..).take(envelope.recipients.len()).collect();
+            let mail = Mail {
+                envelope: Arc::new(envelope),
+                recipients,
+                only_ask: true,
+            };
+            self.send(mail, &mut NoContent).await
+        })
     }
 
     /// Reads from an idle session until the primary closes it. Cancel-safe.
@@ -223,14 +228,16 @@ impl Connection {
     }
 
     /// Sends QUIT and waits briefly for the reply (RFC 5321 section 4.1.1.10), unless [`Self::returns_to`] applies.
-    pub async fn quit(mut self) {
-        if let Some(return_to) = self.return_to.take() {
-            // If the receiver is gone, the connection is closed.
-            let _gone = return_to.send(self);
-            return;
-        }
-        self.driver.session.quit();
-        let _ = self.driver.drive(&mut *self.stream, &mut NoContent).await;
+    pub fn quit(mut self) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Some(return_to) = self.return_to.take() {
+                // If the receiver is gone, the connection is closed.
+                let _gone = return_to.send(self);
+                return;
+            }
+            self.driver.session.quit();
+            let _ = self.driver.drive(&mut *self.stream, &mut NoContent).await;
+        })
     }
 }
 

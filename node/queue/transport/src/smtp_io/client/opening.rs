@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_mail::DownReason;
 use holdfast_net::tls::{Identity, Trust};
 use holdfast_net::{connect, tls};
@@ -163,36 +164,38 @@ impl ClientInfo {
 /// Opens a session with the primary at `address`. `host` is its name for TLS.
 ///
 /// If a session that names the original client fails, one without it shows whether the primary is up.
-pub async fn open(
-    dialing: &Dialing,
+pub fn open<'a>(
+    dialing: &'a Dialing,
     address: SocketAddr,
-    host: &str,
-) -> Result<Connection, Unavailable> {
-    let mut client_info = dialing.client_info.clone();
-    let mut refusal: Option<Unavailable> = None;
-    loop {
-        let why = match open_with(dialing, &client_info, address, host).await {
-            Ok(connection) => {
-                return Ok(Connection {
-                    host: host.to_owned(),
-                    client: dialing.client_info.client().cloned(),
-                    client_known: client_known(&connection, &client_info, refusal),
-                    ..connection
-                });
+    host: &'a str,
+) -> BoxFuture<'a, Result<Connection, Unavailable>> {
+    Box::pin(async move {
+        let mut client_info = dialing.client_info.clone();
+        let mut refusal: Option<Unavailable> = None;
+        loop {
+            let why = match open_with(dialing, &client_info, address, host).await {
+                Ok(connection) => {
+                    return Ok(Connection {
+                        host: host.to_owned(),
+                        client: dialing.client_info.client().cloned(),
+                        client_known: client_known(&connection, &client_info, refusal),
+                        ..connection
+                    });
+                }
+                Err(why) => why,
+            };
+            match client_info.reduced(&why) {
+                Some(reduced) => {
+                    tracing::info!(%address, host, %why, "no session that names the original client, trying without");
+                    client_info = reduced;
+                    refusal = Some(why);
+                }
+                // The earlier error says more, because a server that expects the PROXY header is silent without it.
+                None if client_info == ClientInfo::None => return Err(refusal.unwrap_or(why)),
+                None => return Err(why),
             }
-            Err(why) => why,
-        };
-        match client_info.reduced(&why) {
-            Some(reduced) => {
-                tracing::info!(%address, host, %why, "no session that names the original client, trying without");
-                client_info = reduced;
-                refusal = Some(why);
-            }
-            // The earlier error says more, because a server that expects the PROXY header is silent without it.
-            None if client_info == ClientInfo::None => return Err(refusal.unwrap_or(why)),
-            None => return Err(why),
         }
-    }
+    })
 }
 
 fn client_known(

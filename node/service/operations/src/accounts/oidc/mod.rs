@@ -22,6 +22,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query;
 use holdfast_mail::{Domain, Timestamp};
@@ -72,22 +73,24 @@ pub struct RelyingParty {
 
 impl RelyingParty {
     /// Returns the URL to which the browser goes. `intent` comes back in [`Pending`], and the issuer cannot read it.
-    pub async fn begin(
-        &self,
-        cluster: &Cluster,
-        at: &Registration,
-        browser: &str,
-        intent: &str,
-        prompt: Prompt<'_>,
-    ) -> Result<String, Failure> {
-        let key = state_key(cluster, at.domain.as_ref(), browser)?;
-        let http = Guarded::new(cluster, at);
-        let owner = self.cache.owner(at.domain.as_ref());
-        let metadata = owner
-            .in_turn(Box::pin(owner.metadata(&http, &at.url, None)))
-            .await?;
-        let (state, pending) = key.seal(at, intent, cluster.time())?;
-        grant::authorization_url(&metadata, at, state, &pending, prompt)
+    pub fn begin<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        at: &'a Registration,
+        browser: &'a str,
+        intent: &'a str,
+        prompt: Prompt<'a>,
+    ) -> BoxFuture<'a, Result<String, Failure>> {
+        Box::pin(async move {
+            let key = state_key(cluster, at.domain.as_ref(), browser)?;
+            let http = Guarded::new(cluster, at);
+            let owner = self.cache.owner(at.domain.as_ref());
+            let metadata = owner
+                .in_turn(Box::pin(owner.metadata(&http, &at.url, None)))
+                .await?;
+            let (state, pending) = key.seal(at, intent, cluster.time())?;
+            grant::authorization_url(&metadata, at, state, &pending, prompt)
+        })
     }
 
     /// Reads the `state` that has come back to the redirect URI of `domain`.
@@ -101,18 +104,20 @@ impl RelyingParty {
         state_key(cluster, domain, browser)?.open(state, cluster.time())
     }
 
-    pub async fn finish(
-        &self,
-        cluster: &Cluster,
-        at: &Registration,
-        pending: &Pending,
-        answer: &Answer,
-    ) -> Result<Identity, Failure> {
-        let http = Guarded::new(cluster, at);
-        let owner = self.cache.owner(at.domain.as_ref());
-        // The ledger's time never runs back, so it can stay far ahead of the issuer's.
-        let work = identify(&owner, &http, at, pending, answer, holdfast_system::now());
-        owner.in_turn(Box::pin(work)).await
+    pub fn finish<'a>(
+        &'a self,
+        cluster: &'a Cluster,
+        at: &'a Registration,
+        pending: &'a Pending,
+        answer: &'a Answer,
+    ) -> BoxFuture<'a, Result<Identity, Failure>> {
+        Box::pin(async move {
+            let http = Guarded::new(cluster, at);
+            let owner = self.cache.owner(at.domain.as_ref());
+            // The ledger's time never runs back, so it can stay far ahead of the issuer's.
+            let work = identify(&owner, &http, at, pending, answer, holdfast_system::now());
+            owner.in_turn(Box::pin(work)).await
+        })
     }
 }
 

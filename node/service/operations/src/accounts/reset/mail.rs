@@ -15,6 +15,7 @@ use holdfast_ledger::query;
 use holdfast_mail::readable::span_in_words;
 use holdfast_mail::{Address, BodyRef, Domain, Envelope, MessageId, Recipient};
 use holdfast_smtp::client::{Fate, Mail};
+use holdfast_system::spawn;
 use holdfast_transport::primary::reversed::ReversedConnections;
 use holdfast_transport::primary::target::{Destination, Purpose};
 use tokio::time::{sleep, timeout};
@@ -194,7 +195,7 @@ impl Resets {
         let outcome = connection
             .deliver(clearance, mail, &mut Some(content))
             .await;
-        tokio::spawn(connection.quit());
+        spawn(connection.quit());
         let result = outcome.and_then(|it| it.results.into_iter().next());
         let result =
             result.ok_or_else(|| Error::unavailable("its server closed the connection"))?;

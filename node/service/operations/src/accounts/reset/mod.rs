@@ -15,7 +15,7 @@ use holdfast_ledger::customers::account::{Account, account_name, is_account_name
 use holdfast_ledger::{Command, KvError, query};
 use holdfast_mail::{Address, Network};
 use holdfast_net::rate_limit::RateLimit;
-use holdfast_system::random;
+use holdfast_system::{random, spawn};
 use holdfast_transport::primary::relay::Relay;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
@@ -245,7 +245,7 @@ impl Resets {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(task));
+        spawn(self.stop.clone().run_until_cancelled_owned(task));
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::join_all;
 use holdfast_context::Cluster;
 use holdfast_ledger::{ClientInfo, KvError, Member, WhileUp, query};
@@ -98,67 +99,70 @@ pub(crate) async fn zone_evidence(
 ///
 /// # Errors
 /// The domain's record cannot be read, or there is none.
-pub async fn findings(
-    cluster: &Cluster,
-    resolver: &Resolver,
-    domain: &Domain,
-) -> Result<Vec<Finding>, String> {
-    if !resolver.answers(RESOLVER_TIME_MAX).await {
-        return Err("its name servers do not answer: see dns.servers in its file".to_owned());
-    }
-    let mut evidence = zone_evidence(cluster, resolver, domain).await?;
-    let mine = evidence.hosts.get(&evidence.me);
-    for address in mine.map_or(&[][..], |host| &host.addresses) {
-        let names = resolver.pointers(*address).await;
-        evidence
-            .my_pointers
-            .push((*address, names.map_err(|why| why.to_string())));
-    }
-    let destination = Destination {
-        cluster: cluster.clone(),
-        resolver: Arc::new(resolver.clone()),
-        domain: domain.clone(),
-        reversed: ReversedConnections::default(),
-        relay: None,
-    };
-    let (reached, in_service) = tokio::join!(health::check_now(&destination), in_service(cluster));
-    let unreadable = |error: KvError| error.to_string();
-    let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
-    let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
-    let refusal = reached
-        .as_ref()
-        .ok()
-        .and_then(|it| it.client_refusal.as_ref());
-    let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
-    let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
-    evidence.out_of_service = evidence.ours.iter().filter(is_out).cloned().collect();
-    let is_private = matches!(
-        reached,
-        Err(Unreachable::NoSession(NoSession::Private { .. }))
-    );
-    evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
-    let mut found = judge(&evidence);
-    let is_unreached = |it: &&mut Finding| it.is_about_primary() && it.weight == Weight::Fault;
-    if is_private && let Some(unreached) = found.iter_mut().find(is_unreached) {
-        let allow = allow_private(domain);
-        unreached.fix = format!("give it a public address, or have an operator run `{allow}`");
-    }
-    found.extend(client_unknown);
-    if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
-        found.push(Finding::warning(
-            "our nodes are first, but defer senders while the primary is up: all mail comes late"
-                .to_owned(),
-            format!("`domain set {domain} --while-up relay`"),
-        ));
-    }
-    if policy.first_mx && route.by_mx {
-        found.push(Finding::warning(
-            "--first-mx has no effect, because the MX records name the primary".to_owned(),
-            format!("`domain set {domain} --primary HOST`"),
-        ));
-    }
-    found.sort();
-    Ok(found)
+pub fn findings<'a>(
+    cluster: &'a Cluster,
+    resolver: &'a Resolver,
+    domain: &'a Domain,
+) -> BoxFuture<'a, Result<Vec<Finding>, String>> {
+    Box::pin(async move {
+        if !resolver.answers(RESOLVER_TIME_MAX).await {
+            return Err("its name servers do not answer: see dns.servers in its file".to_owned());
+        }
+        let mut evidence = zone_evidence(cluster, resolver, domain).await?;
+        let mine = evidence.hosts.get(&evidence.me);
+        for address in mine.map_or(&[][..], |host| &host.addresses) {
+            let names = resolver.pointers(*address).await;
+            evidence
+                .my_pointers
+                .push((*address, names.map_err(|why| why.to_string())));
+        }
+        let destination = Destination {
+            cluster: cluster.clone(),
+            resolver: Arc::new(resolver.clone()),
+            domain: domain.clone(),
+            reversed: ReversedConnections::default(),
+            relay: None,
+        };
+        let (reached, in_service) =
+            tokio::join!(health::check_now(&destination), in_service(cluster));
+        let unreadable = |error: KvError| error.to_string();
+        let route = query::route(&cluster.view(), domain).map_err(unreadable)?;
+        let policy = query::policy(&cluster.view(), domain).map_err(unreadable)?;
+        let refusal = reached
+            .as_ref()
+            .ok()
+            .and_then(|it| it.client_refusal.as_ref());
+        let client_unknown = refusal.map(|why| client_unknown(domain, route.client_info, why));
+        let is_out = |name: &&String| !in_service.iter().any(|it| ascii(&it.smtp_name) == **name);
+        evidence.out_of_service = evidence.ours.iter().filter(is_out).cloned().collect();
+        let is_private = matches!(
+            reached,
+            Err(Unreachable::NoSession(NoSession::Private { .. }))
+        );
+        evidence.greeted = reached.map(|_| ()).map_err(|why| why.to_string());
+        let mut found = judge(&evidence);
+        let is_unreached = |it: &&mut Finding| it.is_about_primary() && it.weight == Weight::Fault;
+        if is_private && let Some(unreached) = found.iter_mut().find(is_unreached) {
+            let allow = allow_private(domain);
+            unreached.fix = format!("give it a public address, or have an operator run `{allow}`");
+        }
+        found.extend(client_unknown);
+        if evidence.is_first_mx && policy.while_up == WhileUp::Defer {
+            found.push(Finding::warning(
+                "our nodes are first, but defer senders while the primary is up: all mail comes late"
+                    .to_owned(),
+                format!("`domain set {domain} --while-up relay`"),
+            ));
+        }
+        if policy.first_mx && route.by_mx {
+            found.push(Finding::warning(
+                "--first-mx has no effect, because the MX records name the primary".to_owned(),
+                format!("`domain set {domain} --primary HOST`"),
+            ));
+        }
+        found.sort();
+        Ok(found)
+    })
 }
 
 /// The command that lets a domain's mail go to private addresses.
@@ -167,8 +171,8 @@ fn allow_private(domain: &Domain) -> String {
 }
 
 /// The members that answer, and that take mail.
-pub async fn in_service(cluster: &Cluster) -> Vec<Member> {
-    cluster.note_reports(&cluster.reports().await)
+pub fn in_service(cluster: &Cluster) -> BoxFuture<'_, Vec<Member>> {
+    Box::pin(async move { cluster.note_reports(&cluster.reports().await) })
 }
 
 /// The warning for a primary that refuses XCLIENT or PROXY. Mail is still delivered, but the primary sees the node's

@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Primary, query};
 use holdfast_mail::Domain;
@@ -34,27 +35,32 @@ pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Pr
 
 /// Warns if the change names a primary without an address that mail may go to. That is no error, because records can
 /// be added later. There is no warning if the DNS does not answer, or if the change is wrong anyway.
-pub async fn primary_warning(cluster: &Cluster, change: &Change) -> Option<String> {
-    let host = parse_primary(&change.primary).ok()?.host;
-    if literal(&host).is_some() {
-        return None;
-    }
-    let domain = parse(cluster, &change.name).ok()?;
-    let route = query::route(&cluster.view(), &domain).ok()?;
-    let allows_private = change.route.private.unwrap_or(route.private);
-    let found = timeout(DNS_TIME_MAX, cluster.resolver().addresses(&host)).await;
-    match found.ok()? {
-        Err(error) if error.kind() == ErrorKind::NotFound => Some(format!(
-            "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
-             --primary HOST",
-            change.name
-        )),
-        Ok(addresses) if !allows_private && !addresses.iter().copied().any(is_public) => {
-            Some(format!(
-                "{host} has only private addresses, so mail stays queued. If they are right: {}",
-                allow_private(&domain)
-            ))
+pub fn primary_warning<'a>(
+    cluster: &'a Cluster,
+    change: &'a Change,
+) -> BoxFuture<'a, Option<String>> {
+    Box::pin(async move {
+        let host = parse_primary(&change.primary).ok()?.host;
+        if literal(&host).is_some() {
+            return None;
         }
-        _ => None,
-    }
+        let domain = parse(cluster, &change.name).ok()?;
+        let route = query::route(&cluster.view(), &domain).ok()?;
+        let allows_private = change.route.private.unwrap_or(route.private);
+        let found = timeout(DNS_TIME_MAX, cluster.resolver().addresses(&host)).await;
+        match found.ok()? {
+            Err(error) if error.kind() == ErrorKind::NotFound => Some(format!(
+                "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
+                 --primary HOST",
+                change.name
+            )),
+            Ok(addresses) if !allows_private && !addresses.iter().copied().any(is_public) => {
+                Some(format!(
+                    "{host} has only private addresses, so mail stays queued. If they are right: {}",
+                    allow_private(&domain)
+                ))
+            }
+            _ => None,
+        }
+    })
 }

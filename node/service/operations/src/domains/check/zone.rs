@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
 use holdfast_ledger::{KvError, Member};
@@ -43,84 +44,88 @@ pub struct Advice {
 }
 
 /// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
-pub async fn advice(
-    cluster: &Cluster,
-    record: &DomainRecord,
+pub fn advice<'a>(
+    cluster: &'a Cluster,
+    record: &'a DomainRecord,
     hosts: u32,
-) -> Result<Advice, KvError> {
-    let domain = &record.name;
-    let texts = timeout(LOOK_UP_TIME_MAX, cluster.resolver().texts(domain.as_str()));
-    let (now, texts) = tokio::join!(present_records(cluster, domain), texts);
-    let texts = texts.ok().and_then(Result::ok);
-    let view = cluster.view();
-    let count = hosts_wanted(match hosts {
-        0 => query::mx_hosts(&view, domain)?,
-        count => count,
-    });
-    let members = cluster.members();
-    let senders: Vec<String> = members.iter().map(|it| it.smtp_name.clone()).collect();
-    let by_mx = query::route(&view, domain)?.by_mx;
-    let primary = Domain::parse(&record.primary.host).map(|host| host.to_string());
-    let primary = primary.as_deref().unwrap_or(&record.primary.host);
-    let former = query::former_names(&view)?;
-    let is_among = |names: &[String], mx: &Exchanger| {
-        (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&mx.host))
-    };
-    let mut named = Vec::new();
-    let mut in_the_way = Vec::new();
-    let mut others = Vec::new();
-    for mx in now.iter().flatten().cloned() {
-        if is_among(&senders, &mx) {
-            named.push(mx);
-        } else if is_null(&mx.host) || is_among(&former, &mx) && (by_mx || mx.host != primary) {
-            in_the_way.push(mx);
-        } else {
-            others.push(mx);
+) -> BoxFuture<'a, Result<Advice, KvError>> {
+    Box::pin(async move {
+        let domain = &record.name;
+        let texts = timeout(LOOK_UP_TIME_MAX, cluster.resolver().texts(domain.as_str()));
+        let (now, texts) = tokio::join!(present_records(cluster, domain), texts);
+        let texts = texts.ok().and_then(Result::ok);
+        let view = cluster.view();
+        let count = hosts_wanted(match hosts {
+            0 => query::mx_hosts(&view, domain)?,
+            count => count,
+        });
+        let members = cluster.members();
+        let senders: Vec<String> = members.iter().map(|it| it.smtp_name.clone()).collect();
+        let by_mx = query::route(&view, domain)?.by_mx;
+        let primary = Domain::parse(&record.primary.host).map(|host| host.to_string());
+        let primary = primary.as_deref().unwrap_or(&record.primary.host);
+        let former = query::former_names(&view)?;
+        let is_among = |names: &[String], mx: &Exchanger| {
+            (names.iter()).any(|name| ascii(name).eq_ignore_ascii_case(&mx.host))
+        };
+        let mut named = Vec::new();
+        let mut in_the_way = Vec::new();
+        let mut others = Vec::new();
+        for mx in now.iter().flatten().cloned() {
+            if is_among(&senders, &mx) {
+                named.push(mx);
+            } else if is_null(&mx.host) || is_among(&former, &mx) && (by_mx || mx.host != primary) {
+                in_the_way.push(mx);
+            } else {
+                others.push(mx);
+            }
         }
-    }
-    let ours = choose_mx_hosts(domain, members, &named, count);
-    let our_best = named.iter().map(|mx| mx.preference).min();
-    let policy = query::policy(&view, domain)?;
-    let primary = (!by_mx).then_some(primary);
-    let zone = Zone {
-        domain: &domain.own_name(),
-        primary,
-        leaves: health::leaves(&policy),
-        preferences: if policy.first_mx && !by_mx {
-            Preferences::before(&others, our_best)
-        } else {
-            Preferences::behind(&others, primary, our_best)
-        },
-        ours: &ours,
-        nodes: &Published::name_in(cluster),
-        texts: texts.as_deref(),
-    };
-    let Preferences { primary, ours: at } = zone.preferences;
-    in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
-    let outranks_us = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
-    in_the_way.extend(others.into_iter().filter(outranks_us));
-    let remove = |Exchanger { preference, host }: &Exchanger| {
-        let host = host.trim_end_matches('.');
-        format!("; remove this record: {domain}. MX {preference} {host}.\n")
-    };
-    let notes: String = match now {
-        Some(_) => in_the_way.iter().map(remove).collect(),
-        None => "; the zone cannot be read now: compare the numbers with those of its MX records\n"
-            .to_owned(),
-    };
-    // The TLSA records follow the last line of `Zone::lines`, which says that they belong in the nodes' zones.
-    let tlsa = TlsaRecords::of(&view, &ours)?;
-    let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
-    let tlsa = tlsa.now.iter().chain(&next);
-    let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
-    let text = |names_commands| format!("{notes}{}{tlsa}", zone.lines(names_commands));
-    Ok(Advice {
-        records: zone.records(),
-        in_the_way,
-        is_read: now.is_some(),
-        is_first: primary.is_none(),
-        text: text(true),
-        text_without_commands: text(false),
+        let ours = choose_mx_hosts(domain, members, &named, count);
+        let our_best = named.iter().map(|mx| mx.preference).min();
+        let policy = query::policy(&view, domain)?;
+        let primary = (!by_mx).then_some(primary);
+        let zone = Zone {
+            domain: &domain.own_name(),
+            primary,
+            leaves: health::leaves(&policy),
+            preferences: if policy.first_mx && !by_mx {
+                Preferences::before(&others, our_best)
+            } else {
+                Preferences::behind(&others, primary, our_best)
+            },
+            ours: &ours,
+            nodes: &Published::name_in(cluster),
+            texts: texts.as_deref(),
+        };
+        let Preferences { primary, ours: at } = zone.preferences;
+        in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
+        let outranks_us = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
+        in_the_way.extend(others.into_iter().filter(outranks_us));
+        let remove = |Exchanger { preference, host }: &Exchanger| {
+            let host = host.trim_end_matches('.');
+            format!("; remove this record: {domain}. MX {preference} {host}.\n")
+        };
+        let notes: String = match now {
+            Some(_) => in_the_way.iter().map(remove).collect(),
+            None => {
+                "; the zone cannot be read now: compare the numbers with those of its MX records\n"
+                    .to_owned()
+            }
+        };
+        // The TLSA records follow the last line of `Zone::lines`, which says that they belong in the nodes' zones.
+        let tlsa = TlsaRecords::of(&view, &ours)?;
+        let next = tlsa.next.map(|(_, lines)| lines).unwrap_or_default();
+        let tlsa = tlsa.now.iter().chain(&next);
+        let tlsa: String = tlsa.map(|line| format!(";   {line}\n")).collect();
+        let text = |names_commands| format!("{notes}{}{tlsa}", zone.lines(names_commands));
+        Ok(Advice {
+            records: zone.records(),
+            in_the_way,
+            is_read: now.is_some(),
+            is_first: primary.is_none(),
+            text: text(true),
+            text_without_commands: text(false),
+        })
     })
 }
 
@@ -169,24 +174,26 @@ fn choose_mx_hosts(
 }
 
 /// Has every node check the domain, and brings its state up to date.
-pub async fn check(cluster: &Cluster, domain: &Domain) -> Found {
-    let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
-    let mut silent = Vec::new();
-    let (all, ()) = tokio::join!(
-        super::all_nodes::check_everywhere(cluster, domain),
-        zones::check_now(cluster, domain)
-    );
-    for (node, found) in all {
-        match found {
-            Ok(found) => {
-                for finding in found {
-                    findings.entry(finding).or_default().push(node.clone());
+pub fn check<'a>(cluster: &'a Cluster, domain: &'a Domain) -> BoxFuture<'a, Found> {
+    Box::pin(async move {
+        let mut findings: BTreeMap<Finding, Vec<String>> = BTreeMap::new();
+        let mut silent = Vec::new();
+        let (all, ()) = tokio::join!(
+            super::all_nodes::check_everywhere(cluster, domain),
+            zones::check_now(cluster, domain)
+        );
+        for (node, found) in all {
+            match found {
+                Ok(found) => {
+                    for finding in found {
+                        findings.entry(finding).or_default().push(node.clone());
+                    }
                 }
+                Err(why) => silent.push((node, why)),
             }
-            Err(why) => silent.push((node, why)),
         }
-    }
-    Found { findings, silent }
+        Found { findings, silent }
+    })
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, KvRead, REVIEW_MAX, Reply, level, query};
 use holdfast_mail::{Domain, Timestamp};
@@ -30,33 +31,35 @@ pub async fn begin(cluster: &Cluster, person: &Person, name: &str) -> Result<(),
     person.execute(cluster, command).await
 }
 
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let ending = async {
-        let mut ticker = Ticker::of("cancellations");
-        loop {
-            ticker.after(sleep(POLL_EVERY)).await;
-            if !cluster.is_acting_leader() {
-                continue;
-            }
-            let now = cluster.time();
-            let due = cluster.read_long(move |view| Due::at(view, now)).await;
-            let due = due.inspect_err(
-                |error| tracing::error!(%error, "the cancelled domains cannot be read"),
-            );
-            let due = due.unwrap_or_default();
-            for domain in due.cancelled {
-                if let Err(error) = end_cancellation(&cluster, &domain).await {
-                    tracing::warn!(%error, %domain, "a cancelled domain is not removed yet");
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let ending = async {
+            let mut ticker = Ticker::of("cancellations");
+            loop {
+                ticker.after(sleep(POLL_EVERY)).await;
+                if !cluster.is_acting_leader() {
+                    continue;
+                }
+                let now = cluster.time();
+                let due = cluster.read_long(move |view| Due::at(view, now)).await;
+                let due = due.inspect_err(
+                    |error| tracing::error!(%error, "the cancelled domains cannot be read"),
+                );
+                let due = due.unwrap_or_default();
+                for domain in due.cancelled {
+                    if let Err(error) = end_cancellation(&cluster, &domain).await {
+                        tracing::warn!(%error, %domain, "a cancelled domain is not removed yet");
+                    }
+                }
+                for domain in due.retired {
+                    if let Err(error) = end_retirement(&cluster, &domain).await {
+                        tracing::warn!(%error, %domain, "a retired domain is not deleted yet");
+                    }
                 }
             }
-            for domain in due.retired {
-                if let Err(error) = end_retirement(&cluster, &domain).await {
-                    tracing::warn!(%error, %domain, "a retired domain is not deleted yet");
-                }
-            }
-        }
-    };
-    stop.run_until_cancelled(ending).await;
+        };
+        stop.run_until_cancelled(ending).await;
+    })
 }
 
 /// The domains whose period of cancellation or retirement is over.

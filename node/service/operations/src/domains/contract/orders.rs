@@ -1,5 +1,6 @@
 //! Domains that a billing system orders (`ledger/src/customers/order/mod.rs`).
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
     Command, Order, PolicyChange, REFERENCE_OCTETS_MAX, Refusal, Terms, level, query,
@@ -13,63 +14,65 @@ use crate::domains::recipients::Mode;
 use crate::{Error, Fix, Person};
 
 /// Orders a domain. Repeating an order changes nothing.
-pub async fn place(
-    cluster: &Cluster,
-    person: &Person,
+pub fn place<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
     wanted: Change,
     reference: String,
     source: Option<NewSource>,
-) -> Result<(), Error> {
-    check_reference(&reference)?;
-    let domain = parse(cluster, &wanted.name)?;
-    let source = source.map(NewSource::checked).transpose()?;
-    let (primary, by_mx) = checked_primary(cluster, &domain, &wanted.primary).await?;
-    let mut terms = Terms {
-        primary,
-        by_mx,
-        policy: (source.as_ref()).map_or_else(PolicyChange::default, |_| Mode::Listed.change()),
-        plan: wanted.plan.unwrap_or_default(),
-        extra_steps: wanted.extra_steps.unwrap_or(0),
-    };
-    terms.change_policy(&wanted.policy);
-    let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
-    let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
-        let command = Command::PlaceOrder {
-            domain,
-            reference,
-            code: proof::new_code(),
-            terms,
-            source,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        check_reference(&reference)?;
+        let domain = parse(cluster, &wanted.name)?;
+        let source = source.map(NewSource::checked).transpose()?;
+        let (primary, by_mx) = checked_primary(cluster, &domain, &wanted.primary).await?;
+        let mut terms = Terms {
+            primary,
+            by_mx,
+            policy: (source.as_ref()).map_or_else(PolicyChange::default, |_| Mode::Listed.change()),
+            plan: wanted.plan.unwrap_or_default(),
+            extra_steps: wanted.extra_steps.unwrap_or(0),
         };
-        return person.execute(cluster, command).await;
-    };
-    // Any customer can order any name. So the one who controls its DNS can take it from an unproven order.
-    let code = proof::claim(cluster, &domain, &reference);
-    let record = proof::record_of(&domain, &code);
-    if proof::look_up(cluster, &record).await.is_err() {
-        let fix = format!(
-            "if the name is this customer's, add this line to its zone, and order it again: {record}"
-        );
-        return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
-    }
-    retired::purge_before_reuse(cluster, person, &domain).await?;
-    for command in [
-        Command::EndOrder {
-            domain: domain.clone(),
-            code: rival.code,
-        },
-        Command::PlaceOrder {
-            domain: domain.clone(),
-            reference,
-            code: code.clone(),
-            terms,
-            source,
-        },
-        Command::ProveOrder { domain, code },
-    ] {
-        person.propose(cluster, command).await?;
-    }
-    Ok(())
+        terms.change_policy(&wanted.policy);
+        let rival = query::order(&cluster.view(), &domain)?.filter(|it| it.reference != reference);
+        let Some(rival) = rival.filter(|_| cluster.level() >= level::CUSTOMER_LIFE) else {
+            let command = Command::PlaceOrder {
+                domain,
+                reference,
+                code: proof::new_code(),
+                terms,
+                source,
+            };
+            return person.execute(cluster, command).await;
+        };
+        // Any customer can order any name. So the one who controls its DNS can take it from an unproven order.
+        let code = proof::claim(cluster, &domain, &reference);
+        let record = proof::record_of(&domain, &code);
+        if proof::look_up(cluster, &record).await.is_err() {
+            let fix = format!(
+                "if the name is this customer's, add this line to its zone, and order it again: {record}"
+            );
+            return Err(Error::from(Refusal::DomainExists).with(Fix::Anywhere(fix)));
+        }
+        retired::purge_before_reuse(cluster, person, &domain).await?;
+        for command in [
+            Command::EndOrder {
+                domain: domain.clone(),
+                code: rival.code,
+            },
+            Command::PlaceOrder {
+                domain: domain.clone(),
+                reference,
+                code: code.clone(),
+                terms,
+                source,
+            },
+            Command::ProveOrder { domain, code },
+        ] {
+            person.propose(cluster, command).await?;
+        }
+        Ok(())
+    })
 }
 
 fn check_reference(reference: &str) -> Result<(), Error> {

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, KvRead, ORDER_TIME, Order, level, query};
 use holdfast_mail::checkup::TxtRecord;
@@ -75,8 +76,10 @@ pub(crate) async fn look_up(
 }
 
 /// The leader checks all orders, and expires old unproven ones. Returns when `stop` is cancelled.
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    awaited::run::<Order>(cluster, stop).await;
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        awaited::run::<Order>(cluster, stop).await;
+    })
 }
 
 impl Awaited for Order {

@@ -3,6 +3,7 @@
 //! A retired domain is one whose cancellation has ended, and whose undelivered mail is still kept. For a billing system
 //! the domain is gone. So the HTTP API calls nothing here, and its late `DELETE` or `resume` changes nothing.
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, Retired};
 use holdfast_ledger::{Command, Refusal, Reply, SWEEP_FINISHED_MAX, State};
@@ -38,31 +39,37 @@ pub fn explain(cluster: &Cluster, name: &str, error: Error) -> Error {
 }
 
 /// Brings a retired domain back. For a domain or a suspended order, it ends the suspension.
-pub async fn revive_or_resume(cluster: &Cluster, person: &Person, name: &str) -> Result<(), Error> {
-    let domain = names::parse(cluster, name)?;
-    let order = query::order(&cluster.view(), &domain)?;
-    let is_order_meant = order.is_some_and(|order| order.suspended.is_some());
-    let Some(retired) = find(cluster, name)?.filter(|_| !is_order_meant) else {
-        return change::suspend(cluster, person, name, false).await;
-    };
-    let revived = person
-        .propose(cluster, Command::ReviveDomain { domain })
-        .await;
-    revived.map(drop).map_err(|error| match error.reason {
-        Some(Refusal::NotProven) => {
-            let why = format!("{name} was ordered again after its cancellation");
-            Error::conflict(why)
-                .unchanged()
-                .with(Fix::CancelOrder(retired.name))
-        }
-        Some(Refusal::UnknownPlan) => {
-            let plan = retired.plan;
-            let why = format!("the plan {plan} of {name} was removed");
-            Error::conflict(why)
-                .unchanged()
-                .operator_fix(format!("add it again: holdfast plan add {plan}"))
-        }
-        _ => error,
+pub fn revive_or_resume<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    name: &'a str,
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let domain = names::parse(cluster, name)?;
+        let order = query::order(&cluster.view(), &domain)?;
+        let is_order_meant = order.is_some_and(|order| order.suspended.is_some());
+        let Some(retired) = find(cluster, name)?.filter(|_| !is_order_meant) else {
+            return change::suspend(cluster, person, name, false).await;
+        };
+        let revived = person
+            .propose(cluster, Command::ReviveDomain { domain })
+            .await;
+        revived.map(drop).map_err(|error| match error.reason {
+            Some(Refusal::NotProven) => {
+                let why = format!("{name} was ordered again after its cancellation");
+                Error::conflict(why)
+                    .unchanged()
+                    .with(Fix::CancelOrder(retired.name))
+            }
+            Some(Refusal::UnknownPlan) => {
+                let plan = retired.plan;
+                let why = format!("the plan {plan} of {name} was removed");
+                Error::conflict(why)
+                    .unchanged()
+                    .operator_fix(format!("add it again: holdfast plan add {plan}"))
+            }
+            _ => error,
+        })
     })
 }
 

@@ -2,12 +2,14 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
     Command, FETCH_EVERY_MAX, FETCH_EVERY_MIN, NEXT_SERVERS_MAX, PEM_OCTETS_MAX, SOURCE_OCTETS_MAX,
     Source, query,
 };
 use holdfast_mail::Timestamp;
+use holdfast_system::spawn;
 use tokio::time::timeout;
 
 use super::{Budget, FETCH_EVERY_DEFAULT, Wanted, check, people, shown_url, store, without_path};
@@ -100,61 +102,66 @@ impl Shown {
 }
 
 /// Sets or removes the source. Setting one also selects `Mode::Listed`. Removing it leaves the list as it is.
-pub async fn set(
-    cluster: &Cluster,
-    person: &Person,
-    name: &str,
+pub fn set<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    name: &'a str,
     source: Option<NewSource>,
-) -> Result<(), Error> {
-    let domain = names::parse(cluster, name)?;
-    let source = source.map(NewSource::checked).transpose()?;
-    let has_source = source.is_some();
-    let command = Command::SetSource { domain, source };
-    person.execute(cluster, command).await?;
-    if has_source {
-        let listed = Change {
-            name: name.to_owned(),
-            must_exist: true,
-            policy: Mode::Listed.change(),
-            ..Change::default()
-        };
-        change::set(cluster, person, listed).await?;
-    }
-    Ok(())
+) -> BoxFuture<'a, Result<(), Error>> {
+    Box::pin(async move {
+        let domain = names::parse(cluster, name)?;
+        let source = source.map(NewSource::checked).transpose()?;
+        let has_source = source.is_some();
+        let command = Command::SetSource { domain, source };
+        person.execute(cluster, command).await?;
+        if has_source {
+            let listed = Change {
+                name: name.to_owned(),
+                must_exist: true,
+                policy: Mode::Listed.change(),
+                ..Change::default()
+            };
+            change::set(cluster, person, listed).await?;
+        }
+        Ok(())
+    })
 }
 
 /// Fetches the list now. `is_confirmed` allows the removal of most of its names.
-pub async fn fetch(
-    cluster: &Cluster,
-    person: &Person,
-    name: &str,
+pub fn fetch<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    name: &'a str,
     is_confirmed: bool,
-) -> Result<Changed, Error> {
-    crate::is_no_rehearsal(cluster)?;
-    let domain = names::current_record(cluster, name).await?.name;
-    let record = query::source(&cluster.view(), &domain)?;
-    let record =
-        record.ok_or_else(|| Error::conflict(format!("{domain} has no source of recipients")))?;
-    let cluster = cluster.clone();
-    let person = person.clone();
-    // The fetch has its own task, so it continues if the person stops waiting.
-    let fetching = tokio::spawn(async move {
-        let mut budget = Budget::new();
-        let fetched = super::fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
-        let stored = store(&cluster, &person, &record, fetched, is_confirmed).await;
-        people::refresh(&cluster, &record, &mut budget, is_confirmed).await;
-        stored
-    });
-    let slow = |_| Error::in_doubt("the fetch is still running; the domain will show its result");
-    let fetched = timeout(COMMAND_TIME_MAX, fetching).await.map_err(slow)?;
-    fetched
-        .map_err(Error::broken)?
-        .map_err(|error| match error.kind {
-            Kind::Unavailable | Kind::InDoubt => error,
-            _ => Error {
-                kind: Kind::NotFetched,
-                brief: Some(format!("{}; the old list stays", error.brief())),
-                ..Error::conflict(format!("{error}; the old list stays"))
-            },
-        })
+) -> BoxFuture<'a, Result<Changed, Error>> {
+    Box::pin(async move {
+        crate::is_no_rehearsal(cluster)?;
+        let domain = names::current_record(cluster, name).await?.name;
+        let record = query::source(&cluster.view(), &domain)?;
+        let record = record
+            .ok_or_else(|| Error::conflict(format!("{domain} has no source of recipients")))?;
+        let cluster = cluster.clone();
+        let person = person.clone();
+        // The fetch has its own task, so it continues if the person stops waiting.
+        let fetching = spawn(async move {
+            let mut budget = Budget::new();
+            let fetched = super::fetch(&cluster, &record, Wanted::Recipients, &mut budget).await;
+            let stored = store(&cluster, &person, &record, fetched, is_confirmed).await;
+            people::refresh(&cluster, &record, &mut budget, is_confirmed).await;
+            stored
+        });
+        let slow =
+            |_| Error::in_doubt("the fetch is still running; the domain will show its result");
+        let fetched = timeout(COMMAND_TIME_MAX, fetching).await.map_err(slow)?;
+        fetched
+            .map_err(Error::broken)?
+            .map_err(|error| match error.kind {
+                Kind::Unavailable | Kind::InDoubt => error,
+                _ => Error {
+                    kind: Kind::NotFetched,
+                    brief: Some(format!("{}; the old list stays", error.brief())),
+                    ..Error::conflict(format!("{error}; the old list stays"))
+                },
+            })
+    })
 }

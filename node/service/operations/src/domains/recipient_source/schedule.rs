@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, FETCHER, KvError, KvRead, Reply, SourceRecord, level, query};
 use holdfast_mail::{Domain, Timestamp};
@@ -28,25 +29,27 @@ const POLL_EVERY: Duration = Duration::from_secs(3);
 
 const PAGE: usize = 256;
 
-pub async fn run(cluster: Cluster, stop: CancellationToken) {
-    let fetching = async {
-        let mut ticker = Ticker::of("sources of recipients");
-        let mut fetches = Fetches::new();
-        let mut next_poll = Instant::now() + POLL_EVERY;
-        loop {
-            let is_busy = !fetches.tasks.is_empty();
-            tokio::select! {
-                () = ticker.asked(is_busy) => {}
-                () = sleep_until(next_poll) => {}
-                Some(_ended) = fetches.tasks.join_next() => continue,
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let fetching = async {
+            let mut ticker = Ticker::of("sources of recipients");
+            let mut fetches = Fetches::new();
+            let mut next_poll = Instant::now() + POLL_EVERY;
+            loop {
+                let is_busy = !fetches.tasks.is_empty();
+                tokio::select! {
+                    () = ticker.asked(is_busy) => {}
+                    () = sleep_until(next_poll) => {}
+                    Some(_ended) = fetches.tasks.join_next() => continue,
+                }
+                if cluster.is_acting_leader() {
+                    start_those_due(&cluster, &mut fetches).await;
+                }
+                next_poll = Instant::now() + POLL_EVERY;
             }
-            if cluster.is_acting_leader() {
-                start_those_due(&cluster, &mut fetches).await;
-            }
-            next_poll = Instant::now() + POLL_EVERY;
-        }
-    };
-    stop.run_until_cancelled(fetching).await;
+        };
+        stop.run_until_cancelled(fetching).await;
+    })
 }
 
 async fn start_those_due(cluster: &Cluster, fetches: &mut Fetches) {

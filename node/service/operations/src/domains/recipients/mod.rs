@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use holdfast_cluster::{ProposeError, now, random_id};
 use holdfast_context::Cluster;
 use holdfast_ledger::{
@@ -150,32 +151,34 @@ fn foresee(view: &dyn KvRead, domain: &Domain, change: &Change) -> Result<Change
     })
 }
 
-pub async fn change(
-    cluster: &Cluster,
-    person: &Person,
-    domain: &Domain,
+pub fn change<'a>(
+    cluster: &'a Cluster,
+    person: &'a Person,
+    domain: &'a Domain,
     change: Change,
-) -> Result<Changed, Error> {
-    let until = deadline();
-    // Another node may have added the domain or changed the list a moment ago.
-    cluster.read_barrier().await;
-    let mut changed = preview(cluster, domain, &change).await?;
-    let is_confirmed = change.is_confirmed;
-    if !change.is_empty() {
-        propose(cluster, person, domain, change, until).await?;
-    }
-    let loss = query::loss(&cluster.view(), domain)?;
-    match loss {
-        Some(loss) if is_confirmed => {
-            let domain = domain.clone();
-            let lost_at = loss.at;
-            let command = Command::ConfirmRecipients { domain, lost_at };
-            commit(cluster, person.gives(command), until).await?;
-            changed.confirmed = loss.names;
+) -> BoxFuture<'a, Result<Changed, Error>> {
+    Box::pin(async move {
+        let until = deadline();
+        // Another node may have added the domain or changed the list a moment ago.
+        cluster.read_barrier().await;
+        let mut changed = preview(cluster, domain, &change).await?;
+        let is_confirmed = change.is_confirmed;
+        if !change.is_empty() {
+            propose(cluster, person, domain, change, until).await?;
         }
-        _ => changed.lost = loss.map_or(0, |loss| loss.names),
-    }
-    Ok(changed)
+        let loss = query::loss(&cluster.view(), domain)?;
+        match loss {
+            Some(loss) if is_confirmed => {
+                let domain = domain.clone();
+                let lost_at = loss.at;
+                let command = Command::ConfirmRecipients { domain, lost_at };
+                commit(cluster, person.gives(command), until).await?;
+                changed.confirmed = loss.names;
+            }
+            _ => changed.lost = loss.map_or(0, |loss| loss.names),
+        }
+        Ok(changed)
+    })
 }
 
 /// Pieces of a long change that are proposed at once. With fewer, a distant quorum takes long. With more, new mail
