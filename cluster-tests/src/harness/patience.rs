@@ -13,8 +13,6 @@ const LIMITS: Limits = Limits {
     total: Duration::from_secs(300),
 };
 
-/// Between two looks at what is waited for: three times as long as the look took, so that commands, each of which
-/// is a process, leave the cores to the nodes.
 const LOOK_AGAIN_MIN: Duration = Duration::from_millis(50);
 const LOOK_AGAIN_MAX: Duration = Duration::from_millis(500);
 
@@ -125,9 +123,17 @@ impl Limits {
                 });
             }
             before = Some(seen);
-            sleep((looked.elapsed() * 3).clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX));
+            sleep(pause(looked.elapsed(), waited));
         }
     }
+}
+
+/// The time between two looks. Most looks start a process, which takes a core from the nodes. So the pause grows with
+/// the time that a look takes, and with the length of the wait.
+fn pause(look: Duration, waited: Duration) -> Duration {
+    (look * 3)
+        .max(waited / 4)
+        .clamp(LOOK_AGAIN_MIN, LOOK_AGAIN_MAX)
 }
 
 #[cfg(test)]

@@ -10,11 +10,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::is_alone;
 use super::sandbox::{Node, binary};
 use crate::history::{Event, Recorder};
 
 /// The pause between two questions. Each question is a process, which costs more than the answer.
 const ASK_EVERY: Duration = Duration::from_millis(700);
+
+/// The pause for the nodes' state beside other tests, where health is judged only after a minute.
+const ASK_NODES_EVERY_BESIDE_OTHERS: Duration = Duration::from_secs(2);
 
 const ANSWER_SECONDS_MAX: f64 = 1.0;
 
@@ -26,7 +30,12 @@ pub(crate) struct Watch {
 
 impl Watch {
     pub(crate) fn of_nodes(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
-        Self::start(nodes, recorder, |node, recorder| {
+        let pause = if is_alone() {
+            ASK_EVERY
+        } else {
+            ASK_NODES_EVERY_BESIDE_OTHERS
+        };
+        Self::start(nodes, recorder, pause, |node, recorder| {
             look(&node.name, &node.config, recorder);
             if let Ok(page) = node.get("/readyz") {
                 record_health(&node.name, "/readyz", page.is_ok, recorder);
@@ -35,10 +44,15 @@ impl Watch {
     }
 
     pub(crate) fn of_domains(nodes: &[Node], recorder: &Arc<Recorder>) -> Self {
-        Self::start(nodes, recorder, record_colours)
+        Self::start(nodes, recorder, ASK_EVERY, record_colours)
     }
 
-    fn start(nodes: &[Node], recorder: &Arc<Recorder>, look_at: fn(&Node, &Recorder)) -> Self {
+    fn start(
+        nodes: &[Node],
+        recorder: &Arc<Recorder>,
+        pause: Duration,
+        look_at: fn(&Node, &Recorder),
+    ) -> Self {
         let ended = Arc::new(AtomicBool::new(false));
         for node in nodes {
             let node = node.clone();
@@ -47,7 +61,7 @@ impl Watch {
             thread::spawn(move || {
                 while !ended.load(Ordering::Relaxed) {
                     look_at(&node, &recorder);
-                    thread::sleep(ASK_EVERY);
+                    thread::sleep(pause);
                 }
             });
         }
