@@ -3,6 +3,7 @@
 //!
 //! The tests read the sources as text, without comments, strings and unit tests. So nothing has to be built.
 
+mod build_time;
 mod folders;
 mod layers;
 mod sentences;
@@ -22,6 +23,11 @@ const KEPT_TO: &[(&str, &[&str], &str)] = &[
         "task_local",
         &["node/interfaces/portal/src/page/brand.rs"],
         "a person is an argument",
+    ),
+    (
+        "tokio::spawn",
+        &["node/queue/system", "node/interfaces/cli"],
+        "`holdfast_system::spawn` compiles the code of a task once",
     ),
     ("TcpListener", SOCKETS, "one crate opens sockets"),
     ("TcpSocket", SOCKETS, "one crate opens sockets"),

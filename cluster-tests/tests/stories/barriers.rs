@@ -6,6 +6,7 @@ use crate::apart;
 use crate::customer::portal::{LAPTOP, PHONE};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn closed_details_count_as_beyond_the_screen_only_if_their_content_is() {
     apart(|| {
         let browser = Browser::start();

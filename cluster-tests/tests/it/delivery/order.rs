@@ -7,6 +7,7 @@ use crate::ALWAYS_TRIED;
 const QUEUED: usize = 600;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_backlog_arrives_in_order_although_the_delivering_node_dies() {
     apart(|| {
         let mut run = Run::start();

@@ -18,6 +18,7 @@ const FRAMINGS: [Framing; 2] = [Framing::Dot, Framing::Chunks];
 const CUT_TIME_MAX: Duration = Duration::from_secs(180);
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves() {
     apart(|| {
         let mut run = Run::start();
@@ -66,6 +67,7 @@ fn a_primary_that_flaps_stalls_lies_and_hangs_up_gets_everything_once_it_behaves
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_primary_that_never_answers_holds_up_no_other() {
     apart(|| {
         let mut run = Run::start();
@@ -87,6 +89,7 @@ fn a_primary_that_never_answers_holds_up_no_other() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_primary_that_cannot_be_reached_is_pinged_for_a_hint_where_the_policy_says_so() {
     apart(|| {
         // This changes only the test's own namespaces.

@@ -8,6 +8,7 @@ use crate::ALWAYS_TRIED;
 const MESSAGES: usize = 60;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_quota_is_exact_while_the_leader_dies() {
     apart(|| {
         let mut run = Run::start();
@@ -32,6 +33,7 @@ fn a_quota_is_exact_while_the_leader_dies() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn envelopes_count_and_a_full_quota_costs_no_other_domain_its_copy() {
     apart(|| {
         let mut run = Run::start();

@@ -10,6 +10,7 @@ use serde_json::Value;
 use crate::faults::failpoints;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node() {
     apart(|| {
         let mut run = Run::start();
@@ -24,6 +25,7 @@ fn a_message_whose_node_dies_before_its_answer_is_queued_once_by_the_next_node()
 
 /// The other nodes cannot tell this from a death before the answer, and it needs no failpoint.
 #[test]
+#[ignore = "needs ops/test"]
 fn a_message_whose_answer_dies_with_the_leader_is_queued_once_by_the_next_node() {
     apart(|| {
         let mut run = Run::start();

@@ -26,6 +26,7 @@ const END: Duration = Duration::from_secs(40);
 const PACE: Duration = Duration::from_millis(400);
 
 #[test]
+#[ignore = "needs ops/test"]
 fn what_a_primary_said_of_its_recipients_outlives_it_and_the_leader() {
     apart(|| {
         let mut run = Run::start();

@@ -63,6 +63,7 @@ fn one_node_after_the_other_loses_tails_and_files_of_its_bodies_and_all_mail_arr
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_message_without_a_readable_copy_waits_for_one_or_for_an_operator_and_other_mail_goes_on() {
     apart(|| {
         let mut primary = Mailbox::new();
@@ -181,7 +182,7 @@ fn while_one_message_stops_the_log_nothing_is_green_and_the_message_is_named() {
         );
         assert!(run.sandbox.log("n1").contains(id));
         // The rule needs a sender that tries one node for this long.
-        run.keep_sending_to("n1", Duration::from_secs(25));
+        run.keep_sending_to("n1", Duration::from_secs(30));
         for node in ["n1", "n3"] {
             let page = run.sandbox.node(node).get("/readyz").expect("an answer");
             assert!(!page.is_ok, "{node} is ready: {}", page.text);

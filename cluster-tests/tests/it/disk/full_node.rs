@@ -22,6 +22,7 @@ fn fill_the_disk(sandbox: &Sandbox, name: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_full_node_is_no_spare_lets_nobody_in_from_its_old_state_and_is_replaced() {
     apart(|| {
         let primary = Mailbox::new();

@@ -11,6 +11,7 @@ const SENDER: &str = "bob@sender.test";
 const JOE: &str = "joe@example.test";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_member_whose_disk_is_not_mounted_says_so_and_founds_no_other_cluster() {
     apart(|| {
         let primary = Mailbox::new();

@@ -19,6 +19,7 @@ const LARGE_BYTES: usize = 10_000_000;
 const HEARTBEATS: Duration = Duration::from_secs(3);
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_that_waits_for_a_large_body_does_not_refuse_a_new_domain() {
     apart(|| {
         let run = Run::over_relays(3, "global");

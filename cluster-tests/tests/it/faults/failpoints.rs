@@ -89,6 +89,7 @@ pub(crate) fn restart_with(run: &mut Run, node: &str, failpoint: String) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn every_step_in_the_sources_is_listed_and_the_other_way_round() {
     let mut found = BTreeSet::new();
     let node = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node");

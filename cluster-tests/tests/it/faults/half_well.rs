@@ -55,6 +55,7 @@ fn send_one(run: &Run, domain: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_primary_that_refuses_all_nodes_is_asked_once_by_each() {
     apart(|| {
         let mut run = Run::start();
@@ -75,6 +76,7 @@ fn a_primary_that_refuses_all_nodes_is_asked_once_by_each() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_that_is_deferred_in_random_words_comes_back_and_then_lets_another_try() {
     const DEFERRED: Ailment = Ailment::Blocked(Block::Deferral(Point::Recipient));
     apart(|| {

@@ -11,6 +11,7 @@ use holdfast_cluster_tests::random::Random;
 use crate::{ALWAYS_TRIED, test_time};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_killed_leader_loses_nothing() {
     apart(|| {
         let mut run = Run::start();
@@ -33,6 +34,7 @@ fn a_killed_leader_loses_nothing() {
 const STRIKES: usize = 1000;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn each_role_is_killed_at_random_while_mail_flows() {
     apart(|| {
         let mut run = Run::start();

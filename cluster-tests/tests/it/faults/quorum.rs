@@ -15,6 +15,7 @@ const HALF_SENT: usize = 4;
 /// The message may be in the leader's log, and without a quorum it cannot be cancelled. So the leader may have to
 /// leave the sender without an answer.
 #[test]
+#[ignore = "needs ops/test"]
 fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_delivered_later() {
     apart(|| {
         let mut run = Run::start();
@@ -31,6 +32,7 @@ fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_deliver
 
 /// A follower that knows that there is no leader proposes nothing, so it can answer.
 #[test]
+#[ignore = "needs ops/test"]
 fn without_a_quorum_a_follower_defers_mail_and_it_is_never_delivered_later() {
     apart(|| {
         let mut run = Run::start();

@@ -20,6 +20,7 @@ fn full_stream() -> (OwnedFd, UnixStream) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_whose_log_is_not_read_accepts_mail_and_stops() {
     apart(|| {
         let mut sandbox = Sandbox::start(1, "example.test", Mailbox::new().address());

@@ -97,6 +97,7 @@ fn lead(zone: &Zone, machine: impl Fn(usize) -> usize) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authority() {
     apart(|| {
         let primary = SocketAddr::from(([127, 0, 0, 1], free_port()));
@@ -228,6 +229,7 @@ fn one_certificate_is_ordered_for_all_nodes_and_any_of_them_answers_the_authorit
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_name_of_the_portal_is_in_the_certificate_and_never_costs_the_nodes_theirs() {
     apart(|| {
         const PORTAL: &str = "portal.holdfast.test";

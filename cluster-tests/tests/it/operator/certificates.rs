@@ -58,6 +58,7 @@ fn errors(ran: &Output) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_authority_is_replaced_under_load_while_the_leader_dies_and_then_certificates_end() {
     apart(|| {
         let mut run = Run::start();
@@ -124,6 +125,7 @@ fn the_authority_is_replaced_under_load_while_the_leader_dies_and_then_certifica
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn people_elsewhere_may_do_what_their_role_says_until_they_are_revoked() {
     apart(|| {
         let mut run = Run::start();

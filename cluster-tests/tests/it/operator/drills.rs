@@ -80,6 +80,7 @@ fn a_sender_at_the_node_that_is_cut_off_waits_no_longer_than_the_election() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
     apart(|| {
         let (sandbox, _mailbox, lost) = lose_the_leader();
@@ -116,6 +117,7 @@ fn every_kind_of_failure_can_be_rehearsed_and_costs_no_mail() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_refused_node_gives_the_canaries_to_another_one_in_each_drill_and_keeps_its_good_name() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -163,6 +165,7 @@ fn a_refused_node_gives_the_canaries_to_another_one_in_each_drill_and_keeps_its_
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_drill_ends_by_hand_and_by_itself_when_its_coordinator_dies_and_never_adds_to_a_real_failure() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -280,6 +283,7 @@ fn unbalanced(page: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_drill_outlives_the_terminal_that_began_it_and_its_page_shows_what_was_measured() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -318,6 +322,7 @@ fn a_drill_outlives_the_terminal_that_began_it_and_its_page_shows_what_was_measu
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_when_it_is_over() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -351,6 +356,7 @@ fn a_node_that_is_killed_while_it_pretends_goes_on_when_it_is_back_and_is_whole_
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_drill_begins_by_the_calendar_and_one_that_cannot_begin_says_why() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -35,6 +35,7 @@ const SPARED_TO: &str = "ra1i7o3wy9xq5e";
 const SPARED_TEXT: &str = "Du0Ek5Ob2Ai8Pz";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_erased_customer_is_on_no_disk_and_another_one_gets_the_shared_message() {
     let mut mailbox = Mailbox::new();
     let mut sandbox = Sandbox::start(3, GONE, mailbox.address());

@@ -146,6 +146,7 @@ pub(crate) fn exchangers(sandbox: &Sandbox) -> Vec<SocketAddr> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -218,6 +219,7 @@ fn a_cluster_is_upgraded_node_by_node_and_no_transaction_fails() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_leader_that_dies_while_it_is_drained_is_drained_when_it_comes_back() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -255,6 +257,7 @@ fn a_leader_that_dies_while_it_is_drained_is_drained_when_it_comes_back() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn leadership_is_handed_to_nobody_who_is_dead_and_mail_is_taken_meanwhile() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -285,6 +288,7 @@ fn leadership_is_handed_to_nobody_who_is_dead_and_mail_is_taken_meanwhile() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn nodes_are_restarted_one_by_one_and_no_transaction_on_a_session_that_stays_open_fails() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -6,6 +6,7 @@ use holdfast_cluster_tests::harness::{Sandbox, apart};
 use holdfast_cluster_tests::story::Mailbox;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn every_series_is_explained_and_its_name_says_what_it_is() {
     apart(|| {
         let sandbox = Sandbox::start(1, "example.test", Mailbox::new().address());

@@ -75,6 +75,7 @@ fn all() -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_back() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -170,6 +171,7 @@ fn what_one_survivor_has_becomes_a_new_cluster_and_the_lost_nodes_never_come_bac
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -238,6 +240,7 @@ fn a_copy_of_a_running_cluster_is_restored_elsewhere_and_a_damaged_one_is_not() 
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_rehearsal_opens_all_mail_and_has_no_contact_with_the_world() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -368,6 +371,7 @@ fn outvote_the_complete_node(sandbox: &mut Sandbox, mailbox: &Mailbox) -> String
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_whose_log_differs_stops_and_its_runbook_brings_the_mail_of_all_nodes() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -7,6 +7,7 @@ use super::maintenance::Sender;
 
 /// The leader has transferred leadership when it ends, so it also stops as a follower that gets entries.
 #[test]
+#[ignore = "needs ops/test"]
 fn a_leader_that_is_stopped_while_mail_flows_logs_no_error() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -28,6 +28,7 @@ fn member<'a>(status: &'a Value, name: &str) -> Option<&'a Value> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_removed_node_is_refused() {
     apart(|| {
         let mut run = Run::start();
@@ -61,6 +62,7 @@ fn a_removed_node_is_refused() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_wiped_node_is_refused() {
     apart(|| {
         let mut run = Run::start();
@@ -104,6 +106,7 @@ fn a_wiped_node_is_refused() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_of_another_cluster_is_refused() {
     apart(|| {
         let mut run = Run::start();

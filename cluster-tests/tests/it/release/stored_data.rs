@@ -27,21 +27,25 @@ const PASSWORD: &str = "correct horse battery staple";
 const LINES: [usize; 6] = [1, 100, 20_000, 1, 100, 20_000];
 
 #[test]
+#[ignore = "needs ops/test"]
 fn format_1_opens_whole() {
     apart(|| read(&stored("5c4ba26")));
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn format_2_opens_whole() {
     apart(|| read(&stored("e1697d0")));
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn format_3_opens_whole() {
     apart(|| read(&stored("afdb259")));
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn format_4_opens_whole() {
     apart(|| read(&stored("8df435e")));
 }

@@ -18,6 +18,7 @@ n3.holdfast.test. A 192.0.2.3
 ";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_enters_our_lines_and_every_node_looks_whether_they_are_right() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -91,6 +91,7 @@ fn mail_that_expired_without_a_notice_is_a_problem_until_the_customer_decides() 
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn after_a_restore_delivered_mail_comes_again_and_only_for_its_own_customer() {
     const OTHER: &str = "other.test";
     apart(|| {

@@ -37,6 +37,7 @@ fn expect_steps(page: &Page<'_>, left: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_list_leads_to_a_protected_domain_and_an_outage_is_told_calmly() {
     apart(|| {
         let mut primary = Mailbox::new();

@@ -9,6 +9,7 @@ use crate::people::inbox::{look, post};
 use crate::{DOMAIN, JOE, add_account, apart, portal, sign_in};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_search_finds_by_name_selects_all_its_pages_and_knows_what_was_delivered_meanwhile() {
     apart(|| {
         let mut primary = Mailbox::new();

@@ -34,6 +34,7 @@ fn names(count: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -87,6 +88,7 @@ fn an_action_on_a_row_spares_the_recipients_that_the_row_does_not_show() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
     apart(|| {
         let mailbox = Mailbox::new();
@@ -161,6 +163,7 @@ fn an_open_tab_undoes_nothing_and_a_shorter_lifetime_has_a_day_of_grace() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
     apart(|| {
         let mailbox = Mailbox::new();
@@ -240,6 +243,7 @@ fn a_program_that_slips_is_refused_and_lost_names_wait_for_a_person() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn before_an_upgrade_is_finalized_what_the_ledger_cannot_guard_is_refused_or_asked() {
     apart(|| {
         let mut mailbox = Mailbox::new();

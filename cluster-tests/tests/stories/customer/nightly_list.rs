@@ -20,6 +20,7 @@ const STUDENTS: usize = 20_000;
 const DEATHS_MS: [u64; 5] = [30, 100, 200, 400, 800];
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_university_hands_over_its_list_while_nodes_die() {
     apart(|| {
         let mailbox = Mailbox::new();

@@ -41,6 +41,7 @@ fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_its_end() {
     apart(|| {
         let (mut primary, mut elsewhere) = (Mailbox::new(), Mailbox::new());
@@ -147,6 +148,7 @@ fn a_customer_confirms_a_mailbox_and_hears_of_an_outage_from_its_beginning_to_it
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_webhook_that_hangs_delays_no_other_and_the_next_node_goes_on_under_the_same_id() {
     apart(|| {
         let mut primary = Mailbox::new();

@@ -71,6 +71,7 @@ pub(crate) fn write(mut session: Secure, recipients: &[&str], subject: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -145,6 +146,7 @@ fn a_customer_sees_that_mail_is_safe_decides_about_it_and_watches_it_arrive() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn everything_works_without_scripts_and_on_a_telephone() {
     apart(|| {
         let mailbox = Mailbox::new();
@@ -213,6 +215,7 @@ example.test. TXT here
 ";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_copies_the_zone_lines_and_sees_what_is_wrong_with_theirs() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -21,6 +21,7 @@ fn program(sandbox: &Sandbox, node: &str, token: &str) -> Web {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -144,6 +145,7 @@ fn programs_do_what_their_tokens_say_and_no_more_at_any_node() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn guesses_at_two_nodes_lock_an_account_at_all_of_them() {
     apart(|| {
         let mailbox = Mailbox::new();

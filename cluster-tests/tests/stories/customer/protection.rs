@@ -46,6 +46,7 @@ impl Views<'_> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn every_view_says_when_a_domain_is_not_protected_and_why() {
     apart(|| {
         let mut primary = Mailbox::new();
@@ -143,6 +144,7 @@ fn every_view_says_when_a_domain_is_not_protected_and_why() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_check_that_finds_the_primary_back_ends_its_outage() {
     apart(|| {
         let mut primary = Mailbox::new();

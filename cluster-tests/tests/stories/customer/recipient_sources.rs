@@ -131,6 +131,7 @@ fn a_directory_gives_its_people_aliases_and_groups_whichever_node_leads() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
     apart(|| {
         let server = FileServer::start();
@@ -210,6 +211,7 @@ fn whatever_a_url_answers_no_recipient_is_rejected_for_it() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_list_in_pages_comes_whole_from_the_second_server_of_a_company_with_its_own_certificates() {
     apart(|| {
         let folder = tempfile::tempdir().expect("a folder");
@@ -400,6 +402,7 @@ fn the_company_moves_to_microsoft_365(sandbox: &Sandbox, certificate: &Certifica
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_webhook_that_is_busy_or_gone_is_left_alone() {
     apart(|| {
         let hook = Hook::at(Ipv4Addr::LOCALHOST.into());

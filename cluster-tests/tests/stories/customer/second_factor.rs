@@ -16,6 +16,7 @@ fn now() -> u64 {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_authenticator_is_added_in_the_browser_and_asked_for_at_every_node_and_for_a_forgotten_password()
  {
     apart(|| {

@@ -54,6 +54,7 @@ fn pictures(page: &Page<'_>, name: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_waits_during_a_restore_beyond_its_lifetime_and_arrives_when_the_pause_ends_by_itself() {
     apart(|| {
         let mut primary = Mailbox::new();
@@ -246,6 +247,7 @@ fn a_change_of_the_server_is_announced_can_be_cancelled_and_then_takes_the_queue
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_colleague_joins_with_a_link_gets_this_domain_only_and_is_removed_again() {
     apart(|| {
         let (sandbox, elsewhere) = start(&Mailbox::new());

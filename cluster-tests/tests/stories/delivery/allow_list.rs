@@ -89,6 +89,7 @@ impl Server {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_that_is_deferred_for_one_node_goes_by_another_after_ten_minutes_or_before_it_expires() {
     apart(|| {
         let primary = Server::start("451 4.7.1 nicht jetzt");
@@ -106,6 +107,7 @@ fn mail_that_is_deferred_for_one_node_goes_by_another_after_ten_minutes_or_befor
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_refusal_is_passed_to_the_sender_only_if_all_nodes_would_get_it() {
     apart(|| {
         let primary = Server::start(DENIED);
@@ -153,6 +155,7 @@ fn a_refusal_is_passed_to_the_sender_only_if_all_nodes_would_get_it() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_bounce_leaves_by_a_node_that_the_relay_knows() {
     apart(|| {
         let relay = Server::start(DENIED);

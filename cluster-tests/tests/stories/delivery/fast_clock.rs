@@ -10,6 +10,7 @@ use crate::people::inbox::{enter, fill_in, new_code, web};
 use crate::{DOMAIN, JOE, NAME, PASSWORD, add_account, apart};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn new_links_work_after_a_fast_clock_was_corrected() {
     apart(|| {
         let sandbox = Sandbox::start(1, DOMAIN, Mailbox::new().address());

@@ -21,6 +21,7 @@ fn ask(address: SocketAddr, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_asks_for_mail_under_either_name_of_the_domain() {
     apart(|| {
         let mailbox = Mailbox::new();

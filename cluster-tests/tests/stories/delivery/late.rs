@@ -6,6 +6,7 @@ use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use crate::{BOB, DOMAIN, JOE, SENDERS, apart, deliverer, subjects};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_sender_is_told_once_that_mail_is_late_and_it_arrives_all_the_same() {
     apart(|| {
         let mut mailbox = Mailbox::new();

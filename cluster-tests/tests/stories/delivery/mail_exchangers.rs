@@ -18,6 +18,7 @@ worse.example.test. A 127.0.0.1
 ";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_goes_to_the_exchangers_that_are_better_than_ours_and_never_round_in_a_loop() {
     apart(|| {
         // The port of mail exchangers (RFC 5321), which cannot be chosen.

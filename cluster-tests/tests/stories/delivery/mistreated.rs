@@ -15,6 +15,7 @@ const WAIT_MAX: Duration = Duration::from_secs(20);
 const WELL_TREATED: [&str; 2] = ["ann", "joe"];
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mailboxes_that_the_server_mistreats_hold_up_no_other_and_lose_nothing() {
     apart(|| _ = mistreat());
 }

@@ -75,11 +75,13 @@ fn move_with_mail_in_the_queue(options: &[&str]) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_new_primary_gets_no_mail_by_the_route_of_the_old_one() {
     apart(|| move_with_mail_in_the_queue(&[]));
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn nor_does_it_before_the_upgrade_is_finalized() {
     apart(|| move_with_mail_in_the_queue(&["--level", "7"]));
 }

@@ -9,6 +9,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_nobody_can_connect_to_fetches_mail_from_any_node() {
     apart(|| {
         // No node can reach the server's address.

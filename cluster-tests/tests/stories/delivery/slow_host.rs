@@ -26,6 +26,7 @@ impl Script for Mute {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_host_that_greets_when_mail_goes_to_another_gets_none_and_does_not_hold_it_up() {
     apart(|| {
         let old = format!("127.0.0.1:{}", free_port());

@@ -6,6 +6,7 @@ use holdfast_cluster_tests::story::{Mailbox, pass, send};
 use crate::{BOB, DOMAIN, JOE, apart, wait_until_queued};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_small_server_gets_one_connection_and_its_successor_is_on_probation() {
     apart(|| {
         let mut server = Mailbox::new();

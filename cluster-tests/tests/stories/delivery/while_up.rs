@@ -12,6 +12,7 @@ use crate::{BOB, DOMAIN, JOE, apart, queued};
 const TRIES_APART: Duration = Duration::from_secs(30);
 
 #[test]
+#[ignore = "needs ops/test"]
 fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -74,6 +75,7 @@ fn senders_are_asked_to_go_to_a_server_that_is_up_and_believed_when_they_cannot(
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn senders_get_the_answers_of_a_server_that_is_up_and_their_mail_is_queued_while_it_is_down() {
     apart(|| {
         let mut mailbox = Mailbox::new();

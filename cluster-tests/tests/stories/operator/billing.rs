@@ -17,6 +17,7 @@ fn usage(sandbox: &Sandbox, node: &str, month: Option<&str>) -> Value {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_month_is_billed_alike_by_every_node_whichever_took_the_mail() {
     apart(|| {
         let mut mailbox = Mailbox::new();

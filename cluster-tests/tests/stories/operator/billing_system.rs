@@ -251,6 +251,7 @@ fn date(when: &str, format: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_customer_with_two_domains_stops_paying_and_the_name_gets_a_new_owner() {
     apart(|| {
         let (primary, mut senders) = (Mailbox::new(), Mailbox::new());

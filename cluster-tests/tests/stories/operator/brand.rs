@@ -15,6 +15,7 @@ const LOGO: &str =
     "iVBORw0KGgoAAAANSUhEUgAAAAEAAAABCAIAAACQd1PeAAAADElEQVR4nGP4v4oBAARVAaqO6A7OAAAAAElFTkSuQmCC";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_portal_and_all_messages_have_the_providers_name_logo_colour_and_contact() {
     apart(|| {
         let (mut primary, mut world) = (Mailbox::new(), Mailbox::new());

@@ -17,6 +17,7 @@ fn must(sandbox: &Sandbox, line: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_operator_brings_back_a_domain_that_was_cancelled_by_mistake() {
     apart(|| {
         let (mut primary, relay) = (Mailbox::new(), Mailbox::new());
@@ -74,6 +75,7 @@ fn an_operator_brings_back_a_domain_that_was_cancelled_by_mistake() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn bounces_for_the_former_owner_of_a_name_do_not_reach_the_new_one() {
     apart(|| {
         let (primary, relay, mut next) = (Mailbox::new(), Mailbox::new(), Mailbox::new());

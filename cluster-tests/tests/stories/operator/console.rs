@@ -144,6 +144,7 @@ fn assert_is_out(web: &Web, who: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
     apart(|| {
         let mailbox = Mailbox::new();
@@ -230,6 +231,7 @@ fn only_operators_with_a_second_factor_get_in_and_a_viewer_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_operator_finds_a_domain_traces_a_message_runs_a_drill_and_sees_a_node_fail() {
     apart(|| {
         let mut primary = Mailbox::new();

@@ -28,6 +28,7 @@ fn records(sandbox: &Sandbox) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_operator_learns_who_depends_on_a_name_and_the_next_owner_of_its_address_gets_no_mail() {
     apart(|| {
         let mut primary = Mailbox::at(SocketAddr::from(([127, 0, 0, 25], 25)));

@@ -34,6 +34,7 @@ fn customer_token(sandbox: &Sandbox, account: &str, scopes: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn each_route_admits_only_its_kind_of_token_with_its_scope_and_only_to_the_own_domain() {
     apart(|| {
         let primary = Mailbox::new();
@@ -195,6 +196,7 @@ positive_data_acceptance.expected-statuses = ["2xx", "404", "409", "422", "429"]
 "#;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn schemathesis_finds_no_answer_that_the_document_does_not_allow() {
     apart(|| {
         let primary = Mailbox::new();

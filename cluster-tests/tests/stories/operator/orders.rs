@@ -23,6 +23,7 @@ fn logged_in(sandbox: &Sandbox, name: &str) -> Secure {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothing() {
     apart(|| {
         let (primary, mut world, mut thief) = (Mailbox::new(), Mailbox::new(), Mailbox::new());
@@ -168,6 +169,7 @@ fn who_orders_the_domain_of_others_gets_no_mail_bounce_or_notice_and_sends_nothi
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
     apart(|| {
         let primary = Mailbox::new();
@@ -255,6 +257,7 @@ fn a_domain_that_is_added_again_shows_nothing_of_its_former_owner() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn an_order_gets_into_an_account_only_with_the_reference_of_an_earlier_one() {
     apart(|| {
         let primary = Mailbox::new();

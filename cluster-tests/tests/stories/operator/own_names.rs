@@ -23,6 +23,7 @@ const THEIRS: &str = "mail.example.test. A 127.0.0.25\n";
 const WRONG_RECORD: &str = "mail.example.test. A 127.0.0.9\n";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_customer() {
     apart(|| {
         let zone = Zone::new(Duration::from_secs(1));
@@ -95,6 +96,7 @@ fn nodes_that_are_renamed_and_moved_stay_one_cluster_that_takes_itself_for_no_cu
 /// While an older version may take part, the ledger cannot store the change. The other nodes still find the moved
 /// node, and customers see its new name.
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_left_to_do() {
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
@@ -140,6 +142,7 @@ fn a_node_that_moves_in_the_middle_of_an_upgrade_takes_part_and_says_what_is_lef
 
 /// The ledger cannot store the addresses, so each of the two has only the other's old one.
 #[test]
+#[ignore = "needs ops/test"]
 fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_back() {
     apart(|| {
         let nowhere = "127.0.0.25:2600".parse().expect("an address");
@@ -166,6 +169,7 @@ fn two_moved_nodes_find_each_other_through_the_third_also_after_one_has_moved_ba
 
 /// Only the name servers of the configuration know the names under which the nodes reach each other.
 #[test]
+#[ignore = "needs ops/test"]
 fn nodes_find_each_other_by_their_own_name_servers_and_also_while_these_are_down() {
     apart(|| {
         let zone = Zone::new(Duration::from_secs(1));

@@ -10,6 +10,7 @@ use crate::{BOB, DOMAIN, apart, subjects};
 const DOMAINS: usize = 5_000;
 
 #[test]
+#[ignore = "needs ops/test"]
 fn thousands_of_domains_on_one_server_are_all_checked_over_a_few_connections() {
     apart(|| {
         let mut server = Mailbox::new();

@@ -24,6 +24,7 @@ fn verdicts(sandbox: &Sandbox, options: &[&str]) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_daily_check_finds_what_has_gone_bad_and_sends_no_mail() {
     apart(|| {
         let mut primary = Mailbox::at(SocketAddr::from(([127, 0, 0, 25], 25)));

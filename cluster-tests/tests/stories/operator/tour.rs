@@ -9,6 +9,7 @@ use crate::customer::portal::{LAPTOP, PHONE};
 use crate::{DOMAIN, NAME, add_account, apart};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
     apart(|| {
         let folder = tempfile::tempdir().expect("a folder");
@@ -94,6 +95,7 @@ fn a_newcomer_reads_and_answers_mail_in_an_outage_and_sees_it_arrive() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_node_without_the_key_has_no_link_that_signs_in() {
     apart(|| {
         let primary = Mailbox::new();

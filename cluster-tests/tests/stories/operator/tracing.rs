@@ -42,6 +42,7 @@ fn story_until(sandbox: &Sandbox, node: &str, asked: &[&str], kind: &str) -> Vec
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -145,6 +146,7 @@ fn any_node_tells_what_became_of_mail_that_others_took_and_delivered() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -195,6 +197,7 @@ fn a_heap_of_mail_is_disposed_of_at_once_and_no_other_mail_with_it() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_that_is_rejected_for_its_announced_size_is_found_by_sender_and_by_recipient() {
     apart(|| {
         let sandbox = Sandbox::start(1, DOMAIN, Mailbox::new().address());

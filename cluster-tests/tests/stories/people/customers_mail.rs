@@ -32,6 +32,7 @@ fn submit(session: &mut Secure, from: &str, to: &str, header: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
     apart(|| {
         let mut world = Mailbox::new();
@@ -115,6 +116,7 @@ fn a_submitted_header_has_no_blind_copies_no_long_lines_and_no_false_author() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_from_an_inbox_passes_no_quota_and_takes_none_from_incoming_mail() {
     apart(|| {
         let away = Mailbox::new().address();

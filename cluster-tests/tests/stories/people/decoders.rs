@@ -24,6 +24,7 @@ fn decoders(sandbox: &Sandbox) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_decoder_at_its_limit_costs_one_request_and_the_message_is_still_downloaded_and_delivered() {
     apart(|| {
         let mut primary = Mailbox::new();

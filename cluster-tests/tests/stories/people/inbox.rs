@@ -307,6 +307,7 @@ fn ways(id: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_should() {
     apart(|| {
         let primary = Mailbox::new();
@@ -528,6 +529,7 @@ fn no_person_reaches_the_mail_of_another_and_a_key_ends_in_every_way_that_it_sho
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn hostile_html_and_file_names_stay_inert_in_a_browser() {
     apart(|| {
         let primary = Mailbox::new();

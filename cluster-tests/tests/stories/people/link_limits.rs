@@ -113,11 +113,13 @@ fn mail_links_to_a_stranger(options: &[&str], last_node: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn a_stranger_gets_a_few_links_and_none_from_a_suspended_customer() {
     apart(|| mail_links_to_a_stranger(&[], "n2"));
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn before_the_upgrade_is_finalized_each_node_keeps_the_bounds() {
     apart(|| mail_links_to_a_stranger(&["--level", "7"], "n1"));
 }

@@ -21,6 +21,7 @@ fn ask(address: SocketAddr, text: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn customers_dial_up_and_ask_one_machine_for_what_all_of_them_hold() {
     apart(|| {
         let mut mailbox = Mailbox::new();
@@ -81,6 +82,7 @@ lab.example.test. A 127.0.0.27
 ";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_for_a_machine_goes_to_the_machine_it_names() {
     apart(|| {
         let at = |last| SocketAddr::from(([127, 0, 0, last], 25));

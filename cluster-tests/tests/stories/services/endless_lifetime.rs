@@ -9,6 +9,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_is_queued_without_end_until_the_quota_is_reached() {
     apart(|| {
         let mut mailbox = Mailbox::new();

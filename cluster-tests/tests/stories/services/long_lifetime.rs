@@ -10,6 +10,7 @@ use crate::{
 };
 
 #[test]
+#[ignore = "needs ops/test"]
 fn mail_is_queued_for_thirty_days_with_the_primary_and_one_backup_down() {
     apart(|| {
         let mut mailbox = Mailbox::new();

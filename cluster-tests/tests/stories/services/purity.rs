@@ -11,6 +11,7 @@ const GHOST: &str = "ghost@example.test";
 const NEW: &str = "new@example.test";
 
 #[test]
+#[ignore = "needs ops/test"]
 fn purity_asks_the_customers_server_and_remembers_while_it_is_down() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -25,6 +25,7 @@ fn wait_for_the_sessions_end(sandbox: &Sandbox) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn customers_sign_in_where_they_are_and_get_their_mail_while_they_stay() {
     apart(|| {
         let mut mailbox = Mailbox::new();

@@ -40,6 +40,7 @@ fn submit(sandbox: &Sandbox, node: &str, to: &str, subject: &str) {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn customers_send_mail_to_anybody_and_nobody_else_does() {
     apart(|| {
         // The server for all external domains, and the customer's own server.

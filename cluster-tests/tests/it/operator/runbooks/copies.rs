@@ -8,6 +8,7 @@ use super::acts::{all_is_delivered, hold_mail, primary_returns, wait_until_healt
 use super::{PAGES, Stage};
 
 #[test]
+#[ignore = "needs ops/test"]
 fn the_pages_about_lost_copies_end_what_they_are_about() {
     let mut stage = Stage::new();
     for name in ["HoldfastCopiesMissing", "HoldfastMailDamaged"] {

@@ -11,6 +11,7 @@ use super::{DOMAIN, PAGES, Stage};
 
 /// These pages break no node, so they need not wait for the soak.
 #[test]
+#[ignore = "needs ops/test"]
 fn the_pages_about_missed_mail_and_slips_end_what_they_are_about() {
     let mut stage = Stage::new();
     for name in [
@@ -25,6 +26,7 @@ fn the_pages_about_missed_mail_and_slips_end_what_they_are_about() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
 fn at_a_terminal_a_bounce_and_a_purge_ask_first_also_for_a_named_message() {
     let mut stage = Stage::new();
     hold_mail(&mut stage);
