@@ -2,7 +2,7 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, LazyLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_ledger::Member;
@@ -12,7 +12,7 @@ use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::simulated::address;
 use holdfast_system::simulated::{Machine, enter};
 use parking_lot::Mutex;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 use tokio::time::{Instant, sleep};
 
 use crate::{Options, Replica, WanProfile};
@@ -66,10 +66,9 @@ pub(super) fn options(
     }
 }
 
-/// The runtime has no driver for sockets, which would make system calls in each simulated millisecond.
 pub(super) fn machine(host: usize, wall: u64, seed: u64) -> (Runtime, Arc<Machine>) {
-    let runtime = Builder::new_current_thread()
-        .enable_time()
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
         .start_paused(true)
         .build()
         .unwrap();
@@ -80,11 +79,7 @@ pub(super) fn machine(host: usize, wall: u64, seed: u64) -> (Runtime, Arc<Machin
     (runtime, Arc::new(Machine::new(host, started, wall, seed)))
 }
 
-/// A port that no host connects to, because hosts use the switch. It belongs to a runtime that never runs.
 pub(super) fn listener() -> Listener {
-    static IDLE: LazyLock<Runtime> =
-        LazyLock::new(|| Builder::new_current_thread().enable_io().build().unwrap());
-    let _inside = IDLE.enter();
     Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap()
 }
 
