@@ -10,6 +10,10 @@ const EXPORTED_ASYNC_LINES_MAX: usize = 20;
 fn a_large_async_function_leaves_its_crate_as_a_boxed_future() {
     let mut faults = Vec::new();
     for (path, _) in sources("node") {
+        // No release has the simulated machine and network.
+        if path.ends_with("/simulated.rs") {
+            continue;
+        }
         for name in large_async_functions(&read(&path)) {
             faults.push(format!("{path}: let `{name}` return a BoxFuture"));
         }
