@@ -42,7 +42,7 @@ fn a_power_cut_takes_what_was_not_synced_and_nothing_else() {
 }
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI cuts the power at failpoints; needs root"]
 fn power_cuts_of_one_node_lose_nothing() {
     in_its_own_world(|| {
         let mut run = Run::on_machines(3, DISK_BYTES);

@@ -26,7 +26,7 @@ use crate::{ALWAYS_TRIED, is_soak, test_time};
 use player::Storm;
 
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI has the storm with people; needs root"]
 fn three_nodes_survive_a_storm() {
     in_its_own_world(|| survive(3));
 }
@@ -298,7 +298,7 @@ const PROBED: Duration = Duration::from_secs(4);
 
 /// Random faults are short, and seldom strike the right node. Here each ailment strikes the holder of a lease.
 #[test]
-#[ignore = "needs root"]
+#[ignore = "only ops/soak runs it: CI simulates it; needs root"]
 fn a_half_well_node_neither_disobeys_nor_keeps_mail_waiting() {
     in_its_own_world(|| {
         let [paused, moved] = DOMAINS;
