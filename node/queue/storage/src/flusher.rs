@@ -9,7 +9,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use holdfast_mail::mutant;
-use holdfast_system::spawn;
 use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
 use prometheus_client::registry::Registry;
@@ -118,7 +117,7 @@ impl Flusher {
         let (queue, waiting) = channel();
         #[cfg(any(test, feature = "simulation"))]
         if holdfast_system::simulated::here().is_some() {
-            spawn(run_simulated(waiting, dir, options, flush, after));
+            holdfast_system::spawn(run_simulated(waiting, dir, options, flush, after));
             return Ok(Self {
                 queue: Some(queue),
                 thread: Mutex::default(),
