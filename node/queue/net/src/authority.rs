@@ -148,6 +148,12 @@ impl Authority {
             ExtendedKeyUsagePurpose::ClientAuth,
         ];
         validity(&mut params, node_life());
+        // Clocks that are a year fast make all nodes renew. The certificates must still be valid when the clocks are right.
+        let founded = parse(&self.certificate)?
+            .validity()
+            .not_before
+            .to_datetime();
+        params.not_before = params.not_before.min(founded);
         self.sign(request, params)
     }
 
@@ -253,6 +259,13 @@ pub fn expires(certificate: &[u8]) -> Result<i64, AuthorityError> {
     Ok(parse(certificate)?.validity().not_after.timestamp())
 }
 
+/// As [`life`], for a node's certificate, which is backdated to the beginning of its authority.
+pub fn life_of_node(certificate: &[u8]) -> Result<(i64, i64), AuthorityError> {
+    let (begins, ends) = life(certificate)?;
+    let signed = ends.saturating_sub_unsigned(node_life().as_secs());
+    Ok((begins.max(signed), ends))
+}
+
 /// The time in which a certificate is meant to be used, in seconds of Unix time. It is valid a little earlier,
 /// because it is backdated.
 pub fn life(certificate: &[u8]) -> Result<(i64, i64), AuthorityError> {
@@ -355,6 +368,28 @@ mod tests {
             "the node's certificate ends first"
         );
         assert!(is_issued_by(&certificate, &ca.certificate));
+    }
+
+    #[test]
+    fn a_certificate_that_a_fast_clock_has_signed_is_valid_at_the_right_time() {
+        let cluster = [0xab; 16];
+        let mut ca = Authority::create(cluster).unwrap();
+        // By this clock, the cluster was founded long ago.
+        let mut params = CertificateParams::default();
+        params.not_before = (std::time::SystemTime::now() - 500 * DAY).into();
+        ca.certificate = params
+            .self_signed(&ca.key_pair().unwrap())
+            .unwrap()
+            .der()
+            .to_vec();
+        let (_, request) = request().unwrap();
+        let certificate = ca.sign_node(&request, NodeId(4), cluster).unwrap();
+        assert_eq!(
+            life(&certificate).unwrap().0,
+            life(&ca.certificate).unwrap().0
+        );
+        let (begins, ends) = life_of_node(&certificate).unwrap();
+        assert_eq!(ends.abs_diff(begins), NODE_LIFE.as_secs());
     }
 
     #[test]

@@ -46,7 +46,7 @@ impl NodeCredentials {
     /// Whether less than a sixth of the certificate's life is left. It should have been renewed long ago.
     pub(crate) fn is_late(&self) -> bool {
         let now = i64::try_from(holdfast_system::now().0 / 1000).unwrap_or(i64::MAX);
-        let life = authority::life(&self.now.load().certificate);
+        let life = authority::life_of_node(&self.now.load().certificate);
         life.is_ok_and(|(begins, ends)| ends - now < (ends - begins) / 6)
     }
 

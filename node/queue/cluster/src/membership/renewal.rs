@@ -2,7 +2,7 @@
 //!
 //! **Renewal.** A node renews its certificate when less than a third of its life is left. It makes a new key, and
 //! another member signs it with the time of its own clock. If a node with a wrong clock signed its own certificate,
-//! the certificate might not be valid yet, and the node could not connect any more.
+//! the certificate might have expired already, and the node could not connect any more.
 //!
 //! **A new authority.** The ledger has the new authority beside the old one (`OfferAuthority`).
 //!
@@ -162,7 +162,7 @@ fn retry_delay(left: Duration) -> Duration {
 
 /// How long a certificate is still valid, and whether it is old enough to be renewed.
 fn age(certificate: &[u8], jitter: f64) -> Result<(Duration, bool), String> {
-    let (begins, ends) = authority::life(certificate).map_err(|e| e.to_string())?;
+    let (begins, ends) = authority::life_of_node(certificate).map_err(|e| e.to_string())?;
     let left =
         Duration::from_secs(u64::try_from(ends - seconds(holdfast_system::now())).unwrap_or(0));
     Ok((left, left <= renew_below(begins, ends, jitter)))
