@@ -8,6 +8,7 @@ use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use futures::FutureExt;
 use holdfast_mail::mutant;
 use parking_lot::Mutex;
 use prometheus_client::metrics::histogram::{Histogram, exponential_buckets};
@@ -54,7 +55,7 @@ impl FlushTimes {
         );
     }
 
-    /// The age of the oldest flush that is still running.
+    /// For how long a store has been waiting for its disk, in any step of its flusher.
     #[must_use]
     pub fn running(&self) -> Duration {
         let latest = self.latest.lock();
@@ -72,17 +73,17 @@ impl FlushTimes {
     }
 
     fn begin(&self, dir: &Path) {
-        Cost::Flushes.add(1);
         let mut latest = self.latest.lock();
         latest.entry(dir.to_owned()).or_default().running_since = Some(Instant::now());
     }
 
-    fn end(&self, dir: &Path) {
+    fn end(&self, dir: &Path, moment: Moment) {
         if let Some(latest) = self.latest.lock().get_mut(dir)
             && let Some(since) = latest.running_since.take()
+            // An idle step may have had nothing to write.
+            && moment == Moment::Busy
         {
             latest.last_took = since.elapsed();
-            self.histogram.observe(latest.last_took.as_secs_f64());
         }
     }
 }
@@ -115,9 +116,10 @@ impl Flusher {
         after: impl FnMut(Moment) -> io::Result<()> + Send + 'static,
     ) -> io::Result<Self> {
         let (queue, waiting) = channel();
+        let running = run(waiting, dir, options, flush, after);
         #[cfg(any(test, feature = "simulation"))]
         if holdfast_system::simulated::here().is_some() {
-            holdfast_system::spawn(run_simulated(waiting, dir, options, flush, after));
+            holdfast_system::spawn(running);
             return Ok(Self {
                 queue: Some(queue),
                 thread: Mutex::default(),
@@ -125,7 +127,11 @@ impl Flusher {
         }
         let thread = std::thread::Builder::new()
             .name(name.into())
-            .spawn(move || run(&waiting, &dir, &options, flush, after))?;
+            .spawn(move || {
+                running
+                    .now_or_never()
+                    .expect("only a simulation makes it yield")
+            })?;
         Ok(Self {
             queue: Some(queue),
             thread: Mutex::new(Some(thread)),
@@ -161,23 +167,21 @@ impl Drop for Flusher {
     }
 }
 
-fn run(
-    waiting: &Receiver<Callback>,
-    dir: &Path,
-    options: &Options,
+/// The flusher. On a thread it blocks and never yields, so its first poll runs it to its end. It is a future only
+/// so that a simulation can run the same loop as a task.
+async fn run(
+    mut waiting: Receiver<Callback>,
+    dir: PathBuf,
+    options: Options,
     flush: impl Fn() -> io::Result<()>,
     mut after: impl FnMut(Moment) -> io::Result<()>,
 ) {
+    let times = &options.flush_times;
     let mut idle = true;
     let mut last_shared: Option<Instant> = None;
     loop {
-        let next = if idle {
-            waiting.recv().map_err(|_| RecvTimeoutError::Disconnected)
-        } else {
-            waiting.recv_timeout(IDLE)
-        };
         let mut covered = Vec::new();
-        let outcome = match next {
+        let moment = match next_write(&mut waiting, if idle { Duration::MAX } else { IDLE }).await {
             Ok(first) => {
                 // A woken thread preempts its writers, and would flush for each of them. So while flushes are shared,
                 // the writers run first. This returns at once if no other thread wants the core.
@@ -193,24 +197,33 @@ fn run(
                 if mutant("acknowledged-before-flush") {
                     covered.drain(..).for_each(|done| done(Ok(())));
                 }
-                idle = false;
-                options.flush_times.begin(dir);
-                let flushed = flush();
-                options.flush_times.end(dir);
-                flushed.and_then(|()| after(Moment::Busy).or_else(ignore_unless_final))
+                Moment::Busy
             }
-            Err(RecvTimeoutError::Timeout) => {
-                let done = after(Moment::Idle);
-                idle = done.is_ok();
-                done.or_else(ignore_unless_final)
-            }
+            Err(RecvTimeoutError::Timeout) => Moment::Idle,
             Err(RecvTimeoutError::Disconnected) => {
                 if let Err(error) = after(Moment::Idle).or_else(ignore_unless_final) {
-                    options.failed(dir, "the last flush", &error);
+                    options.failed(&dir, "the last flush", &error);
                 }
                 return;
             }
         };
+        // All the work is timed, because new writes wait for all of it.
+        if moment == Moment::Busy || !mutant("only-the-flush-is-timed") {
+            times.begin(&dir);
+        }
+        let begun = Instant::now();
+        let mut outcome = disk_latency(moment).await;
+        if moment == Moment::Busy {
+            Cost::Flushes.add(1);
+            outcome = outcome.and_then(|()| flush());
+            times.histogram.observe(begun.elapsed().as_secs_f64());
+        }
+        let outcome = outcome.and_then(|()| {
+            let done = after(moment);
+            idle = moment == Moment::Idle && done.is_ok();
+            done.or_else(ignore_unless_final)
+        });
+        times.end(&dir, moment);
         match outcome {
             Ok(()) => covered.into_iter().for_each(|done| done(Ok(()))),
             Err(_) if mutant("flush-error-ignored") => {
@@ -218,7 +231,7 @@ fn run(
             }
             Err(error) => {
                 // This comes first, because a callback may end the process.
-                options.failed(dir, "a flush", &error);
+                options.failed(&dir, "a flush", &error);
                 for done in covered {
                     done(Err(io::Error::new(error.kind(), error.to_string())));
                 }
@@ -241,51 +254,47 @@ fn ignore_unless_final(error: io::Error) -> io::Result<()> {
     }
 }
 
-/// The thread as a task, for a simulated disk that can be slow or fail.
-#[cfg(any(test, feature = "simulation"))]
-async fn run_simulated(
-    waiting: Receiver<Callback>,
-    dir: PathBuf,
-    options: Options,
-    flush: impl Fn() -> io::Result<()>,
-    mut after: impl FnMut(Moment) -> io::Result<()>,
-) {
-    use std::sync::mpsc::TryRecvError;
-
-    use holdfast_system::simulated::here;
-    loop {
-        let latency = here().map_or(1, |machine| 1 + machine.roll() % 8);
-        // The queue is read before the wait, because the flush does not cover later writes.
-        let mut covered: Vec<Callback> = match waiting.try_recv() {
-            Ok(first) => std::iter::once(first).chain(waiting.try_iter()).collect(),
-            Err(TryRecvError::Empty) => Vec::new(),
-            Err(TryRecvError::Disconnected) => return,
-        };
-        if mutant("acknowledged-before-flush") {
-            covered.drain(..).for_each(|done| done(Ok(())));
-        }
-        tokio::time::sleep(Duration::from_millis(latency)).await;
-        if covered.is_empty() && !mutant("acknowledged-before-flush") {
-            continue;
-        }
-        options.flush_times.begin(&dir);
-        if let Some(delay @ 1..) = here().map(|machine| machine.flush_delay()) {
-            tokio::time::sleep(Duration::from_millis(delay)).await;
-        }
-        options.flush_times.end(&dir);
-        let outcome = if here().is_some_and(|machine| machine.take_disk_failure()) {
-            Err(io::Error::other("IO error: Input/output error"))
-        } else {
-            flush().and_then(|()| after(Moment::Busy))
-        };
-        match outcome {
-            Err(error) if !mutant("flush-error-ignored") => {
-                options.failed(&dir, "a flush", &error);
-                return;
+#[allow(clippy::unused_async, reason = "a simulation waits")]
+async fn next_write(
+    waiting: &mut Receiver<Callback>,
+    limit: Duration,
+) -> Result<Callback, RecvTimeoutError> {
+    #[cfg(any(test, feature = "simulation"))]
+    if let Some(machine) = holdfast_system::simulated::here() {
+        use std::sync::mpsc::TryRecvError::{Disconnected, Empty};
+        let begun = Instant::now();
+        loop {
+            match waiting.try_recv() {
+                Ok(write) => return Ok(write),
+                Err(Disconnected) => return Err(RecvTimeoutError::Disconnected),
+                Err(Empty) if begun.elapsed() >= limit => return Err(RecvTimeoutError::Timeout),
+                Err(Empty) => {}
             }
-            _ => covered.into_iter().for_each(|done| done(Ok(()))),
+            tokio::time::sleep(Duration::from_millis(1 + machine.roll() % 8)).await;
         }
     }
+    waiting.recv_timeout(limit)
+}
+
+/// In a simulation, takes the time of the simulated disk, which may hang, or fail a flush.
+#[allow(
+    clippy::unused_async,
+    unused_variables,
+    reason = "only a simulation needs them"
+)]
+async fn disk_latency(moment: Moment) -> io::Result<()> {
+    #[cfg(any(test, feature = "simulation"))]
+    if let Some(machine) = holdfast_system::simulated::here() {
+        let begun = Instant::now();
+        let step = Duration::from_millis(1 + machine.roll() % 8);
+        while begun.elapsed() < step.max(Duration::from_millis(machine.flush_delay())) {
+            tokio::time::sleep(step).await;
+        }
+        if moment == Moment::Busy && machine.take_disk_failure() {
+            return Err(io::Error::other("IO error: Input/output error"));
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
