@@ -185,7 +185,11 @@ async fn catch_up(
         tokio::select! {
             promoted = &mut promotion => {
                 let end = match promoted {
-                    Ok(()) => Ok(Progress { done: true, ..step("voter") }),
+                    Ok(()) => {
+                        // The next command finds a node that is ready.
+                        cluster.test_anew().await;
+                        Ok(Progress { done: true, ..step("voter") })
+                    }
                     Err(error) => {
                         tracing::error!("this node is not a voter yet: {error}");
                         let mut error = Error::from(error);

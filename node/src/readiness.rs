@@ -1,6 +1,7 @@
 //! Whether senders should connect to this node, for `/readyz`.
 
 use holdfast_admin::NodeState;
+use holdfast_cluster::SelfTestOutcome;
 use holdfast_context::Cluster;
 use holdfast_context::observe::Check;
 use holdfast_ledger::query;
@@ -33,7 +34,7 @@ pub(super) fn checks(node_state: &NodeState, is_stopping: bool) -> Vec<Check> {
     checks
 }
 
-fn member_checks(cluster: &Cluster) -> [Check; 9] {
+fn member_checks(cluster: &Cluster) -> [Check; 10] {
     let fitness = cluster.fitness();
     [
         Check::that(
@@ -65,6 +66,11 @@ fn member_checks(cluster: &Cluster) -> [Check; 9] {
             "commits",
             cluster.commits() || !cluster.has_quorum(),
             "there is a leader, but entries do not commit, or this node's link or disk is bad; mail is not accepted",
+        ),
+        Check::that(
+            "self-test",
+            cluster.self_test() == SelfTestOutcome::Passed || !cluster.has_quorum(),
+            "the node has not stored and committed a test message lately; `holdfast status` says what it waits for",
         ),
         Check::that(
             "current",

@@ -52,3 +52,6 @@ impl ledger::Filter {
         }
     }
 }
+
+// prost derives no `Eq` for a message with a list of messages.
+impl Eq for ledger::Event {}

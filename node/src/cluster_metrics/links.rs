@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use holdfast_cluster::Measurements;
+use holdfast_cluster::{Measurements, SelfTestOutcome};
 use holdfast_context::Cluster;
 
 use super::Page;
@@ -13,7 +13,7 @@ impl Page<'_, '_> {
         self.gauge(
             "raft_commits",
             "1 while this node can get mail committed. Otherwise mail is rejected for now (4xx)",
-            f64::from(cluster.commits()),
+            f64::from(cluster.commits() && cluster.self_test() != SelfTestOutcome::Failed),
         )?;
         self.labelled(
             "link_broken",

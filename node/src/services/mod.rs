@@ -166,6 +166,9 @@ impl Node {
         services.start(Stage::Cluster, "readiness", Off, |stop| {
             readiness::run(cluster.clone(), stop)
         });
+        services.start(Stage::Cluster, "alarms", Off, |stop| {
+            holdfast_reports::alarms::run(cluster.clone(), stop)
+        });
         services.start(Stage::Cluster, "delivery", Off, |stop| {
             let mut options = settings.delivery.clone();
             options.notifier = Some(Arc::new(adapters::BrandedNotifier {

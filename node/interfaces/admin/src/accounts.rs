@@ -153,6 +153,11 @@ fn account_to_wire(account: Account) -> wire::Account {
         may_act: account.may_act,
         has_recovery_address: account.reset_address.is_some(),
         locked_until_ms: account.locked_until.map_or(0, |at| at.0),
+        network_locks_ms: account
+            .places
+            .iter()
+            .filter_map(|it| Some(it.locked_until?.0))
+            .collect(),
         signed_in_at_ms: account.signed_in_at.map_or(0, |at| at.0),
         name: account.name,
         domains: account.domains.iter().map(ToString::to_string).collect(),

@@ -119,6 +119,8 @@ pub(crate) struct Phase {
     pub(crate) retired: watch::Sender<bool>,
     /// Set when a peer says that this node was removed from the cluster.
     pub(crate) removed: watch::Sender<bool>,
+    /// Why this node is about to stop, if its history differs from the leader's.
+    pub(crate) diverged: watch::Sender<Option<String>>,
 }
 
 /// Functions that the crates above this one have registered.
@@ -198,6 +200,20 @@ impl Replica {
     #[must_use]
     pub fn time(&self) -> Timestamp {
         self.0.peers.clock.time()
+    }
+
+    /// The time for ids, and for the age of what the ledger has: this node's clock, unless the log is far ahead of it.
+    /// The log is ahead after fast clocks were corrected. [`Self::time`] alone would not do, because it is old on a node
+    /// that catches up.
+    #[must_use]
+    pub fn ledger_now(&self) -> Timestamp {
+        self.0.peers.clock.ledger_now()
+    }
+
+    /// An id for a message, an import or a drill. The ledger refuses or forgets ids that look old by logged time.
+    #[must_use]
+    pub fn new_id(&self) -> MessageId {
+        MessageId::new(self.ledger_now(), crate::random_id())
     }
 
     /// A consistent view of what this node has applied. It may lag behind the leader.

@@ -25,7 +25,7 @@
 //! | Which body goes to a peer next, and how long does one wait for a quorum? | `bodies/lane.rs`, `writer.rs` there |
 //! | May a message be passed through, or must it be queued? | `acceptor/passed.rs`, `inbound/src/transaction/overtaking.rs` |
 //! | How does a node find a bad copy, and when is a message damaged? | `bodies/scrub.rs`, `damage.rs` there, `ledger/src/mail/message/damage.rs` |
-//! | Is a node current, or a spare? | `membership/health.rs` |
+//! | Is a node current, or a spare? | `membership/health.rs`, `acceptor/self_test.rs`, `status/fresh_reports.rs` |
 //! | How many good copies are there, and may a node go? | `membership/redundancy.rs` |
 //! | When do commands share an entry, and how many entries are in transit? | `raft/batches.rs`, `pipeline.rs` there |
 //! | Which node leads? | `membership/leadership/`, `membership/maintenance.rs` |
@@ -72,6 +72,7 @@ pub use bodies::{Bodies, BodyCheck, BodyError, BodyReader, BodyReport, BodyWrite
 pub use faults::{CutOff, Fault, Faults};
 pub use founding::found;
 pub use handle::Replica;
+pub use holdfast_cluster_proto::self_test::Outcome as SelfTestOutcome;
 pub use lifecycle::start;
 pub use links::{BrokenLink, broken_links};
 pub use membership::credentials::read as credentials;

@@ -155,7 +155,7 @@ pub fn start(
             store: ledger,
             flush_times: options.flush_times.clone(),
             bodies,
-            acceptor: acceptor::Memory::open(&options.data_dir),
+            acceptor: acceptor::Memory::open(&options.data_dir, peers.clock.ledger_now()),
             peers,
             profile: options.profile,
             effects,
@@ -221,6 +221,8 @@ pub fn start(
         replica.spawn_vital(succession::run(replica.clone()));
         replica.spawn_vital(comparison::run(replica.clone()));
         replica.spawn_vital(links::probe::run(replica.clone()));
+        replica.spawn_vital(acceptor::self_test::run(replica.clone()));
+        replica.spawn_vital(divergence::stop_when_found(replica.clone()));
         spawn(promotion::resume_promotions(replica.clone()));
         spawn(announce::run(replica.clone()));
         spawn(migration::run(replica.clone()));
@@ -228,6 +230,8 @@ pub fn start(
         if let Some(bootstrap) = bootstrap {
             found_cluster(&replica, bootstrap).await?;
             Identity::forget_ca_key(&options.data_dir)?;
+            // The next command finds a node that is ready.
+            replica.test_anew().await;
         }
         Ok(replica)
     })

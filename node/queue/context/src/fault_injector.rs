@@ -250,7 +250,7 @@ impl Cluster {
         let known = known.iter().find(|known| known.id == drill);
         let known = known.ok_or("this node does not know the drill yet")?;
         let is_coordinator = caller.0 == known.plan.coordinator;
-        let goes_on = is_coordinator && known.is_under_way(now());
+        let goes_on = is_coordinator && known.is_under_way(self.ledger_now());
         if goes_on && self.fault_injector().begin(known, lasts) {
             Ok(())
         } else {
@@ -350,7 +350,8 @@ fn drill_id(bytes: &[u8]) -> Result<MessageId, String> {
 
 fn under_way(view: &View) -> Result<Option<Drill>, KvError> {
     let mut all = drills(view)?.into_iter();
-    Ok(all.find(|drill| drill.is_under_way(now())))
+    let now = now().max(holdfast_ledger::query::now(view)?);
+    Ok(all.find(|drill| drill.is_under_way(now)))
 }
 
 /// Refuses the removal of a member during a drill. A node's failure might be simulated, and a removal would change what

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use holdfast_cluster::NodeReport;
+use holdfast_cluster::membership::fails_self_test;
 use holdfast_ledger::customers::allowance;
 use holdfast_ledger::{Member, query};
 use holdfast_mail::Domain;
@@ -76,7 +77,10 @@ impl Cluster {
     pub fn note_reports(&self, reports: &[NodeReport]) -> Vec<Member> {
         let takes_mail = |member: &Member| {
             let its = reports.iter().find(|report| report.member.id == member.id);
-            matches!(its, Some(NodeReport { status: Ok(it), .. }) if !it.drained && !it.closed && !it.disk_low && !it.cut_off)
+            let status = its.and_then(|report| report.status.as_ref().ok());
+            status.is_some_and(|it| {
+                !(it.drained || it.closed || it.disk_low || it.cut_off || fails_self_test(it))
+            })
         };
         let live: Vec<Member> = self.members().into_iter().filter(takes_mail).collect();
         let names = live

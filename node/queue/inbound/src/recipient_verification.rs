@@ -18,7 +18,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::{now, random_id};
+use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
@@ -223,7 +223,7 @@ impl RecipientVerification {
         let view = self.cluster.view();
         let policy = query::policy(&view, domain)?;
         Ok(query::cached_answer(&view, domain, "")?
-            .is_none_or(|known| known.at.plus(policy.yes) <= now()))
+            .is_none_or(|known| known.at.plus(policy.yes) <= self.cluster.ledger_now()))
     }
 
     /// Records the answers in the ledger, and returns the result for the recipient.

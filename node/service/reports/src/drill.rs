@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::drill::{
     self as stored, DrillPlan, DrillReport, DrillVerdict, drills, schedules,
@@ -53,7 +52,7 @@ pub fn planned(cluster: &Cluster, plan: &DrillPlan) -> Drill {
 
 #[must_use]
 pub fn of(cluster: &Cluster, drill: stored::Drill) -> Drill {
-    let under_way = drill.is_under_way(now());
+    let under_way = drill.is_under_way(cluster.ledger_now());
     let mut events = drill.events;
     // The events come from several nodes and may arrive in another order.
     events.sort_by_key(|event| event.at_ms);

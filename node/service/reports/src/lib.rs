@@ -1,16 +1,20 @@
 //! What operators read about the cluster, at the command line and in the console.
 //!
+//! - `faults/`: the tables of what can be wrong with a node or the cluster, which all the others read.
 //! - `status/`: the nodes, the cluster's health, and the oldest mail.
 //! - `events/`: the problems that begin and end.
-//! - `readiness.rs`: whether the cluster is ready for customers. Only this report changes the state: its faults are stored.
+//! - `alarms/`: the faults of which operators get notices.
+//! - `readiness.rs`: whether the cluster is ready for customers. Its faults are stored.
 //! - `trace/`: the history of a message.
 //! - `domain.rs`, `drill.rs`: one domain; the drills and their schedules.
 //!
 //! The result types are declared once, in `proto/report.proto`, so that no interface has to copy them.
 
+pub mod alarms;
 pub mod domain;
 pub mod drill;
 pub mod events;
+pub mod faults;
 pub mod readiness;
 pub mod status;
 pub mod trace;

@@ -10,6 +10,7 @@ use holdfast_operations::readiness::{self, Finding, Verdict};
 use holdfast_operations::watch::Surveys;
 use holdfast_report_proto::{self as report, readiness_finding};
 
+use crate::faults::{Gravity, cluster, node, see_runbook};
 use crate::status::health::{Tolerance, has_unfit_member};
 use crate::status::status;
 
@@ -29,7 +30,10 @@ pub fn check<'a>(
             .nodes
             .iter()
             .flat_map(|node| links(node, &status.nodes));
-        let findings = links.chain([spare(&status)]).chain(others);
+        let findings = links
+            .chain(unfit(&status.nodes))
+            .chain([spare(&status)])
+            .chain(others);
         Ok(report::Readiness {
             findings: findings.map(reported).collect(),
         })
@@ -42,7 +46,12 @@ fn links(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Vec<Finding> 
     let broken = node.broken_links.iter();
     let mut findings = Vec::from_iter(broken.map(|it| Links.fault(name, &it.text, &it.fix)));
     if !node.reachable {
-        let found = format!("{name} does not answer: {}", node.error);
+        let fault = if node.diverged {
+            &node::DIVERGED
+        } else {
+            &node::SILENT
+        };
+        let found = fault.text(node, all);
         findings.push(Links.fault(name, found, format!("on {name}: holdfast doctor")));
     } else if node.level < level::READINESS {
         let why = format!("the version of {name} does not probe its links");
@@ -59,9 +68,20 @@ fn links(node: &report::NodeStatus, all: &[report::NodeStatus]) -> Vec<Finding> 
     findings
 }
 
+/// The faults of the nodes that answer. A cluster of five can have one, and still a spare.
+fn unfit(all: &[report::NodeStatus]) -> impl Iterator<Item = Finding> {
+    all.iter()
+        .filter(|node| node.reachable && !node.bad_link)
+        .filter_map(|node| {
+            let fault = node::faults(node)
+                .find(|it| it.gravity >= Gravity::Degraded && it.alert.is_some())?;
+            Some(Spare.fault(&node.name, fault.text(node, all), see_runbook(fault.alert?)))
+        })
+}
+
 fn spare(status: &report::StatusReply) -> Finding {
     const SEE_WHY: &str = "see why: holdfast status";
-    if !status.quorum || status.stalled {
+    if cluster::outage(status).is_some() {
         return Spare.fault("", "the cluster accepts no mail now", SEE_WHY);
     }
     let by_quorum = Tolerance::of(&status.nodes, None);

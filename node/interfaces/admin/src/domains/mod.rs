@@ -13,6 +13,7 @@ use std::time::Duration;
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
+use holdfast_ledger::Filter;
 use holdfast_ledger::{Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, Route, query};
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::accounts::issuer;
@@ -24,6 +25,7 @@ use holdfast_operations::domains::lifetime::Shortened;
 use holdfast_operations::domains::names::{current_record, parse};
 use holdfast_operations::domains::state::{Audience, DomainState};
 use holdfast_operations::domains::summary::{Listing, Stage, Summary};
+use holdfast_operations::readiness;
 use holdfast_operations::self_service::DomainActor;
 use holdfast_operations::{Error, erasure};
 use holdfast_reports::{ResultStream, domain as report};
@@ -156,6 +158,12 @@ pub(super) async fn set(
     } else {
         None
     };
+    let filter_warning = if change.policy.filter() == Filter::Off {
+        None
+    } else {
+        readiness::filter_warning(&cluster).await
+    };
+    let warnings = [purge_warning, primary_warning, filter_warning];
     Ok(match change::set(&cluster, &call.person, change).await? {
         Changed::Order(order) => {
             to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
@@ -168,7 +176,7 @@ pub(super) async fn set(
             name,
             primary,
             shortened: shortened.as_ref().map(shortened_to_wire),
-            warning: Vec::from_iter(purge_warning.into_iter().chain(primary_warning)).join("; "),
+            warning: Vec::from_iter(warnings.into_iter().flatten()).join("; "),
             ..wire::Domain::default()
         },
     })

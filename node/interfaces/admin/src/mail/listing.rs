@@ -67,7 +67,9 @@ async fn send(
             } = &found
             {
                 if listed.state == State::Queued && reports.is_none() {
-                    reports = Some(cluster.reports_with_tries().await);
+                    let all = reports.insert(cluster.reports_with_tries().await);
+                    let silent = all.iter().filter(|report| report.status.is_err());
+                    mail.silent_nodes = silent.map(|it| it.member.name.clone()).collect();
                 }
                 let read =
                     add_retry_and_expiry(cluster, reports.as_deref(), domain, listed, &mut mail);

@@ -58,6 +58,9 @@ async fn change(
         } else {
             poll_undrain(cluster, node, &name, until).await
         };
+        if drained && done {
+            drain::confirm(cluster, node).await?;
+        }
         let is_listening = reporter.report(step, done).await;
         // The change is committed, so it takes effect even if the operator has disconnected.
         if done || !is_listening {

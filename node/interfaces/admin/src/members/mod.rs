@@ -159,6 +159,8 @@ async fn remove(
         reporter.send(step).await;
         return Ok(());
     }
+    // The leader checks again. Without one, the request would wait, and take effect when its operator has given up.
+    membership::may_go(cluster, node).await.map_err(conflict)?;
     let asked = "asked the leader, which moves leadership and leases away first".to_owned();
     reporter.report(asked, false).await;
     let note = format!("removal of node {} ({node}) asked for", request.node);

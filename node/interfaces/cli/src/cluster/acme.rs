@@ -91,7 +91,7 @@ pub(crate) async fn run(
                 let done = json!({"directory": directory, "dry_run": dry_run});
                 output.json("cluster-acme-use/v1", &done)?;
             } else if dry_run {
-                output.line("The certificate can be ordered there. Nothing was changed.")?;
+                output.line("The certificate would be ordered there. That server was not tried. Nothing was changed.")?;
             } else {
                 output.line(format!(
                     "The cluster orders a certificate for the names of all nodes at {directory}."

@@ -370,10 +370,7 @@ fn row(account: &Shown, now: Now) -> [String; 6] {
             "operator" if !account.may_act => "(console operator, only drills)".to_owned(),
             role => format!("(console {role})"),
         },
-        match account.locked_until_ms {
-            until if now.is_past(until) => "active".to_owned(),
-            until => format!("locked for {}", now.until(until)),
-        },
+        lock_state(account, now),
         if account.second_factor { "yes" } else { "no" }.to_owned(),
         account.tokens.len().to_string(),
         match account.signed_in_at_ms {
@@ -381,6 +378,17 @@ fn row(account: &Shown, now: Now) -> [String; 6] {
             _ => format!("{age} ago from {}", output::plain(&account.signed_in_from)),
         },
     ]
+}
+
+fn lock_state(account: &holdfast_admin_proto::Account, now: Now) -> String {
+    if !now.is_past(account.locked_until_ms) {
+        return format!("locked for {}", now.until(account.locked_until_ms));
+    }
+    let locks = account.network_locks_ms.iter();
+    match locks.filter(|until| !now.is_past(**until)).count() {
+        0 => "active".to_owned(),
+        networks => format!("locked for {}", output::count(networks as u64, "network")),
+    }
 }
 
 async fn token(client: &mut Client, command: Token, output: Output) -> Result<(), Failure> {

@@ -20,8 +20,8 @@ use crate::output::progress::follow;
 use crate::status;
 
 const START_TIME_MAX: Duration = Duration::from_secs(60);
-/// A node that has not stopped this long after SIGTERM is killed.
-const STOP_TIME_MAX: Duration = Duration::from_secs(15);
+/// A node that has not stopped this long after SIGTERM is killed. Without a quorum, its delivery alone waits 20 seconds.
+const STOP_TIME_MAX: Duration = Duration::from_secs(30);
 const POLL_EVERY: Duration = Duration::from_millis(50);
 /// The tokens of a sandbox are used at once.
 const INVITATION_SECONDS: u64 = 600;

@@ -79,7 +79,16 @@ fn as_text(findings: &[ReadinessFinding]) -> String {
 fn summary(findings: &[ReadinessFinding]) -> String {
     let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
     match (count(Verdict::Fault), count(Verdict::NotTried)) {
-        _ if is_ready(findings) => "Ready: all that the nodes can try is good.".to_owned(),
+        _ if is_ready(findings) => {
+            let domains = findings
+                .iter()
+                .find(|it| it.subject == Subject::Domains.word());
+            let domains = domains.map(|it| format!(" {}.", plain(&it.found)));
+            format!(
+                "Ready: all that the nodes can try is good.{}",
+                domains.unwrap_or_default()
+            )
+        }
         (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
         (faults, untried) => {
             let faults = output::count(faults as u64, "fault");

@@ -4,15 +4,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast_admin_proto::{Incident, NodeStatus, StatusReply};
+use holdfast_reports::faults::node::{self, CLOCK_WRONG, DIVERGED};
+use holdfast_reports::faults::{Gravity, cluster, see_runbook};
 use holdfast_reports::status::{blocked, bounces};
 
 use super::Check;
 use crate::failure::Failure;
 use crate::output;
 use crate::status::is_healthy;
-
-/// A larger difference between two clocks is a fault. The cluster itself corrects only those above two seconds.
-const CLOCK_SKEW_MAX_MS: u64 = 1_000;
 
 /// The result if the user may not open the admin socket.
 pub(super) fn unknown(socket: &Path) -> Check {
@@ -61,8 +60,9 @@ pub(super) fn all(answer: Option<Result<StatusReply, Failure>>) -> Vec<Check> {
 fn judge_cluster(status: &StatusReply) -> Check {
     let found = format!("the node runs; {}", status.health);
     if !status.quorum {
-        let fix = "see /usr/share/doc/holdfast/runbooks/HoldfastNoQuorum.md";
-        Check::fault("node", found, fix)
+        Check::fault("node", found, see_runbook(cluster::NO_QUORUM.alert))
+    } else if let Some(outage) = cluster::outage(status) {
+        Check::warn("node", found, see_runbook(outage.alert))
     } else if status.impaired || !is_healthy(status) {
         Check::warn("node", found, "list the problems: holdfast events")
     } else {
@@ -72,7 +72,7 @@ fn judge_cluster(status: &StatusReply) -> Check {
 
 fn incident(incident: &Incident) -> Option<Check> {
     let Incident { text, alert, .. } = incident;
-    let fix = format!("see /usr/share/doc/holdfast/runbooks/{alert}.md");
+    let fix = see_runbook(alert);
     if incident.kind == bounces::KIND {
         return Some(Check::warn("bounces", text.clone(), fix));
     }
@@ -116,6 +116,9 @@ fn judge_peer(node: &NodeStatus) -> Check {
         cluster_address,
         ..
     } = node;
+    if let Some(alert) = DIVERGED.alert.filter(|_| DIVERGED.applies_to(node)) {
+        return Check::fault("peer", DIVERGED.text(node, &[]), see_runbook(alert));
+    }
     if !node.reachable {
         return Check::fault(
             "peer",
@@ -133,15 +136,18 @@ fn judge_peer(node: &NodeStatus) -> Check {
         _ => format!("{} behind", output::span(off)),
     };
     let found = format!("{name} answers after {rtt_ms:.1} ms; its clock is {clock}");
-    // The round trip limits how exactly the clocks can be compared.
-    if node.clock_ahead_ms.unsigned_abs() > CLOCK_SKEW_MAX_MS + node.rtt_micros / 1000 {
+    if CLOCK_WRONG.applies_to(node) {
         return Check::fault(
             "peer",
             found,
             format!("synchronize the clocks of this machine and of {name} by NTP"),
         );
     }
-    Check::ok("peer", found)
+    let mut faults = node::faults(node).filter(|it| it.gravity >= Gravity::Degraded);
+    match faults.find_map(|it| Some((it, it.alert?))) {
+        Some((fault, alert)) => Check::warn("peer", fault.text(node, &[]), see_runbook(alert)),
+        None => Check::ok("peer", found),
+    }
 }
 
 #[cfg(test)]
@@ -154,6 +160,7 @@ mod tests {
         let verdict = |quorum, impaired, current| {
             let node = NodeStatus {
                 current,
+                reachable: true,
                 ..NodeStatus::default()
             };
             let status = StatusReply {
@@ -213,6 +220,7 @@ mod tests {
         let peer = |reachable, clock_ahead_ms| NodeStatus {
             reachable,
             clock_ahead_ms,
+            current: reachable,
             rtt_micros: 200_000,
             ..NodeStatus::default()
         };

@@ -77,6 +77,12 @@ pub(super) async fn run(
     let mut table = output::table(&columns, &["AGE", "BYTES", "TRIES"]);
     let mut last_progress = Instant::now();
     while let Some(mail) = client::next(failed, &mut list).await? {
+        for node in &mail.silent_nodes {
+            eprintln!(
+                "{} does not answer, so its tries are not counted.",
+                output::plain(node)
+            );
+        }
         if let Some(searched) = mail.progress {
             if last_progress.elapsed() >= PROGRESS_EVERY {
                 last_progress = Instant::now();

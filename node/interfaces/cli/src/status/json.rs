@@ -1,6 +1,7 @@
 //! The cluster's status as JSON.
 
 use holdfast_admin_proto::{Incident, StatusReply};
+use holdfast_reports::faults::node::takes_mail;
 use serde_json::json;
 
 use super::{copies, is_healthy, leader};
@@ -73,7 +74,9 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
             "bodies_unchecked": node.bodies_unchecked,
             "held": node.held,
             "disk_low": node.disk_low,
-            "takes_mail": node.reachable && !node.drained && !node.disk_low && !node.closed && !node.cut_off,
+            "takes_mail": takes_mail(node),
+            "self_test_failed": node.self_test_failed,
+            "diverged": node.diverged,
             "accepted": node.accepted,
             "delivered": node.delivered,
             "version": node.version,

@@ -7,7 +7,8 @@ pub(crate) mod top;
 
 use clap::Args;
 use holdfast_admin_proto::{Empty, NodeStatus, StatusReply};
-use holdfast_reports::status::{is_joining, judge_for_older_node};
+pub(crate) use holdfast_reports::faults::is_healthy;
+use holdfast_reports::status::judge_for_older_node;
 use serde_json::json;
 
 use crate::cli::Global;
@@ -77,28 +78,6 @@ async fn state_hash(client: &mut Client, output: Output) -> Result<Exit, Failure
     );
     output.result("state-hash/v1", &value, &text)?;
     Ok(Exit::Done)
-}
-
-/// Whether every member answers, takes mail, has all bodies and reaches its peers, entries commit, and no incident
-/// needs a person. Refused bounces depend on other servers, and must not stop a script that waits for the nodes.
-pub(crate) fn is_healthy(status: &StatusReply) -> bool {
-    !status.cluster_id.is_empty()
-        && status.quorum
-        && !status.no_room
-        && !status.stalled
-        && (status.incidents.iter())
-            .all(|it| it.alert.is_empty() || it.kind == holdfast_reports::status::bounces::KIND)
-        && status.copies_min != Some(0)
-        && (status.nodes.iter()).all(|node| is_node_healthy(node) || is_joining(node))
-}
-
-/// Whether a node does its share of the work. A drained node is not expected to take mail.
-fn is_node_healthy(node: &NodeStatus) -> bool {
-    node.current
-        && node.broken_links.is_empty()
-        && node.bodies_missing == 0
-        && !node.bodies_unchecked
-        && (node.drained || !node.disk_low && !node.closed)
 }
 
 pub(crate) fn leader(status: &StatusReply) -> Option<&NodeStatus> {

@@ -4,7 +4,8 @@ use std::io::{self, IsTerminal};
 
 use holdfast_admin_proto::{DomainStatus, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
-use holdfast_reports::status::{blocked, is_joining};
+use holdfast_reports::faults::Gravity;
+use holdfast_reports::faults::node::{self, FETCHING};
 
 use super::{Part, copies, leader};
 use crate::drill;
@@ -54,16 +55,13 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         Part::Nodes => usize::MAX,
     };
     lines.extend(table_lines(&nodes(status, part), width));
-    for node in status.nodes.iter().filter(|node| !node.reachable) {
-        let why = output::plain(&node.error);
-        lines.extend(output::wrapped(&format!("{}: {why}", node.name), columns));
-    }
-    for found in status
-        .nodes
-        .iter()
-        .filter_map(|node| blocked::finding(node, &status.nodes))
-    {
-        lines.extend(output::wrapped(&format!("{}.", found.what), columns));
+    for node in &status.nodes {
+        // The first line and the table say all about a planned state.
+        for fault in node::faults(node).filter(|it| it.gravity != Gravity::Planned) {
+            let Some(alert) = fault.alert else { continue };
+            let text = format!("{} (runbook {alert}).", fault.text(node, &status.nodes));
+            lines.extend(output::wrapped(&text, columns));
+        }
     }
     for drill in &status.drills {
         lines.push(format!(
@@ -277,20 +275,14 @@ fn upgrade_advice(status: &StatusReply) -> Option<String> {
 }
 
 pub(super) fn state(node: &NodeStatus) -> String {
-    if !node.reachable {
-        return "unreachable".to_owned();
-    }
-    match node.bodies_missing {
-        0 if node.bodies_unchecked => "checking bodies".to_owned(),
-        0 if node.drained => "drained".to_owned(),
-        0 if node.disk_low => "disk full".to_owned(),
-        0 if is_joining(node) => "joining".to_owned(),
-        0 if node.cut_off => "cut off".to_owned(),
-        0 if !node.current => "behind".to_owned(),
-        0 if node.closed => "takes no mail".to_owned(),
-        0 if node.bad_link => "bad link".to_owned(),
-        0 => "ready".to_owned(),
-        missing => format!("fetching {}", output::count(missing, "body")),
+    match node::faults(node).next() {
+        None => "ready".to_owned(),
+        Some(fault) if *fault == FETCHING => format!(
+            "{} {}",
+            fault.state,
+            output::count(node.bodies_missing, "body")
+        ),
+        Some(fault) => fault.state.to_owned(),
     }
 }
 
@@ -390,7 +382,7 @@ NODE  REGION  ROLE    STATE        LAG    RTT  MAIL  FREE  VERSION
 n1    eu      leader  ready          0      -   318   71%  0.1.0
 n2    us      voter   ready          1  40 ms   318   71%  0.1.0
 n3    ap      voter   unreachable    -      -     -     -  -
-n3: no answer within 2 s
+n3 does not answer: no answer within 2 s (runbook HoldfastNodeDown).
 
 Mail: 318 messages, 41 MB. Queued: 316. Refused, on hold, deleted or
 notifications: 2 (holdfast mail list).

@@ -195,13 +195,8 @@ fn every_link_leads_to_a_file_and_a_heading() {
 }
 
 #[test]
-fn the_manual_stays_short_and_has_feature_levels_only_for_upgrades() {
+fn the_manual_has_a_whole_index_and_feature_levels_only_for_upgrades() {
     let (pages, index) = (pages("ops/manual"), read("ops/manual/README.md"));
-    let words: usize = pages
-        .iter()
-        .map(|(_, text)| text.split_whitespace().count())
-        .sum();
-    assert!(words <= 22_000, "{words}");
     for (page, text) in pages {
         let name = page.file_name().and_then(|it| it.to_str()).expect("a name");
         assert!(

@@ -43,7 +43,14 @@ const DELAY_MAX: Duration = Duration::from_secs(30);
 const LISTED_MAX: usize = 10;
 
 /// These kinds of events come first, because they explain most others.
-const CAUSES: [&str; 4] = ["quorum_lost", "stalled", "drill_begun", "node_unreachable"];
+const CAUSES: [&str; 6] = [
+    "quorum_lost",
+    "stalled",
+    "drill_begun",
+    "node_diverged",
+    "self_test_failed",
+    "node_unreachable",
+];
 
 /// Among the events of domains, these come first: mail is not accepted, or is about to be lost.
 const SEVERE: [&str; 6] = [
@@ -56,7 +63,12 @@ const SEVERE: [&str; 6] = [
 ];
 
 /// Titles for the kinds of events whose names do not say enough.
-const TITLES: [(&str, &str); 14] = [
+const TITLES: [(&str, &str); 16] = [
+    (
+        "node_diverged",
+        "A node has stopped, because its copy differs",
+    ),
+    ("self_test_failed", "A node fails its self-test"),
     ("link_broken", "A node cannot reach another"),
     ("node_unreachable", "Node does not answer"),
     ("node_blocked", "Servers take no mail from a node"),

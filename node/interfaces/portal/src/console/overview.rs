@@ -13,6 +13,7 @@ use holdfast_mail::Domain;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_operations::whereabouts::{what_reply_means, why_down};
+use holdfast_reports::faults;
 use holdfast_reports::status::{self, Health, Verdict};
 use holdfast_reports::{DomainStatus, StatusReply, plain};
 
@@ -142,7 +143,7 @@ fn banner(status: &StatusReply, health: Health) -> (&'static str, &'static str, 
     match health.verdict {
         // The headline speaks only of this node: the other nodes may have a quorum.
         _ if !status.quorum => ("red", "This node has no quorum", all),
-        _ if status.stalled || status.no_room => ("red", "No mail is accepted", all),
+        _ if faults::cluster::outage(status).is_some() => ("red", "No mail is accepted", all),
         Verdict::Healthy => ("green", "The cluster is healthy", health.details),
         Verdict::NoSpare => ("yellow", "The cluster works", health.details),
         Verdict::Impaired => (

@@ -112,7 +112,7 @@ impl DomainStatus {
         let view = portal.cluster.view();
         let domain = &record.name;
         let policy = query::policy(&view, domain)?;
-        let now = holdfast_cluster::now();
+        let now = portal.cluster.ledger_now();
         let oldest = query::queued(&view, domain, None, 1)?.into_iter().next();
         let reach = query::reach(&view, domain)?.filter(|_| !policy.signed_in_only);
         let health = query::health(&view, domain)?;

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::Fingerprint;
 use super::answers_file::{AnswersFile, Note};
-use crate::{PeerRequest, Replica, now};
+use crate::{PeerRequest, Replica};
 
 const RECORD_TIME_MAX: Duration = Duration::from_secs(20);
 
@@ -61,7 +61,7 @@ struct State {
 }
 
 impl Answers {
-    pub(super) fn open(data_dir: &Path) -> Self {
+    pub(super) fn open(data_dir: &Path, started: Timestamp) -> Self {
         let file = AnswersFile::open(data_dir);
         let notes = file.notes().unwrap_or_else(|error| {
             tracing::warn!("the answers to senders from before the start cannot be read: {error}");
@@ -74,7 +74,7 @@ impl Answers {
                 notes: Some(notes),
             }),
             file: Arc::new(Mutex::new(file)),
-            started: now(),
+            started,
             sender_left: Notify::new(),
         }
     }

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use holdfast_ledger::{Command, Origin, Reply, level, query};
 use holdfast_mail::{MessageId, NodeId, mutant};
 use holdfast_system::{failpoint, random};
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use super::answers::{self, Heard, PendingAnswer};
 use super::{Fingerprint, Message, NotAccepted, OpenAnswer, Outcome, Receipt};
@@ -66,7 +66,7 @@ impl Message {
             let mut proposal = Proposal {
                 message: &self,
                 replica: &self.body.replica,
-                deadline: Instant::now() + ACCEPT_TIME_MAX,
+                deadline: Instant::now() + failpoint::limit(ACCEPT_TIME_MAX),
                 open_answer: None,
                 may_commit_late: false,
             };
@@ -89,7 +89,9 @@ impl Proposal<'_> {
             return self.replica.propose(command(), self.deadline).await;
         }
         if let Some(fingerprint) = message.fingerprint {
-            self.open_answer = Some(PendingAnswer::new(self.replica, self.id(), fingerprint).await);
+            let noted = PendingAnswer::new(self.replica, self.id(), fingerprint);
+            let hangs = |_| ProposeError::NotProposed("this node's disk does not answer".into());
+            self.open_answer = Some(timeout_at(self.deadline, noted).await.map_err(hangs)?);
         }
         let mut origin = Origin {
             fingerprint: message.fingerprint.unwrap_or_else(random),
@@ -169,6 +171,7 @@ impl Proposal<'_> {
         let why = match replied {
             Ok(Reply::Accepted { .. }) => {
                 failpoint::reach("before-reply");
+                self.replica.0.acceptor.self_test.note_accepted_message();
                 return self.accepted(id);
             }
             Ok(Reply::Equal { message, .. }) => return self.accepted(message),
@@ -199,7 +202,7 @@ impl Proposal<'_> {
             return self.refused(why);
         }
         let id = self.id();
-        let deadline = Instant::now() + CANCEL_TIME_MAX;
+        let deadline = Instant::now() + failpoint::limit(CANCEL_TIME_MAX);
         let cancel = Command::Cancel { message: id };
         match self.replica.propose(cancel, deadline).await {
             Ok(Reply::Cancelled) => {

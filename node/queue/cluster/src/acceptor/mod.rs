@@ -15,11 +15,13 @@
 //! | `commit.rs` | proposal and cancel, and what an equal message in the ledger means |
 //! | `answers.rs`, `answers_file.rs` | which senders got this node's answer, also after a restart |
 //! | `passed.rs` | messages that go to a primary without the queue, and their repeats |
+//! | `self_test.rs` | the proof that this node can accept mail, also when none comes |
 
 mod answers;
 mod answers_file;
 mod commit;
 mod passed;
+pub(crate) mod self_test;
 
 use std::io;
 use std::path::Path;
@@ -29,13 +31,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use holdfast_ledger::{Member, Refusal};
-use holdfast_mail::{BodyRef, Envelope, MessageId};
+use holdfast_mail::{BodyRef, Envelope, MessageId, Timestamp};
 use holdfast_system::failpoint;
 
-use crate::{BodyWriter, Replica, now, random_id};
+use crate::{BodyWriter, Replica};
 use answers::{Answers, PendingAnswer};
 pub use passed::Earlier;
 use passed::{Pass, Passes};
+use self_test::SelfTest;
 
 /// A hash of sender, recipients and content. Messages with the same fingerprint are *equal*.
 type Fingerprint = [u8; 16];
@@ -46,24 +49,28 @@ pub struct Acceptor {
     replica: Replica,
 }
 
-/// What a node knows of the answers to its senders.
+/// What a node knows of the answers to its senders, and of its self-test.
 pub(crate) struct Memory {
     answers: Arc<Answers>,
     passes: Arc<Passes>,
+    self_test: SelfTest,
 }
 
 impl Memory {
-    pub(crate) fn open(data_dir: &Path) -> Self {
+    pub(crate) fn open(data_dir: &Path, now: Timestamp) -> Self {
         Self {
-            answers: Arc::new(Answers::open(data_dir)),
+            answers: Arc::new(Answers::open(data_dir, now)),
             passes: Arc::default(),
+            self_test: SelfTest::new(),
         }
     }
 }
 
 /// Answers the questions of other nodes about senders from now on.
 pub(crate) fn answer_peers(replica: &Replica) {
-    let Memory { answers, passes } = &replica.0.acceptor;
+    let Memory {
+        answers, passes, ..
+    } = &replica.0.acceptor;
     answers.clone().answer_peers(replica);
     passes.clone().answer_peers(replica);
 }
@@ -81,7 +88,7 @@ impl Acceptor {
     /// Begins a message. Its body goes to every member.
     #[must_use]
     pub fn begin(&self) -> Draft {
-        let id = MessageId::new(now(), random_id());
+        let id = self.replica.new_id();
         Draft {
             writer: self.replica.bodies().begin(id),
             replica: self.replica.clone(),

@@ -35,7 +35,7 @@ impl Bodies {
     /// Deletes a body whose message was never proposed. The members that it was streamed to delete it too.
     /// `Replica::discard` is for a message that may be in a log.
     pub(crate) fn abandon(&self, id: MessageId) {
-        self.0.acks.lock().remove(&id);
+        self.forget_copies(id);
         self.release(id);
         for outbound in self.0.outbound.lock().values() {
             outbound.abandon(id);

@@ -196,7 +196,7 @@ async fn check_after_start(replica: &Replica) -> io::Result<()> {
 /// the next pass, because mail may come faster than it reads.
 async fn check_stored_bodies(bodies: &Bodies, depth: Depth, pace: Pace) -> io::Result<()> {
     let mut after = None;
-    let began = crate::now();
+    let began = bodies.0.peers.clock.ledger_now();
     loop {
         let step = bodies.clone();
         let checked = blocking(move || step.check_page(&step.0.state.view(), after, depth));
@@ -291,7 +291,7 @@ mod tests {
             assert!(Instant::now() < until, "the collection does not go on");
             sleep(Duration::from_millis(50)).await;
         }
-        assert_eq!(store.ids(None, 9).unwrap(), [good]);
+        assert_eq!(alone.replica.bodies().ids_of_mail(), [good]);
         assert_eq!(alone.replica.bodies().report().found_bad, 1);
         store.move_all().unwrap();
         assert!(!store.has_damaged_blobs());

@@ -29,6 +29,9 @@ const QUORUM_TIME_MAX: Duration = Duration::from_secs(5 * 60);
 /// How long a large body that a quorum has waits for the leader without any progress. Then the leader must fetch it.
 const LEADER_SILENCE_MAX: Duration = Duration::from_secs(5);
 
+/// How long a body waits for this node's disk. Then its sender is told to try again.
+const DISK_TIME_MAX: Duration = Duration::from_secs(60);
+
 /// Messages whose acknowledgements are in memory, a few dozen bytes each.
 const ACKS_MAX: usize = 20_000;
 
@@ -45,7 +48,7 @@ pub(super) fn lane_of(len: u64) -> wire::BodyLane {
 pub(super) struct Acks {
     holders: BTreeSet<u64>,
     refusers: BTreeSet<u64>,
-    /// Only the writer of a large body waits for answers.
+    /// Only the writer of a large body, or of a self-test, waits for answers.
     writer: Option<Arc<Notify>>,
 }
 
@@ -117,6 +120,35 @@ impl Bodies {
         self.0.acks.lock().values().for_each(Acks::wake_writer);
     }
 
+    /// The result is notified of each answer to the body.
+    fn follow_answers(&self, id: MessageId) -> Arc<Notify> {
+        let changed = Arc::new(Notify::new());
+        if let Some(acks) = self.0.acks.lock().get_mut(&id) {
+            acks.writer = Some(changed.clone());
+        }
+        changed
+    }
+
+    /// Waits until a new body is durable where its entry would need it: on a quorum, and on the leader.
+    pub(crate) async fn wait_for_copies(&self, id: MessageId) {
+        let changed = self.follow_answers(id);
+        while !self.is_durable_on_quorum(id) || !self.is_durable_on_leader(id) {
+            changed.notified().await;
+        }
+    }
+
+    pub(crate) fn forget_copies(&self, id: MessageId) {
+        self.0.acks.lock().remove(&id);
+    }
+
+    fn is_durable_on_leader(&self, id: MessageId) -> bool {
+        let leader = *self.0.leader.lock();
+        let acks = self.0.acks.lock();
+        acks.get(&id)
+            .zip(leader)
+            .is_some_and(|(acks, leader)| acks.holders.contains(&leader))
+    }
+
     fn is_durable_on_quorum(&self, id: MessageId) -> bool {
         let acks = self.0.acks.lock();
         acks.get(&id).is_some_and(|it| self.is_quorum(&it.holders))
@@ -182,9 +214,12 @@ impl BodyWriter {
                     digest: Bytes::copy_from_slice(&digest),
                 },
             );
-            durable
-                .await
-                .map_err(|_| io::Error::other("the body store stopped"))??;
+            let Ok(flushed) = tokio::time::timeout(DISK_TIME_MAX, durable).await else {
+                self.bodies.abandon(id);
+                let why = "this node's disk does not answer; nothing was proposed";
+                return Err(io::Error::new(io::ErrorKind::TimedOut, why));
+            };
+            flushed.map_err(|_| io::Error::other("the body store stopped"))??;
             self.bodies.answered(id, self.bodies.0.me, true);
             if self.is_large()
                 && let Err(error) = self.wait_for_peers().await
@@ -215,10 +250,7 @@ impl BodyWriter {
 
     async fn wait_for_peers(&self) -> io::Result<()> {
         let began = Instant::now();
-        let changed = Arc::new(Notify::new());
-        if let Some(acks) = self.bodies.0.acks.lock().get_mut(&self.id) {
-            acks.writer = Some(changed.clone());
-        }
+        let changed = self.bodies.follow_answers(self.id);
         self.wait_for_quorum(began, &changed).await?;
         self.wait_for_leader(began, &changed).await;
         Ok(())

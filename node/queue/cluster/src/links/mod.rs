@@ -51,6 +51,7 @@ impl Replica {
         wire::LinkRow {
             serial: self.0.links.next_serial(),
             commits: self.commits(),
+            has_diverged: self.0.phase.diverged.borrow().is_some(),
             ..self.measured_row()
         }
     }
@@ -61,15 +62,25 @@ impl Replica {
         self.link_table().talk(self.me().id.0, node.0)
     }
 
-    /// Whether this node can get mail committed: its disk answers, and it talks with a leader whose entries reach a
-    /// quorum.
+    pub(crate) fn disk_hangs(&self) -> bool {
+        self.0.flush_times.running() >= FLUSH_TIME_MAX
+    }
+
+    /// Whether no probe has reached the node for some seconds, and no other node has heard of it either.
+    pub(crate) fn is_known_as_down(&self, node: u64) -> bool {
+        let table = self.link_table();
+        !table.has_row(node) && !table.calls(self.me().id.0, node)
+    }
+
+    /// Whether nothing is known to keep this node from getting mail committed: its disk answers, and it talks with a
+    /// leader whose entries reach a quorum. Otherwise senders are turned away at once. Only the self-test proves that mail
+    /// does commit.
     #[must_use]
     pub fn commits(&self) -> bool {
         let Some(NodeId(leader)) = self.leader() else {
             return false;
         };
-        let hangs = self.0.flush_times.running() >= FLUSH_TIME_MAX
-            || self.0.links.are_proposals_late(leader);
+        let hangs = self.disk_hangs() || self.0.links.are_proposals_late(leader);
         if hangs || !self.has_quorum() || self.is_stalled() {
             return false;
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use holdfast_cluster_proto as wire;
+use holdfast_cluster_proto::{self as wire, Lack};
 use holdfast_mail::NodeId;
 use holdfast_system::{spawn, vital};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -111,6 +111,27 @@ async fn wait_for_answer(
         }
         let links = &replica.0.links;
         links.with_link(node, |link| link.waited(purpose, STEP));
+    }
+}
+
+/// Probes the connections that mail needs to a node, until each has answered or `limit` is over. Returns what the link
+/// lacks then. The connection for large bodies is left out, because it may only be busy.
+pub(crate) async fn try_link(replica: &Replica, node: u64, limit: Duration) -> Option<Lack> {
+    let answers = |purpose| async move {
+        let answered = async {
+            while send(replica, node, purpose, limit).await.is_err() {
+                sleep(STEP).await;
+            }
+        };
+        timeout(limit, answered).await.is_ok()
+    };
+    let purposes = [Purpose::Pulse, Purpose::Probe, Purpose::Log, Purpose::Mail];
+    match join_all(purposes.map(answers)).await[..] {
+        [true, true, true, true] => None,
+        [false, ..] => Some(Lack::Answers),
+        [_, false, false, false] => Some(Lack::LargePackets),
+        [_, false, ..] => Some(Lack::Connections),
+        _ => Some(Lack::Speed),
     }
 }
 

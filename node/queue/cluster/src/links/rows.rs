@@ -95,6 +95,15 @@ impl Rows {
         }
     }
 
+    /// The nodes whose last row, however old, says that they stop because their history differs.
+    pub(crate) fn diverged(&self) -> Vec<u64> {
+        let peers = self.peers.lock();
+        let rows = peers.values().filter_map(|peer| peer.row.as_ref());
+        rows.filter(|(row, _)| row.has_diverged)
+            .map(|(row, _)| row.node)
+            .collect()
+    }
+
     /// The rows of the other nodes that are known to run.
     pub(crate) fn heard(&self) -> Vec<wire::LinkRow> {
         let peers = self.peers.lock();

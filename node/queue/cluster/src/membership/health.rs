@@ -1,7 +1,7 @@
-//! Judges whether a node is healthy: it answers, it is current with the log, it has disk space, and its links to the
-//! other healthy nodes work. No other code decides this.
+//! Judges whether a node is healthy: it answers, has just passed its self-test (`acceptor/self_test.rs`), is current with
+//! the log, has disk space, and its links to the other healthy nodes work. No other code decides this.
 //!
-//! Only a node with all four is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
+//! Only a node with all five is a *spare*: the cluster counts on it when another node fails, stops or leaves. A node
 //! that is current delivers, and its copies count, even without disk space. All disks run low together, and only
 //! delivery frees them.
 //!
@@ -12,6 +12,7 @@ use std::collections::BTreeSet;
 use std::mem::discriminant;
 
 use holdfast_cluster_proto as wire;
+use holdfast_cluster_proto::self_test::Outcome;
 use holdfast_mail::{NodeId, mutant};
 
 use crate::links::{BrokenLink, Table, broken_links};
@@ -37,9 +38,16 @@ pub enum Unfit {
     Leaving,
     #[error("has a bad link ({0})")]
     BadLink(BrokenLink),
+    #[error("has not passed its self-test (it waits for {0})")]
+    Unproven(String),
 }
 
 impl Unfit {
+    /// Whether a quorum that needs this node may commit nothing.
+    fn breaks_a_quorum(&self) -> bool {
+        matches!(self, Self::Silent(_) | Self::BadLink(_) | Self::Unproven(_))
+    }
+
     /// What an operator does about the fault.
     #[must_use]
     pub fn fix(&self, name: &str) -> String {
@@ -49,6 +57,7 @@ impl Unfit {
             Self::Behind => format!("wait until {name} has caught up (holdfast cluster status)"),
             Self::Leaving => format!("wait until {name} has left, or takes part again"),
             Self::BadLink(link) => link.fix(),
+            Self::Unproven(_) => format!("see what is wrong with {name} (holdfast status)"),
         }
     }
 }
@@ -127,10 +136,18 @@ impl Fitness {
             Ok(_) if mutant("node-that-answers-is-a-spare") => Self::answering(false, false, false),
             Ok(it) => {
                 let is_far = applied_index(it) + ENTRIES_BEHIND_MAX < newest;
-                Self {
-                    is_cut_off: it.cut_off,
-                    ..Self::answering(it.disk_low, it.behind_ms > 0 || is_far, it.retiring)
-                }
+                let mut fitness =
+                    Self::answering(it.disk_low, it.behind_ms > 0 || is_far, it.retiring);
+                fitness.is_cut_off = it.cut_off;
+                // Nodes up to level 8 have no self-test.
+                let open = it
+                    .self_test
+                    .iter()
+                    .filter(|test| test.outcome() != Outcome::Passed);
+                fitness
+                    .faults
+                    .extend(open.map(|test| Unfit::Unproven(test.awaited.clone())));
+                fitness
             }
         }
     }
@@ -178,10 +195,13 @@ impl Fitness {
     /// cluster loses nothing by it. So a full node can go while all disks are full.
     #[must_use]
     pub fn fault_in_place_of(&self, gone: &Self) -> Option<&Unfit> {
-        let is_loss = |fault: &&Unfit| {
-            matches!(fault, Unfit::Silent(_) | Unfit::BadLink(_)) || !gone.may_have_fault(fault)
-        };
+        let is_loss = |fault: &&Unfit| fault.breaks_a_quorum() || !gone.may_have_fault(fault);
         self.faults.iter().find(is_loss)
+    }
+
+    /// Why a quorum that needs this node may commit nothing.
+    pub(super) fn fault_in_a_quorum(&self) -> Option<&Unfit> {
+        self.faults.iter().find(|fault| fault.breaks_a_quorum())
     }
 
     /// A node that does not answer may have any fault.
@@ -213,6 +233,14 @@ impl Replica {
     }
 }
 
+#[must_use]
+pub fn fails_self_test(status: &wire::MemberStatus) -> bool {
+    status
+        .self_test
+        .iter()
+        .any(|test| test.outcome() == Outcome::Failed)
+}
+
 pub(super) fn last_index(status: &wire::MemberStatus) -> u64 {
     status.last_log.as_ref().map_or(0, |log| log.index)
 }
@@ -237,12 +265,16 @@ pub(super) fn has_nearly_all_entries(status: &wire::MemberStatus, newest: u64) -
 }
 
 /// Why a node cannot take on a new role at once: that of the leader, or of a voter. Disk space is not needed for that.
+/// Nor is a self-test, because all nodes fail it while the leader is at fault.
 pub(super) fn why_not_ready(
     status: &Result<wire::MemberStatus, String>,
     newest: u64,
 ) -> Option<String> {
     let faults = Fitness::of(status, newest).faults;
-    if let Some(fault) = faults.iter().find(|fault| **fault != Unfit::Full) {
+    if let Some(fault) = faults
+        .iter()
+        .find(|fault| !matches!(fault, Unfit::Full | Unfit::Unproven(_)))
+    {
         return Some(fault.to_string());
     }
     let behind = newest.saturating_sub(applied_index(status.as_ref().ok()?));
@@ -279,6 +311,7 @@ pub(crate) mod tests {
                 behind_ms,
                 disk_low: ["low", "just-full", "full"].contains(&word),
                 retiring: word == "leaving",
+                self_test: (word == "unproven").then(wire::SelfTest::default),
                 bodies_unchecked: word == "unchecked",
                 bodies_missing: u64::from(word == "many"),
                 ..wire::MemberStatus::default()
@@ -354,6 +387,7 @@ pub(crate) mod tests {
             ("low", true, false),
             ("just-full", true, false),
             ("leaving", true, false),
+            ("unproven", true, false),
             ("full", false, false),
             ("behind", false, false),
             ("far", false, false),
@@ -373,6 +407,7 @@ pub(crate) mod tests {
         for (word, why) in [
             ("well", None),
             ("low", None),
+            ("unproven", None),
             ("busy", Some("is still 500 entries behind")),
             ("full", Some("is behind the log")),
             ("leaving", Some("is leaving")),

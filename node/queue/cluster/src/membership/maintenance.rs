@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use holdfast_cluster_proto::MemberStatus;
 use holdfast_ledger::{Effect, query};
 use holdfast_mail::{NodeId, Timestamp};
 use tokio::sync::broadcast::error::RecvError;
@@ -18,7 +19,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::leadership::transfer;
-use super::{MembershipError, level, voter_sets};
+use super::{MembershipError, fails_self_test, level, voter_sets};
 use crate::handle::Replica;
 use crate::lifecycle::publish;
 
@@ -94,16 +95,19 @@ impl Replica {
                 self.request_status_by_any_route(node.0, asked).await
             };
             let view = self.view();
-            let now = crate::raft::clock::now();
+            let now = self.ledger_now();
             let sender = query::bounce_sender(&view)?;
+            // Such a node may never learn that it is drained, and accepts no mail anyway.
+            let is_out = |it: &MemberStatus| it.cut_off || fails_self_test(it);
             Ok(Duties {
                 leads: self.leader() == Some(node),
                 leases: query::leases_of(&view, node, now)?,
                 sends_bounces: sender
                     .is_some_and(|sender| sender.node == node && sender.until > now),
-                // A node that is cut off cannot learn that it is drained, and accepts no mail anyway.
-                unaware: status.as_ref().is_ok_and(|it| !it.drained && !it.cut_off),
-                served: status.ok().map(|it| if it.cut_off { 0 } else { it.served }),
+                unaware: status.as_ref().is_ok_and(|it| !it.drained && !is_out(it)),
+                served: status
+                    .ok()
+                    .map(|it| if is_out(&it) { 0 } else { it.served }),
             })
         })
     }

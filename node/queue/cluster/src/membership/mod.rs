@@ -55,7 +55,7 @@ use crate::handle::Replica;
 use crate::raft::propose::ProposeError;
 use crate::raft::types::VoterSets;
 pub use blocked::blocked;
-pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit};
+pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit, fails_self_test};
 use invitation::TOKEN_PREFIX;
 pub use invitation::{invite, redeem};
 pub use leadership::{hand_over, next_leader};
@@ -94,6 +94,15 @@ impl MembershipError {
     fn refused(why: impl Into<Advised>) -> Self {
         Self::Refused(why.into())
     }
+}
+
+/// Without a quorum a change of the members would wait, and take effect long after its command has ended.
+fn no_quorum() -> Advised {
+    Advised::new(
+        "there is no quorum, and without one no node can be replaced or removed. What was acknowledged is safe on the \
+         nodes' disks; nothing was changed",
+        "bring back a node; if too many are lost for good, see the runbook HoldfastNoQuorum: holdfast cluster recover",
+    )
 }
 
 async fn propose(replica: &Replica, command: Command) -> Result<Reply, MembershipError> {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::health::{Fitness, Unfit};
 use super::leadership::transfer;
 use super::step::{NotDone, Step, at_leader, must_lead};
-use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, voters};
+use super::{MembershipError, STEP_TIME_MAX, may_spare, name_of, no_quorum, voters};
 use crate::NodeReport;
 use crate::handle::Replica;
 
@@ -54,7 +54,10 @@ pub(crate) async fn remove_here(replica: &Replica, node: NodeId) -> Result<(), N
 /// costs the quorum cannot be undone, because the remaining voters would have to commit that.
 pub fn may_go(replica: &Replica, node: NodeId) -> BoxFuture<'_, Result<(), Advised>> {
     Box::pin(async move {
-        let reports = replica.reports().await;
+        let reports = replica.fresh_reports(Some(node)).await;
+        if !replica.has_quorum() {
+            return Err(no_quorum());
+        }
         check_quorum(&reports, node, &name_of(replica, node))?;
         may_spare(replica, &reports, node)
     })

@@ -21,7 +21,8 @@ use super::promotion::promote_here;
 use super::removal::{remove_from_cluster, remove_here};
 use super::step::{NotDone, Step, at_leader, must_lead};
 use super::{
-    CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, may_spare, name_of, voter_sets, voters,
+    CATCH_UP_TIME_MAX, Fitness, MembershipError, Unfit, fails_self_test, may_spare, name_of,
+    no_quorum, voter_sets, voters,
 };
 use crate::raft::types::RaftNode;
 use crate::{NodeReport, RaftMember, Replica, broken_links};
@@ -157,11 +158,7 @@ async fn wait_for_quorum(replica: &Replica) -> Result<(), MembershipError> {
     let deadline = Instant::now() + QUORUM_TIME_MAX;
     while !replica.has_quorum() {
         if Instant::now() >= deadline {
-            return Err(MembershipError::Refused(Advised::new(
-                "there is no quorum, and without one no node can be replaced. What was acknowledged is safe on the \
-                 nodes' disks; nothing was changed",
-                "bring back a node; if too many are lost for good: holdfast cluster recover",
-            )));
+            return Err(MembershipError::Refused(no_quorum()));
         }
         tokio::time::sleep(ASK_AGAIN).await;
     }
@@ -198,13 +195,16 @@ async fn check_replacement(replica: &Replica, dead: NodeId, new: NodeId) -> Resu
     if is_gone(replica, dead).map_err(|error| error.0)? {
         return Ok(());
     }
-    let reports = replica.reports().await;
+    let reports = replica.fresh_reports(Some(dead)).await;
     let has_bad_link = broken_links(&reports)
         .iter()
         .any(|it| it.other_end(dead).is_some());
-    if !has_bad_link
-        && Fitness::of_all(&reports).any(|(report, it)| report.member.id == dead && it.has_room())
-    {
+    let is_well = |(report, fitness): (&NodeReport, Fitness)| {
+        report.member.id == dead
+            && fitness.has_room()
+            && !report.status.as_ref().is_ok_and(fails_self_test)
+    };
+    if !has_bad_link && Fitness::of_all(&reports).any(is_well) {
         let dead = name_of(replica, dead);
         return Err(Advised::new(
             format!("{dead} answers and has disk space, so it is not lost; it was not removed"),
@@ -214,25 +214,24 @@ async fn check_replacement(replica: &Replica, dead: NodeId, new: NodeId) -> Resu
             ),
         ));
     }
-    check_links(&reports, dead, new)?;
+    check_new_quorum(&reports, dead, new)?;
     may_spare(replica, &reports, dead)
 }
 
-/// Checks that no bad link keeps the voters after the replacement from being a quorum.
-fn check_links(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), Advised> {
+/// Checks that the voters after the replacement would commit entries.
+fn check_new_quorum(reports: &[NodeReport], dead: NodeId, new: NodeId) -> Result<(), Advised> {
     let votes = |member: &RaftMember| member.id == new || member.voter && member.id != dead;
     let after = Vec::from_iter(Fitness::among(reports, votes).filter(|(it, _)| votes(&it.member)));
-    let bad = Vec::from_iter(after.iter().filter_map(|(_, it)| match it.fault() {
-        Some(Unfit::BadLink(link)) => Some(link),
-        _ => None,
+    let faults = Vec::from_iter(after.iter().filter_map(|(report, fitness)| {
+        let fault = fitness.fault_in_a_quorum()?;
+        // A learner votes only when it has caught up.
+        let catches_up = !report.member.voter && matches!(fault, Unfit::Unproven(_));
+        (!catches_up).then_some((&report.member.name, fault))
     }));
-    let talking = after.iter().filter(|(_, it)| it.answers()).count() - bad.len();
-    match bad.first() {
-        Some(link) if talking <= after.len() / 2 => Err(Advised::new(
-            format!(
-                "{link}, so no quorum of the new voters would reach each other; nothing was changed"
-            ),
-            link.fix(),
+    match faults.first() {
+        Some((name, fault)) if after.len() - faults.len() <= after.len() / 2 => Err(Advised::new(
+            format!("{name} {fault}, so the new voters would have no quorum; nothing was changed"),
+            fault.fix(name),
         )),
         _ => Ok(()),
     }
@@ -421,14 +420,14 @@ mod tests {
     fn a_quorum_of_the_voters_after_a_replacement_must_reach_each_other() {
         let with = |broken| {
             let reports = super::super::health::tests::linked("well well well well", broken);
-            check_links(&reports, NodeId(1), NodeId(4))
+            check_new_quorum(&reports, NodeId(1), NodeId(4))
         };
         assert_eq!(with("1>2 1>3 2>3"), Ok(()));
         assert!(
             with("2>3 4>2 4>3")
                 .unwrap_err()
                 .why
-                .starts_with("n2 cannot reach n3")
+                .starts_with("n3 has a bad link (n2 cannot reach n3)")
         );
     }
 }

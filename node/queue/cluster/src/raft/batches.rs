@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Batch, Command, Repeat, Reply};
-use holdfast_mail::{NodeId, mutant};
+use holdfast_mail::mutant;
 use holdfast_proto::ledger as ledger_wire;
 use holdfast_system::{select, spawn};
 use openraft::async_runtime::watch::WatchReceiver;
@@ -276,7 +276,7 @@ async fn propose_as_leader(replica: &Arc<Inner>, mut proposal: Proposal, sender:
         ));
     }
     let stamp = proposal.batch.at;
-    if let Some(at) = replica.peers.clock.correction(stamp, NodeId(sender)) {
+    if let Some(at) = replica.peers.clock.correction(stamp) {
         let commands = proposal.batch.commands.clone();
         proposal = match Proposal::new(Batch { at, commands }) {
             Ok(proposal) => proposal,

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
-use holdfast_mail::{NodeId, Timestamp};
+use holdfast_mail::{NodeId, Timestamp, mutant};
 use holdfast_system::spawn;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -21,8 +21,6 @@ const SKEW_MAX_MS: u64 = 2_000;
 
 /// How long a reported clock counts.
 const REPORT_TTL: Duration = Duration::from_secs(60);
-
-const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// The clocks of the other nodes.
 #[derive(Default)]
@@ -37,7 +35,6 @@ struct Reports {
     clocks: BTreeMap<u64, (Timestamp, Instant)>,
     /// The last logged time, and when this node applied it.
     logged: Option<(Timestamp, Instant)>,
-    warned: Option<Instant>,
 }
 
 impl Clock {
@@ -55,6 +52,24 @@ impl Clock {
         let mut reports = self.reports.lock();
         if reports.logged.is_none_or(|(last, _)| at > last) {
             reports.logged = Some((at, Instant::now()));
+        }
+    }
+
+    /// Records the logged time of a stored state or a snapshot. Its age is unknown, so it is only a lower bound.
+    pub(crate) fn logged_earlier(&self, at: Timestamp) {
+        if at > self.time() {
+            self.logged(at);
+        }
+    }
+
+    /// This node's clock, or the log's time if that is far ahead.
+    pub(crate) fn ledger_now(&self) -> Timestamp {
+        let (own, logged) = (now(), self.time());
+        let is_behind = logged.0 > own.0.saturating_add(SKEW_MAX_MS);
+        if is_behind && !mutant("ids-by-own-clock") {
+            logged
+        } else {
+            own
         }
     }
 
@@ -81,33 +96,20 @@ impl Clock {
         })
     }
 
-    /// The time stamp for the log entry instead of `stamp` from `node`, if `stamp` is far off.
+    /// The time stamp for the log entry instead of `stamp`, if `stamp` is far off.
     ///
     /// If the clocks were ahead and were set back, the log is later than they are, and it never runs back. Logged time
     /// must not stop either until the clocks have caught up, because leases and sessions would not end. So it runs at
     /// half speed.
-    pub(crate) fn correction(&self, stamp: Timestamp, node: NodeId) -> Option<Timestamp> {
-        let mut reports = self.reports.lock();
+    pub(crate) fn correction(&self, stamp: Timestamp) -> Option<Timestamp> {
+        let reports = self.reports.lock();
         let agreed = reports.agreed(now());
         if let Some((logged, since)) = reports.logged
             && logged.0 > agreed.0.saturating_add(SKEW_MAX_MS)
         {
             return Some(logged.plus(since.elapsed() / 2));
         }
-        if agreed.0.abs_diff(stamp.0) <= SKEW_MAX_MS {
-            return None;
-        }
-        let due = |at: Instant| at.elapsed() >= WARN_EVERY;
-        if reports.warned.is_none_or(due) {
-            reports.warned = Some(Instant::now());
-            tracing::warn!(
-                %node,
-                seconds = difference(stamp, agreed) / 1000,
-                "the clock of this node is wrong by this many seconds (negative: behind the \
-                 others). Mail gets the time of the other nodes. Correct the clock, and run NTP"
-            );
-        }
-        Some(agreed)
+        (agreed.0.abs_diff(stamp.0) > SKEW_MAX_MS).then_some(agreed)
     }
 }
 
@@ -239,13 +241,13 @@ mod tests {
         let mut last = ahead;
         for _ in 0..60 {
             tokio::time::advance(Duration::from_secs(60)).await;
-            let stamp = clock.correction(now(), NodeId(1)).expect("it is behind");
+            let stamp = clock.correction(now()).expect("it is behind");
             assert_eq!(stamp, last.plus(Duration::from_secs(30)));
             clock.logged(stamp);
             last = stamp;
         }
         tokio::time::advance(hour).await;
-        let caught_up = clock.correction(now(), NodeId(1));
+        let caught_up = clock.correction(now());
         enter(None);
         assert_eq!(caught_up, None, "an hour later the clocks are as far");
     }
@@ -278,9 +280,9 @@ mod tests {
         clock.record(3, now());
         let fair = now();
         machine.set_skew(10 * YEAR);
-        let corrected = clock.correction(now(), NodeId(1));
+        let corrected = clock.correction(now());
         machine.set_skew(-YEAR / 100_000);
-        let back = clock.correction(now(), NodeId(1));
+        let back = clock.correction(now());
         enter(None);
         let close =
             |at: Option<Timestamp>| at.is_some_and(|at| at.0.abs_diff(fair.0) <= SKEW_MAX_MS);
@@ -298,10 +300,10 @@ mod tests {
             panic!("both are told")
         };
         assert!(same.abs() < 100 && (ahead - 300).abs() < 100);
-        assert_eq!(clock.correction(now, NodeId(1)), None);
+        assert_eq!(clock.correction(now), None);
         let wild = now.plus(Duration::from_secs(86_400));
-        let corrected = clock.correction(wild, NodeId(1)).expect("it is far off");
+        let corrected = clock.correction(wild).expect("it is far off");
         assert!(corrected.0.abs_diff(now.0) <= SKEW_MAX_MS);
-        assert!(clock.correction(Timestamp(5), NodeId(1)).is_some());
+        assert!(clock.correction(Timestamp(5)).is_some());
     }
 }

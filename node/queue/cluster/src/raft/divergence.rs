@@ -2,13 +2,15 @@
 //!
 //! Raft promises that a leader has every committed entry, so openraft does not compare them. Disks that are restored
 //! from an older snapshot break that promise. This node may then have the only copy of acknowledged mail, and following
-//! the leader would destroy it. So the process exits, and a marker file prevents a restart.
+//! the leader would destroy it. So the node tells its peers why, the process exits, and a marker file prevents a restart.
 
 use std::cmp::Ordering;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::Path;
+use std::time::Duration;
 
+use futures::future::join_all;
 use holdfast_cluster_proto as wire;
 use holdfast_mail::mutant;
 use holdfast_storage::View;
@@ -17,7 +19,9 @@ use tonic::Status;
 
 use super::types::{LogId, Vote};
 use super::{codec, log_storage};
-use crate::handle::Inner;
+use crate::handle::{Inner, Replica};
+use crate::links::probe;
+use crate::rpc::peers::Purpose;
 use crate::rpc::service::broken;
 
 /// The file in the data directory that says why the node has stopped.
@@ -28,6 +32,9 @@ pub(crate) const MARK: &str = "DIVERGED";
 const TERM_BOUNDS: &[u8] = b"term-bounds";
 
 const TERM_BOUNDS_MAX: usize = 1024;
+
+/// How long a node that stops tries to tell the others.
+const TELL_TIME_MAX: Duration = Duration::from_secs(1);
 
 /// Why the node must not start, if it has stopped for this reason.
 pub(crate) fn mark(data_dir: &Path) -> io::Result<Option<String>> {
@@ -46,6 +53,9 @@ pub(crate) fn check(
     vote: Vote,
     ids: impl IntoIterator<Item = LogId>,
 ) -> Result<(), Status> {
+    if let Some(why) = &*replica.phase.diverged.borrow() {
+        return Err(Status::unavailable(why));
+    }
     let Some(applied) = *replica.applied.borrow() else {
         return Ok(());
     };
@@ -73,8 +83,24 @@ pub(crate) fn check(
     if let Err(error) = write_mark(&replica.data_dir, &why) {
         tracing::error!("cannot write the file {MARK}; do not start this node again: {error}");
     }
-    (replica.fatal)(why.clone());
+    replica.phase.diverged.send_replace(Some(why.clone()));
     Err(Status::unavailable(why))
+}
+
+/// Ends the process after [`check`] has found a contradiction. A last row tells the other nodes why, so that no operator
+/// takes this node for lost, and replaces it.
+pub(crate) async fn stop_when_found(replica: Replica) {
+    let mut diverged = replica.0.phase.diverged.subscribe();
+    let why = diverged
+        .wait_for(Option::is_some)
+        .await
+        .map(|it| it.clone());
+    let Ok(Some(why)) = why else { return };
+    let mut peers = Vec::from_iter(replica.0.members.borrow().keys().copied());
+    peers.retain(|node| *node != replica.me().id.0);
+    let tell = |node| probe::send(&replica, node, Purpose::Pulse, TELL_TIME_MAX);
+    join_all(peers.into_iter().map(tell)).await;
+    (replica.0.fatal)(why);
 }
 
 fn reason(details: &str) -> String {

@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::{Stream, StreamExt};
 use holdfast_cluster_proto as wire;
 use holdfast_ledger::{Effect, KvError, apply_batch, query};
-use holdfast_mail::mutant;
+use holdfast_mail::{Timestamp, mutant};
 use holdfast_storage::{Store, View};
 use holdfast_system::failpoint;
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
@@ -62,6 +62,7 @@ impl StateMachine {
             Some(bytes) => codec::stored_membership(wire::StoredMembership::decode(&bytes[..])?)?,
             None => StoredMembership::default(),
         };
+        clock.logged_earlier(logged_time(&store)?);
         Ok(Self {
             store,
             effects,
@@ -103,6 +104,10 @@ impl StateMachine {
         }
         rows
     }
+}
+
+fn logged_time(store: &Store) -> io::Result<Timestamp> {
+    query::now(&store.view()).map_err(|error| io::Error::other(error.0))
 }
 
 impl RaftStateMachine<Types> for StateMachine {
@@ -213,6 +218,7 @@ impl RaftStateMachine<Types> for StateMachine {
             store.replace_state(snapshot.rows(), &meta_rows)
         })
         .await??;
+        self.clock.logged_earlier(logged_time(&self.store)?);
         self.snapshots_installed.fetch_add(1, Ordering::Relaxed);
         tracing::info!(
             entry = meta.last_log_id.map_or(0, |id| id.index),

@@ -1,14 +1,22 @@
 //! How a feature sends requests to other nodes, and answers theirs.
 
+use std::time::Duration;
+
+use futures::future::BoxFuture;
 use holdfast_cluster_proto::members_server::SERVICE_NAME;
 use holdfast_mail::NodeId;
+use holdfast_system::select;
+use tokio::time::sleep;
 use tonic::codegen::http;
 use tonic::{Request, Status};
 use tonic_prost::ProstCodec;
 
 use crate::handle::Replica;
+use crate::links::probe;
 use crate::rpc::peers::{MESSAGE_BYTES_MAX, Purpose};
 use crate::rpc::requests::PeerRequest;
+
+const PROBE_EVERY: Duration = Duration::from_millis(250);
 
 impl Replica {
     /// Sets the function that answers requests `R` from other nodes.
@@ -18,6 +26,31 @@ impl Replica {
         F: Future<Output = Result<R::Reply, String>> + Send + 'static,
     {
         self.0.hooks.requests.add::<R, F>(answer);
+    }
+
+    /// As [`Self::ask`], for a question that a person waits for. The node has its time only while it answers probes.
+    pub async fn ask_unless_silent<R: PeerRequest>(
+        &self,
+        node: NodeId,
+        message: R::Message,
+    ) -> Result<R::Reply, String> {
+        select! {
+            reply = self.ask::<R>(node, message) => reply,
+            why = self.silence_of(node) => Err(why),
+        }
+    }
+
+    /// Resolves with the reason when the node does not answer.
+    fn silence_of(&self, node: NodeId) -> BoxFuture<'_, String> {
+        Box::pin(async move {
+            loop {
+                sleep(PROBE_EVERY).await;
+                let limit = self.answer_time_max(node.0);
+                if let Err(why) = probe::send(self, node.0, Purpose::Probe, limit).await {
+                    return why;
+                }
+            }
+        })
     }
 
     pub async fn ask<R: PeerRequest>(

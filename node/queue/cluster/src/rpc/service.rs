@@ -452,7 +452,7 @@ impl wire::members_server::Members for Service {
         if asked.with_missing {
             replica.bodies().checked().await;
         }
-        Ok(Response::new(replica.status_for(&asked)))
+        Ok(Response::new(replica.tested_status(&asked).await))
     }
 
     async fn promote(

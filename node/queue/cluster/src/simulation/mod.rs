@@ -23,8 +23,8 @@
 //! arrives in order (`node/src/tests/books/`). Without a fault, no message waits for a timer (`tests/timers.rs`).
 //!
 //! The product uses some functions of its surroundings, and the simulation replaces these: `node/queue/system` (wall
-//! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the flusher
-//! in `node/queue/storage`.
+//! clock, random bytes, threads that wait for a disk), tokio's clock, `node/queue/net` (the network), and the waits
+//! of the flusher in `node/queue/storage`.
 //!
 //! The simulation is weaker than real nodes in these points:
 //!

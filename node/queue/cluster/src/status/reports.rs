@@ -11,6 +11,7 @@ use openraft::async_runtime::watch::WatchReceiver;
 use tokio::time::Instant;
 
 use crate::Replica;
+use crate::acceptor::self_test::NEW_TEST_TIME_MAX;
 use crate::membership::codec::member_to_wire;
 use crate::membership::level;
 use crate::raft::{clock, codec};
@@ -79,6 +80,8 @@ impl Replica {
         status.process = self.0.peers.process;
         status.link_rows = vec![self.link_row()];
         status.cut_off = self.is_cut_off();
+        status.self_test = Some(self.self_test_report(None));
+        status.diverged_peers = self.0.links.diverged();
         status.incidents = self.own_incidents();
         status.state = self.0.comparison.report();
         status.has_body = MessageId::from_bytes(&request.body)
@@ -137,26 +140,34 @@ impl Replica {
                 })
                 .collect()
         };
-        let asks = raft_nodes.into_iter().map(|raft_node| async move {
-            let begin = Instant::now();
-            let status = if raft_node.id == self.0.me.id {
-                Ok(self.status_for(asked))
-            } else {
-                self.request_status_by_any_route(raft_node.id.0, asked.clone())
-                    .await
-            };
-            let rows = status
-                .as_ref()
-                .map_or_else(|_| self.0.links.heard(), |it| it.link_rows.clone());
-            NodeReport {
-                links: rows.into_iter().find(|row| row.node == raft_node.id.0),
-                member: raft_node,
-                status,
-                round_trip: begin.elapsed(),
-                answered_at: clock::now(),
-            }
-        });
+        let asks = raft_nodes
+            .into_iter()
+            .map(|member| self.request_report(member, asked));
         futures::future::join_all(asks).await
+    }
+
+    pub(super) async fn request_report(
+        &self,
+        member: RaftMember,
+        asked: &wire::MemberStatusRequest,
+    ) -> NodeReport {
+        let begin = Instant::now();
+        let status = if member.id == self.0.me.id {
+            Ok(self.tested_status(asked).await)
+        } else {
+            self.request_status_by_any_route(member.id.0, asked.clone())
+                .await
+        };
+        let rows = status
+            .as_ref()
+            .map_or_else(|_| self.0.links.heard(), |it| it.link_rows.clone());
+        NodeReport {
+            links: rows.into_iter().find(|row| row.node == member.id.0),
+            member,
+            status,
+            round_trip: begin.elapsed(),
+            answered_at: clock::now(),
+        }
     }
 
     /// Asks for a status by a route that avoids a bad link, so that all nodes judge by the same reports: through a
@@ -221,8 +232,10 @@ impl Replica {
     ) -> Result<wire::MemberStatus, String> {
         let limit = if request.with_missing {
             COUNT_TIME_MAX
+        } else if request.tests_anew {
+            NEW_TEST_TIME_MAX + ANSWER_TIME_MAX
         } else {
-            ANSWER_TIME_MAX
+            self.answer_time_max(node)
         };
         let purpose = if request.brief {
             Purpose::Pulse
@@ -230,6 +243,15 @@ impl Replica {
             Purpose::Log
         };
         self.ask_over(node, purpose, request, limit).await
+    }
+
+    /// A node that is known to be down gets less time, because some pages ask it several times in a row.
+    pub(crate) fn answer_time_max(&self, node: u64) -> Duration {
+        if self.is_known_as_down(node) {
+            ANSWER_TIME_MAX / 2
+        } else {
+            ANSWER_TIME_MAX
+        }
     }
 
     /// Asks a node for its status over the connection with this purpose.

@@ -127,10 +127,10 @@ async fn the_pieces_of_a_body_that_breaks_off_are_deleted() {
         writer.write(content.clone().into()).unwrap();
         drop(writer);
     }
-    assert_eq!(bodies.store().ids(None, 9).unwrap(), [long.0]);
+    assert_eq!(bodies.ids_of_mail(), [long.0]);
     assert!(bodies.is_released(long.0) && !bodies.is_released(short.0));
     bodies.store().delete(&[long.0]).unwrap();
-    assert_eq!(bodies.store().ids(None, 9).unwrap(), []);
+    assert_eq!(bodies.ids_of_mail(), []);
     alone.close().await;
 }
 
@@ -207,10 +207,10 @@ async fn wipe_after(damage: fn(&Path)) {
 
     let alone = Alone::start_again(left).await;
     let bodies = alone.replica.bodies();
-    assert_eq!(bodies.store().ids(None, 9).unwrap().len(), 3);
+    assert_eq!(bodies.ids_of_mail().len(), 3);
     alone.replica.wipe().await.unwrap();
     assert!(!old.iter().any(|file| file.exists()));
-    assert_eq!(bodies.store().ids(None, 9).unwrap(), [whole.id]);
+    assert_eq!(bodies.ids_of_mail(), [whole.id]);
     assert!(bodies.read(&whole).await.is_ok());
     alone.close().await;
 }

@@ -75,17 +75,21 @@ impl Cluster {
             .map_err(|error| format!("its history cannot be read: {error}"))
     }
 
+    /// Searches the histories of all members but those with a name in `left_out`.
     pub fn trace_everywhere<'a>(
         &'a self,
         asked: &'a TraceRequest,
+        left_out: &'a [String],
     ) -> BoxFuture<'a, Vec<NodeHistory>> {
         Box::pin(async move {
-            let asks = self.members().into_iter().map(|member| async move {
+            let mut members = self.members();
+            members.retain(|member| !left_out.contains(&member.name));
+            let asks = members.into_iter().map(|member| async move {
                 let asked = asked.clone();
                 let reply = if member.id == self.me().id {
                     self.trace_here(asked).await
                 } else {
-                    self.ask::<Trace>(member.id, asked).await
+                    self.ask_unless_silent::<Trace>(member.id, asked).await
                 };
                 NodeHistory {
                     node: member.name,

@@ -205,7 +205,12 @@ impl Transaction<'_> {
         }
         let listing = {
             let view = self.shared.cluster.view();
-            query::recipient_status(&view, domain, address.local(), now())
+            query::recipient_status(
+                &view,
+                domain,
+                address.local(),
+                self.shared.cluster.ledger_now(),
+            )
         };
         // If the state cannot be read, the primary decides when it gets the message.
         let listing = listing.unwrap_or(RecipientStatus::Taken);

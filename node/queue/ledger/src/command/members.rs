@@ -215,6 +215,17 @@ macro_rules! with_member_commands { ($($earlier:tt)*) => { with_customer_command
     body: None; repeat: Repeat::Safe;
     apply: |tx| readiness::record(tx, remarks);
 
+    /// Replaces the open alarms, and tells the operators of the others, unless the row has changed since `version`.
+    SetAlarms = "set_alarms" {
+        version: u64,
+        open: Vec<Alarm>,
+        raised: Vec<Alarm>,
+        reminded: Vec<Alarm>,
+        cleared: Vec<Alarm>,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| alarm::set(tx, *version, open, [raised, reminded, cleared]);
+
     RecordBackup = "record_backup"
     body: None; repeat: Repeat::Safe;
     audit: "backup completed".to_owned();

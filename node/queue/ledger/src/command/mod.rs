@@ -46,6 +46,7 @@ use crate::mail::{
     accept, domain, finished, grace, lease, outcome, pause, recipients, round, verify_cache,
 };
 use crate::members::acme::AcmeChange;
+use crate::members::alarm::{self, Alarm};
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule, kind_name};
 use crate::members::readiness::{self, Remark};
 use crate::members::{access, acme, apply as membership, authority, drill, duty};

@@ -8,6 +8,7 @@ use crate::customers::account::AccountChange;
 use crate::customers::inbox::Entry;
 use crate::customers::notice::{Announcement, Target};
 use crate::members::acme::AcmeChange;
+use crate::members::alarm::Alarm;
 use crate::members::drill::{DrillEvent, DrillPlan, DrillReport, DrillSchedule};
 use crate::members::readiness::Remark;
 use crate::{
@@ -61,6 +62,10 @@ from_values! { values;
         groups: Vec::from_values(values)?, writes_as: Vec::from_values(values)?, private: values.text(),
         is_disabled: values.flag(), is_from_source: values.flag(), is_removed: values.flag(),
         confirms_private: values.flag()
+    });
+    Alarm => Some(Self {
+        key: values.text(), kind: values.text(), text: values.text(), fix: values.text(), since_ms: values.number(),
+        told_ms: values.number(), gone_ms: values.number()
     });
     Remark => Some(Self {
         subject: values.text(), of: values.text(), found: values.text(), fix: values.text(), at_ms: values.number()

@@ -162,6 +162,8 @@ fields! {
         Self::ImportPeople: PEOPLE_LIST(domain, import, account, version, source, people, clear, added, removed);
         Self::SettlePeople: PEOPLE_LIST(domain, discard);
         Self::EndInboxKeys: PEOPLE_LIST(domain);
+
+        Self::SetAlarms: ALARMS(version, open, raised, reminded, cleared);
     }
 }
 

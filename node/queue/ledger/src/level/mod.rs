@@ -26,7 +26,7 @@ pub const FIRST: u32 = 4;
 
 /// The highest level that this version knows. A new cluster begins here. It goes up by one in each
 /// version that adds a command, so that two versions in a row run together.
-pub const NEWEST: u32 = 8;
+pub const NEWEST: u32 = 9;
 
 /// It is recorded that an attempt may have delivered a message.
 pub const DOUBTS: u32 = 5;
@@ -227,6 +227,9 @@ pub const SINGLE_SIGN_ON: u32 = 8;
 
 /// The result of a check of a primary says when the check began.
 pub const CHECK_TIMES: u32 = 8;
+
+/// Operators get notices of the cluster's own faults (`members/alarm.rs`).
+pub const ALARMS: u32 = 9;
 
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {

@@ -17,6 +17,7 @@ use crate::drill::{
 };
 use crate::inbox::Entry;
 use crate::level::declare::{fields, scalars, variants};
+use crate::members::alarm::Alarm;
 use crate::members::readiness::Remark;
 use crate::notice::{Announcement, Event, EventKind, Target, TargetKind};
 use crate::{
@@ -77,6 +78,7 @@ fields! {
         Self: FIRST(kind = of_enum::<DrillKind>(*kind), region, every_ms, next_at_ms, duration_ms, rate),
             DRILL_TIMES(time, not_run, not_run_at_ms);
     }
+    Alarm { Self: ALARMS(key, kind, text, fix, since_ms, told_ms, gone_ms); }
     Remark { Self: READINESS(subject, of, found, fix, at_ms); }
     DrillTime { Self: DRILL_TIMES(minute, weekdays, zone); }
 
@@ -106,7 +108,7 @@ fields! {
     Event {
         Self: EVENTS(id, kind = of_enum::<EventKind>(*kind), domain, at_ms, since_ms, until_ms, outage, queued,
                 delivered, undelivered, expired, percent, reason, fix, server, account),
-            ACCEPTANCE_HISTORY(refused);
+            ACCEPTANCE_HISTORY(refused), ALARMS(alarms);
     }
     // The last two fields came with level 7, but only `apply` sets them.
     Target {
@@ -138,7 +140,7 @@ variants! {
     EventKind: EVENTS(Unspecified, ServerDown, ServerBack, BacklogDelivered, QuotaHigh, QuotaFull, MailExpiring,
         MailUndelivered, ServerRefuses, DeliveryStalled, Unprotected, Protected, Test, Confirm, SourceFailed,
         DeliveryPaused, PauseReminder, DeliveryResumed, ServerChangeRequested, ServerChangeCancelled, ServerChanged,
-        ColleagueJoined), SINGLE_SIGN_ON(IssuerChosen, IssuerRemoved);
+        ColleagueJoined), SINGLE_SIGN_ON(IssuerChosen, IssuerRemoved), ALARMS(AlarmRaised, AlarmReminder, AlarmCleared);
 }
 
 impl NeedsLevel for PickupAcl {

@@ -2,6 +2,7 @@
 
 pub(crate) mod access;
 pub mod acme;
+pub mod alarm;
 pub(crate) mod apply;
 pub(crate) mod authority;
 pub mod drill;

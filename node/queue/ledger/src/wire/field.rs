@@ -50,6 +50,7 @@ same_type!(
     Option<String>,
     Option<u32>,
     Option<Source>,
+    proto::Alarm,
     proto::Remark,
     proto::PersonEntry,
 );

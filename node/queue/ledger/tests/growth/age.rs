@@ -89,6 +89,7 @@ const BOUNDS: &[(Bound, &[&str])] = &[
             "SENT",
             "ROTATION",
             "READINESS",
+            "ALARMS",
             "ISSUERS",
             "ACME",
             "ACME_ISSUED",

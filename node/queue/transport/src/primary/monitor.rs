@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use holdfast_cluster::now;
 use holdfast_ledger::{KvError, Observation, SEEN_MAX, level};
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_net::dns::Resolver;
@@ -207,7 +206,8 @@ async fn search(cluster: &Cluster) -> (Vec<Check>, Instant) {
     }
     let me = cluster.me().id;
     let members = cluster.on_duty();
-    let due = cluster.read_long(move |view| due::checks(view, me, &members, now()));
+    let now = cluster.ledger_now();
+    let due = cluster.read_long(move |view| due::checks(view, me, &members, now));
     let due = due.await.unwrap_or_else(unreadable);
     let delay = (began.elapsed() * SEARCH_SHARE).min(SEARCH_DELAY_MAX);
     (due, began + delay)

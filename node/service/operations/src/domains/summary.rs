@@ -53,9 +53,10 @@ impl Summary {
             }
             let record = names::current_record(cluster, name).await?;
             let service = cluster.service();
+            let now = cluster.ledger_now();
             // This is a long read: after a shortened lifetime, the state is computed from the domain's queued mail.
             let summary = cluster.read_long(move |view| {
-                let state = States::new(view, &service, now()).of(&record.name)?;
+                let state = States::new(view, &service, now).of(&record.name)?;
                 Self::of_domain(view, &record, state)
             });
             Ok(summary.await?)
@@ -152,7 +153,7 @@ impl Listing {
 
     /// Reads the next page. It is empty at the end. This can take long.
     pub fn next(&mut self, view: &dyn KvRead, service: &Service) -> Result<Vec<Summary>, KvError> {
-        let mut states = States::new(view, service, now());
+        let mut states = States::new(view, service, now().max(query::now(view)?));
         let mut found = BTreeMap::new();
         let has_plan = |plan: &str| self.plan.as_ref().is_none_or(|wanted| wanted == plan);
         let has_state = |state: &DomainState| self.state.is_empty() || state.matches(&self.state);

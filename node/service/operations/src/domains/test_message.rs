@@ -334,7 +334,7 @@ async fn last_answer(cluster: &Cluster, id: MessageId) -> Option<(String, TraceE
     let until = Instant::now() + HISTORY_TIME_MAX;
     loop {
         let mut answers = Vec::new();
-        for seen in cluster.trace_everywhere(&asked).await {
+        for seen in cluster.trace_everywhere(&asked, &[]).await {
             let found = seen.reply.map(|reply| reply.found).unwrap_or_default();
             let found = found.into_iter().filter(history::is_answer);
             answers.extend(found.map(|answer| (seen.node.clone(), answer)));

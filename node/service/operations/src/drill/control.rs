@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_cluster::{now, random_id};
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
 use holdfast_ledger::Command;
@@ -35,7 +34,7 @@ pub async fn begin(
     person: &Person,
     plan: DrillPlan,
 ) -> Result<MessageId, Error> {
-    let id = MessageId::new(now(), random_id());
+    let id = cluster.new_id();
     let command = Command::BeginDrill { id, plan };
     person.propose(cluster, command).await?;
     let until = Instant::now() + APPLY_TIME_MAX;

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::{now, random_id};
+use holdfast_cluster::random_id;
 use holdfast_context::{Cluster, LEASE_TTL};
 use holdfast_ledger::members::drill::{DRILL_DOMAIN, Drill, DrillEvent, DrillKind, DrillReport};
 use holdfast_ledger::{Command, Disposal, PolicyChange, Primary, Reply, query};
@@ -161,7 +161,7 @@ impl Coordinator {
     /// The node that has the lease of the canaries' domain.
     fn holder(&self) -> Option<NodeId> {
         let lease = query::lease(&self.cluster.view(), &self.domain).ok()??;
-        (lease.until > now()).then_some(lease.node)
+        (lease.until > self.cluster.ledger_now()).then_some(lease.node)
     }
 
     async fn run_phases(&mut self, to: Address) -> DrillReport {

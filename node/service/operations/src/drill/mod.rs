@@ -38,7 +38,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_cluster::{now, random_id};
+use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_context::fault_injector::DRILL_LEASE;
 use holdfast_ledger::members::drill::{
@@ -124,18 +124,22 @@ impl DrillScheduler {
             let is_mine = drill.plan.coordinator == self.cluster.me().id.0;
             if is_mine && !self.known.contains(&drill.id) {
                 self.known.insert(drill.id);
-                if now().since(drill.began_at) < BEGIN_TIME_MAX {
+                if self.cluster.ledger_now().since(drill.began_at) < BEGIN_TIME_MAX {
                     self.coordinate(drill.clone());
                 } else {
                     self.end_abandoned(drill);
                 }
             } else if self.is_leader()
-                && (!drill.is_under_way(now()) || self.is_abandoned(drill).await)
+                && (!drill.is_under_way(self.cluster.ledger_now())
+                    || self.is_abandoned(drill).await)
             {
                 self.end_abandoned(drill);
             }
         }
-        if all.iter().any(|drill| drill.is_under_way(now())) {
+        if all
+            .iter()
+            .any(|drill| drill.is_under_way(self.cluster.ledger_now()))
+        {
             return Ok(());
         }
         // Clear the block that a drill has left at this node. No later canary would clear it by being delivered.
@@ -206,7 +210,7 @@ impl DrillScheduler {
         if !self.reschedule(name, schedule.clone(), None).await {
             return;
         }
-        let id = MessageId::new(now(), random_id());
+        let id = self.cluster.new_id();
         let until = Instant::now() + COMMAND_TIME_MAX;
         let begun = self
             .cluster

@@ -1,5 +1,6 @@
 //! Chooses the nodes that fail in a drill, and the coordinator. Refuses a drill that the cluster cannot afford.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -46,7 +47,7 @@ pub fn make<'a>(
     request: &'a DrillRequest,
 ) -> BoxFuture<'a, Result<DrillPlan, Error>> {
     Box::pin(async move {
-        let reports = cluster.reports().await;
+        let reports = cluster.fresh_reports(None).await;
         if let Some(link) = holdfast_cluster::broken_links(&reports).first() {
             let why = format!("{link}: with a bad link, a drill would risk the quorum");
             return Err(Error::conflict(why).operator_fix(link.fix()));
@@ -215,7 +216,7 @@ fn failing(
         }
         DrillKind::RegionLoss | DrillKind::Partition => {
             let region = if request.region.is_empty() {
-                smallest_region(nodes, me)
+                hardest_region(nodes, me)
             } else {
                 request.region.clone()
             };
@@ -232,16 +233,19 @@ fn first_for_canaries(nodes: &[Candidate]) -> Option<&Candidate> {
     nodes.iter().min_by_key(|node| rank(&domain, node.id, &ids))
 }
 
-/// The region with the fewest nodes. This node's region is the last choice.
-fn smallest_region(nodes: &[Candidate], me: NodeId) -> String {
+/// The largest region that has less than half of the nodes. Among equal ones, this node's is the last choice.
+fn hardest_region(nodes: &[Candidate], me: NodeId) -> String {
     let here = nodes.iter().find(|node| node.id == me);
     let here = here.map_or("", |node| node.region.as_str());
     let regions: BTreeSet<&str> = nodes.iter().map(|node| node.region.as_str()).collect();
     let size = |region: &str| nodes.iter().filter(|node| node.region == region).count();
-    let smallest = regions
+    let is_needed = |region: &str| 2 * size(region) >= nodes.len();
+    let order = |region: &&str| (is_needed(region), Reverse(size(region)), *region == here);
+    regions
         .into_iter()
-        .min_by_key(|region| (*region == here, size(region)));
-    smallest.unwrap_or_default().to_owned()
+        .min_by_key(order)
+        .unwrap_or_default()
+        .to_owned()
 }
 
 /// The region of a scheduled drill. If the schedule has none, the region whose last drill was longest ago.

@@ -8,7 +8,6 @@ mod plan;
 mod tests;
 
 use futures::future::BoxFuture;
-use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::{Command, Disposal, Refusal, Reply, State, level};
 use holdfast_mail::{Domain, MessageId};
@@ -88,7 +87,7 @@ pub fn run<'a>(
     Box::pin(async move {
         if let Selection::Search(wanted) = &mut selection {
             // New mail is left out, because it could keep the search going.
-            wanted.received_before = wanted.received_before.or(Some(now()));
+            wanted.received_before = wanted.received_before.or(Some(cluster.ledger_now()));
         }
         let has_fates = cluster.level() >= level::FATES;
         let mut plan = Plan::new(action, only, selection, has_fates)?;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_cluster::Duties;
 use holdfast_cluster::membership::{self, Fitness, Unfit};
+use holdfast_cluster::{Duties, NodeReport};
 use holdfast_context::Cluster;
 use holdfast_ledger::Command;
 use holdfast_mail::readable::count;
@@ -28,7 +28,10 @@ pub fn dry_run(
         let name = name_of(cluster, node);
         let is_drained = cluster.drained_since(node).is_some();
         Ok(match (drained, is_drained) {
-            (true, _) => would_drain(cluster, node, &name, is_drained).await?,
+            (true, _) => {
+                may_begin(cluster, node)?;
+                would_drain(cluster, node, &cluster.fresh_reports(Some(node)).await)?
+            }
             (false, false) => format!("{name} is not drained"),
             (false, true) => format!("{name} would take mail again, and its share of the work"),
         })
@@ -74,20 +77,40 @@ fn conflict(why: Advised) -> Error {
     Error::advised(Kind::Conflict, why)
 }
 
-/// What draining the node would do. An error says why the cluster cannot do without it.
-async fn would_drain(
-    cluster: &Cluster,
-    node: NodeId,
-    name: &str,
-    is_drained: bool,
-) -> Result<String, Error> {
-    if !is_drained {
-        // Check for a running drill first. The check of the quorum would advise to bring back a node that only
-        // simulates its failure.
-        cluster.members_may_leave().map_err(conflict)?;
+/// As [`dry_run`], by the nodes' last self-tests. This is for a page, which must not wait for new ones.
+pub async fn preview(cluster: &Cluster, node: NodeId) -> Result<String, Error> {
+    may_begin(cluster, node)?;
+    would_drain(cluster, node, &cluster.reports().await)
+}
+
+/// Checks again that the cluster can do without a node that has handed over its work, which can take minutes.
+pub async fn confirm(cluster: &Cluster, node: NodeId) -> Result<(), Error> {
+    dry_run(cluster, node, true)
+        .await
+        .map(drop)
+        .map_err(|error| {
+            let name = name_of(cluster, node);
+            let why = format!(
+                "{name} is drained, but do not stop it now. {}",
+                error.brief()
+            );
+            Error { why, ..error }
+        })
+}
+
+/// Checks for a running drill. This comes first: the check of the quorum would advise to bring back a node that only
+/// simulates its failure.
+fn may_begin(cluster: &Cluster, node: NodeId) -> Result<(), Error> {
+    match cluster.drained_since(node) {
+        Some(_) => Ok(()),
+        None => cluster.members_may_leave().map_err(conflict),
     }
-    let reports = cluster.reports().await;
-    let judged: Vec<_> = Fitness::without(&reports, node).collect();
+}
+
+/// What draining the node would do. An error says why the cluster cannot do without it.
+fn would_drain(cluster: &Cluster, node: NodeId, reports: &[NodeReport]) -> Result<String, Error> {
+    let name = name_of(cluster, node);
+    let judged: Vec<_> = Fitness::without(reports, node).collect();
     let own = judged.iter().find(|(report, _)| report.member.id == node);
     let own = own.map(|(_, fitness)| fitness);
     let members: Vec<MemberState> = judged
@@ -109,9 +132,9 @@ async fn would_drain(
     })?;
     // Check that the other nodes have all mail. For a node that does not answer, stopping it takes no copy away.
     if own.is_some_and(Fitness::answers) {
-        membership::may_spare(cluster, &reports, node).map_err(conflict)?;
+        membership::may_spare(cluster, reports, node).map_err(conflict)?;
     }
-    Ok(if is_drained {
+    Ok(if cluster.drained_since(node).is_some() {
         format!("{name} is drained already")
     } else {
         format!(

@@ -4,6 +4,7 @@
 //! `delivery/src/outbox/` sends the notices. Here are the operations on targets for every interface (`targets.rs`), the
 //! words of an event (`text.rs`), and its forms as a mail (`message.rs`) and as a request (`webhook.rs`).
 
+mod alarm_text;
 pub(crate) mod branding;
 pub mod message;
 pub mod targets;
@@ -43,6 +44,9 @@ pub fn event_type(event: &Event) -> &'static str {
         EventKind::ColleagueJoined => "colleague.joined",
         EventKind::IssuerChosen => "issuer.chosen",
         EventKind::IssuerRemoved => "issuer.removed",
+        EventKind::AlarmRaised => "cluster.fault",
+        EventKind::AlarmReminder => "cluster.fault_lasts",
+        EventKind::AlarmCleared => "cluster.fault_ended",
         EventKind::Confirm => "target.confirm",
         EventKind::Test | EventKind::Unspecified => "test",
     }

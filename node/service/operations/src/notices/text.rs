@@ -8,6 +8,7 @@ use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped};
 use holdfast_mail::released::for_customers;
 
+use super::alarm_text;
 use crate::domains::explain::primary_text;
 
 /// The most events that a summary lists.
@@ -27,7 +28,14 @@ impl Text {
         let (subject, paragraphs, path) = match events {
             [event] => (subject(event), paragraphs(event), path(event)),
             _ => {
-                let named = events.iter().take(NAMED_MAX).map(subject);
+                // An alarm must not be lost among the events of many domains.
+                let (alarms, others): (Vec<_>, Vec<_>) =
+                    events.iter().partition(|it| !it.alarms.is_empty());
+                let named = alarms
+                    .into_iter()
+                    .chain(others)
+                    .take(NAMED_MAX)
+                    .map(subject);
                 let more = events.len().saturating_sub(NAMED_MAX) as u64;
                 let lines = named.chain((more > 0).then(|| format!("And {} more.", grouped(more))));
                 let subject = format!(
@@ -37,6 +45,8 @@ impl Text {
                 (subject, lines.collect(), "/".to_owned())
             }
         };
+        // The portal is for customers, and shows no alarm.
+        let portal = portal.filter(|_| events.iter().any(|it| it.alarms.is_empty()));
         let link = portal.map(|portal| format!("{portal}{path}"));
         Self {
             subject,
@@ -91,6 +101,9 @@ pub(crate) fn subject(event: &Event) -> String {
         EventKind::ColleagueJoined => format!("A colleague has got an account for {name}"),
         EventKind::IssuerChosen => format!("Single sign-on was turned on for {name}"),
         EventKind::IssuerRemoved => format!("Single sign-on was turned off for {name}"),
+        EventKind::AlarmRaised => alarm_text::subject("fault", &event.alarms),
+        EventKind::AlarmReminder => alarm_text::subject("reminder", &event.alarms),
+        EventKind::AlarmCleared => alarm_text::subject("resolved", &event.alarms),
         EventKind::Confirm => format!("Confirm notices about {}", about(event)),
         EventKind::Test | EventKind::Unspecified => {
             format!("Test of the notices about {}", about(event))
@@ -223,6 +236,9 @@ fn paragraphs(event: &Event) -> Vec<String> {
              again, set it up in the portal.",
             plain(&event.reason)
         ),
+        EventKind::AlarmRaised | EventKind::AlarmReminder | EventKind::AlarmCleared => {
+            return alarm_text::paragraphs(event);
+        }
         EventKind::Confirm => format!(
             "This address is to be told when something is wrong with the mail of {}. If you do not want that, do nothing.",
             about(event)

@@ -331,9 +331,13 @@ fn data(event: &Event, text: &Text) -> Value {
         ],
         EventKind::IssuerRemoved => vec![("issuer", json!(event.reason))],
         EventKind::ColleagueJoined => vec![("account", json!(event.account))],
-        EventKind::Protected | EventKind::Test | EventKind::Confirm | EventKind::Unspecified => {
-            Vec::new()
-        }
+        EventKind::AlarmRaised
+        | EventKind::AlarmReminder
+        | EventKind::AlarmCleared
+        | EventKind::Protected
+        | EventKind::Test
+        | EventKind::Confirm
+        | EventKind::Unspecified => Vec::new(),
     };
     for (name, value) in own {
         data[name] = value;

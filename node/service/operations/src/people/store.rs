@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_cluster::{ProposeError, now, random_id};
+use holdfast_cluster::ProposeError;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::customers::inbox::{self, Entry};
 use holdfast_ledger::{Command, KvError, KvRead, RECIPIENTS_MAX, Reply, level, query};
+use holdfast_mail::Domain;
 use holdfast_mail::readable::grouped;
-use holdfast_mail::{Domain, MessageId};
 use holdfast_recipient_files::{Difference, EVERYONE};
 
 use super::Editor;
@@ -124,7 +124,7 @@ impl Editor<'_> {
             return self.store_in_pieces(change).await;
         };
         self.settle(true).await?;
-        let import = MessageId::new(now(), random_id());
+        let import = self.cluster.new_id();
         let switch = Command::ImportPeople {
             domain: self.domain.clone(),
             import,

@@ -17,6 +17,8 @@ pub enum Subject {
     Portal,
     Postmaster,
     Notices,
+    Domains,
+    Filters,
     Quota,
     Backup,
     Drill,
@@ -33,7 +35,7 @@ pub enum Verdict {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub subject: Subject,
-    /// A node, or a name in the DNS. Empty: the whole cluster.
+    /// A node, a name in the DNS, or a kind of drill that has failed. Empty: the whole cluster.
     pub of: String,
     pub verdict: Verdict,
     /// What was found, or why nothing was tried. It can be read without `of`.
@@ -57,6 +59,8 @@ impl Subject {
             Self::Portal => "portal",
             Self::Postmaster => "postmaster",
             Self::Notices => "notices",
+            Self::Domains => "domains",
+            Self::Filters => "filters",
             Self::Quota => "quota",
             Self::Backup => "backup",
             Self::Drill => "drill",

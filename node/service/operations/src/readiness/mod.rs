@@ -4,6 +4,7 @@
 //! `holdfast events`. Links and spare nodes are judged in `reports/src/readiness.rs`, from the cluster's status.
 
 mod certificate;
+mod domains;
 mod finding;
 pub mod names;
 mod port_25;
@@ -21,8 +22,9 @@ use holdfast_context::Cluster;
 use holdfast_ledger::{Primary, query};
 use tokio::time::timeout;
 
+pub use domains::filter_warning;
 pub use finding::{Finding, Subject, Verdict};
-pub use records::record_backup;
+pub use records::{notices, record_backup};
 pub use remarks::run;
 pub use setup::{Node, Setup, ThisNode, nodes};
 
@@ -45,7 +47,8 @@ pub fn check<'a>(
 ) -> BoxFuture<'a, Result<Vec<Finding>, Error>> {
     Box::pin(async move {
         use Subject::{
-            Address, Backup, Certificate, Drill, Notices, Port25, Postmaster, Ptr, Quota, Spf, Tlsa,
+            Address, Backup, Certificate, Domains, Drill, Notices, Port25, Postmaster, Ptr, Quota,
+            Spf, Tlsa,
         };
         let obstacle = if query::is_rehearsal(&cluster.view())? {
             Some(REHEARSAL)
@@ -81,8 +84,13 @@ pub fn check<'a>(
                 obstacle,
                 records::check(cluster).boxed()
             ),
+            attempt(
+                &[Domains],
+                obstacle,
+                domains::check(cluster, &nodes).boxed()
+            ),
         );
-        let mut findings = <[Vec<Finding>; 6]>::from(found).concat();
+        let mut findings = <[Vec<Finding>; 7]>::from(found).concat();
         findings.sort_by_key(|it| it.subject);
         if obstacle.is_none()
             && let Err(error) = remarks::store(cluster, &findings).await

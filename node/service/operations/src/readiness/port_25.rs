@@ -128,7 +128,11 @@ async fn ask(
     match &node.setup {
         Err(why) => Err(why.clone()),
         Ok(_) if node.member.id == cluster.me().id => try_here(cluster, asked).await,
-        Ok(_) => cluster.ask::<TryOutbound>(node.member.id, asked).await,
+        Ok(_) => {
+            cluster
+                .ask_unless_silent::<TryOutbound>(node.member.id, asked)
+                .await
+        }
     }
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::Target;
 use holdfast_ledger::members::drill::{self, DRILL_DOMAIN, DrillVerdict};
-use holdfast_ledger::members::readiness;
+use holdfast_ledger::members::{alarm, readiness};
 use holdfast_ledger::{Command, KvError, KvRead, level, query};
-use holdfast_mail::Timestamp;
 use holdfast_mail::readable::{count_is, span};
+use holdfast_mail::{Address, Timestamp};
 
 use super::Finding;
 use super::Subject::{Backup, Drill, Notices, Quota};
@@ -51,7 +51,8 @@ pub(super) async fn check(cluster: &Cluster) -> Vec<Finding> {
     })
 }
 
-fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
+/// The findings about the operator's targets.
+pub fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
     let targets = query::targets(view, None)?;
     if targets.is_empty() {
         let found = "no operator gets notices";
@@ -61,7 +62,38 @@ fn notices(view: &dyn KvRead) -> Result<Vec<Finding>, KvError> {
             "holdfast notify add ADDRESS",
         )]);
     }
-    targets.iter().map(|it| notices_to(view, it)).collect()
+    let each = targets.iter().map(|it| notices_to(view, it));
+    each.chain(unheard(view, &targets).transpose()).collect()
+}
+
+/// The finding if no target would hear that a node or a server is down.
+fn unheard(view: &dyn KvRead, targets: &[Target]) -> Result<Option<Finding>, KvError> {
+    if query::level(view)? < level::ALARMS {
+        let why = "notices about the nodes are sent only after the upgrade is finalized";
+        return Ok(Some(
+            Notices
+                .not_tried("", why)
+                .to_try("holdfast cluster finalize-upgrade"),
+        ));
+    }
+    let mut why =
+        "no target would hear that a node is down: only a confirmed mailbox or a chat is told that";
+    for target in targets.iter().filter(|it| alarm::is_sent_to(it)) {
+        if !is_behind_the_queue(view, target)? {
+            return Ok(None);
+        }
+        why = "each mailbox for notices is in a domain of this cluster: while its server is down, they wait in the queue";
+    }
+    let fix = "add a mailbox outside the cluster's domains, or a chat: holdfast notify add ADDRESS";
+    Ok(Some(Notices.fault("", why, fix)))
+}
+
+fn is_behind_the_queue(view: &dyn KvRead, target: &Target) -> Result<bool, KvError> {
+    let mailbox = Address::parse(&target.address, true).ok();
+    match mailbox.as_ref().and_then(Address::domain) {
+        Some(domain) => Ok(query::accepting_domain(view, domain)?.is_some()),
+        None => Ok(false),
+    }
 }
 
 /// Names the target by its id, because a webhook's address is a secret.
@@ -137,7 +169,7 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
             Some(DrillVerdict::Passed) => passed.push((kind, now.since(drill.began_at))),
             Some(DrillVerdict::Failed) if passed.iter().all(|(it, _)| *it != kind) => {
                 return Ok(Drill.fault(
-                    "",
+                    kind,
                     format!("the last drill of {kind} has failed"),
                     run(kind),
                 ));
@@ -198,13 +230,13 @@ mod tests {
                 NodeLoss,
                 Failed,
                 1,
-                "fault drill: the last drill of node-loss",
+                "fault drill node-loss: the last drill of node-loss",
             ),
             (
                 LeaderLoss,
                 Passed,
                 1,
-                "fault drill: the last drill of node-loss",
+                "fault drill node-loss: the last drill of node-loss",
             ),
             (NodeLoss, Passed, 35, "good"),
             (
@@ -245,6 +277,27 @@ mod tests {
         };
         ledger.set("a.example", change);
         begins(quota(&ledger.kv), "good");
+    }
+
+    #[test]
+    fn one_target_must_hear_of_a_dead_node_and_of_its_own_servers_outage() {
+        let mut ledger = TestState::at_level(level::NEWEST);
+        ledger.add("shop.example");
+        for (kind, address, hears) in [
+            (TargetKind::Mail, "ann@shop.example", false),
+            (TargetKind::Mail, "ann@elsewhere.example", true),
+            (TargetKind::Json, "https://hooks.example/a", false),
+            (TargetKind::Chat, "https://hooks.example/a", true),
+        ] {
+            let target = Target {
+                kind: kind.into(),
+                address: address.into(),
+                confirmed: true,
+                ..Target::default()
+            };
+            let finding = unheard(&ledger.kv, &[target]).unwrap();
+            assert_eq!(finding.is_none(), hears, "{kind:?} {address}");
+        }
     }
 
     #[test]

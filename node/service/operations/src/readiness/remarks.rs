@@ -108,10 +108,11 @@ fn updated(mut old: Vec<Remark>, findings: &[Finding], now: Timestamp) -> Vec<Re
 }
 
 fn leaves_open(finding: &Finding, remark: &Remark) -> bool {
-    // Not every cluster has a relay or a portal, so a check that did not run at all does not mention them.
+    // Not every cluster has a relay, a portal or filters, so a check that did not run at all does not mention them.
     let implied = match finding.subject {
         Subject::Port25 => Subject::Relay,
         Subject::Certificate => Subject::Portal,
+        Subject::Domains => Subject::Filters,
         same => same,
     };
     let is_about = |subject: Subject| subject.word() == remark.subject;

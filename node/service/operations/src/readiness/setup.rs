@@ -55,7 +55,7 @@ pub async fn nodes(cluster: &Cluster) -> Vec<Node> {
         let setup = if member.id == cluster.me().id {
             own(cluster)
         } else {
-            let asked = cluster.ask::<ShowSetup>(member.id, SetupRequest::default());
+            let asked = cluster.ask_unless_silent::<ShowSetup>(member.id, SetupRequest::default());
             let unknown = "it does not answer, or runs a version before 0.4";
             asked.await.map_err(|_| unknown.to_owned())
         };
@@ -80,6 +80,7 @@ fn own(cluster: &Cluster) -> Result<Setup, String> {
         has_certificate_files: config.smtp.tls_cert.is_some(),
         relay: config.courier.relay_via.clone(),
         postmaster: config.smtp.postmaster.clone(),
+        has_filters: Some(config.filters.rspamd.is_some() || !config.filters.blocklists.is_empty()),
     })
 }
 

@@ -49,6 +49,20 @@ pub(super) fn settled(drills: &BTreeMap<String, Drill>) -> BTreeMap<String, Dril
     old.map(|(id, drill)| (id.clone(), drill.clone())).collect()
 }
 
+/// The kind of each drill that has failed and not passed since, and what has happened.
+pub(crate) fn failures(cluster: &Cluster) -> Result<Vec<(String, String)>, Error> {
+    let drills = stored(cluster)?;
+    let describe = |id: &str| {
+        let Drill { kind, ended, .. } = drills.get(id)?;
+        let (_, why) = ended.as_ref()?;
+        Some((kind.clone(), format!("the drill {kind} has failed: {why}")))
+    };
+    Ok(failed_last(&drills)
+        .into_iter()
+        .filter_map(describe)
+        .collect())
+}
+
 /// The drills that failed, if no drill of the same kind has ended since: as the alert HoldfastDrillFailed.
 fn failed_last(drills: &BTreeMap<String, Drill>) -> Vec<&str> {
     let mut last: BTreeMap<&str, (&str, bool)> = BTreeMap::new();

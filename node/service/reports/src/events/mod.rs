@@ -7,7 +7,7 @@
 mod cancellations;
 mod copies;
 mod domain;
-mod drill;
+pub(crate) mod drill;
 mod incidents;
 mod links;
 mod node;
@@ -21,7 +21,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::members::readiness::{self, Remark};
 use holdfast_mail::Timestamp;
@@ -37,7 +36,7 @@ use tokio::time::{Instant, sleep};
 
 use super::status;
 use crate::ResultStream;
-use crate::status::health;
+use crate::faults::cluster::{self, ClusterFault, LOG_AHEAD, NO_QUORUM, NO_SPARE};
 use cancellations::Cancellations;
 use copies::Copies;
 use domain::Domain;
@@ -60,11 +59,8 @@ struct ClusterState {
     at: Timestamp,
     leader: String,
     term: u64,
-    quorum: bool,
-    /// There is a quorum, and entries do not commit.
-    is_stalled: bool,
-    /// How many voters may fail before the quorum is lost.
-    nodes_may_fail: u32,
+    /// Each with its text.
+    faults: Vec<(&'static ClusterFault, String)>,
     copies: Copies,
     links: Links,
     incidents: Vec<report::Incident>,
@@ -146,7 +142,7 @@ async fn read_state(
     let nodes = status.nodes.iter();
     let missed = cluster.read_long(|view| finished::missed(view, usize::MAX));
     let missed = missed.await?.into_iter();
-    let at = now();
+    let at = cluster.ledger_now();
     let service = cluster.service();
     let domains = cluster.read_long(move |view| Domain::all(view, &service, at));
     let remarks = readiness::stored(&cluster.view())?.remarks;
@@ -155,9 +151,9 @@ async fn read_state(
         remarks,
         leader,
         term: status.term,
-        quorum: status.quorum,
-        is_stalled: status.stalled,
-        nodes_may_fail: health::Tolerance::of(&status.nodes, None).nodes,
+        faults: cluster::faults(&status)
+            .map(|it| (it, (it.text)(&status)))
+            .collect(),
         copies: Copies::of(&status),
         links: Links::of(&status.nodes, before.map(|it| &it.links), at),
         incidents: status.incidents.clone(),
@@ -211,13 +207,11 @@ impl ClusterState {
         let nodes = self.nodes.iter();
         let domains = self.domains.iter();
         Self {
-            quorum: true,
-            is_stalled: false,
+            faults: Vec::new(),
             copies: Copies::default(),
             links: Links::default(),
             incidents: Vec::new(),
             drills: drill::settled(&self.drills),
-            nodes_may_fail: self.nodes_may_fail.max(1),
             nodes: nodes
                 .map(|(name, node)| (name.clone(), node.healthy_baseline()))
                 .collect(),
@@ -234,8 +228,13 @@ impl ClusterState {
     /// Some facts are known only to the node that saw them. While a node does not answer, its last report counts.
     /// Otherwise the same bounces would be reported again when the node answers.
     fn keep_reports_of_silent_nodes(&mut self, before: &Self) {
-        if self.nodes.values().all(|node| node.silent.is_none()) {
+        if self.nodes.values().all(Node::answers) {
             return;
+        }
+        for (name, node) in &mut self.nodes {
+            if let Some(known) = before.nodes.get(name) {
+                node.keep_faults(known);
+            }
         }
         for (name, domain) in &mut self.domains {
             if let Some(known) = before.domains.get(name) {
@@ -251,6 +250,12 @@ impl ClusterState {
                 domain.count_undelivered(was, ended.get(name).copied().unwrap_or(0));
             }
         }
+    }
+
+    fn text_of(&self, fault: &ClusterFault) -> Option<&String> {
+        self.faults
+            .iter()
+            .find_map(|(it, text)| (*it == fault).then_some(text))
     }
 
     /// The names under which the nodes send and receive mail.
@@ -306,45 +311,27 @@ impl Events {
         }
     }
 
-    fn of_quorum(&mut self, was: &ClusterState, is: &ClusterState) {
-        match (was.quorum, is.quorum) {
-            (true, false) => {
-                let text = "no quorum: no mail is accepted, nothing acknowledged is lost";
-                self.add("quorum_lost", false, text.into()).alert = "HoldfastNoQuorum".into();
-            }
-            (false, true) => {
-                let text = "there is a quorum again: mail is accepted";
-                self.add("quorum", true, text.into());
-            }
-            _ => {}
-        }
-        self.of_fault(Fault {
-            was: was.is_stalled,
-            is: is.is_stalled,
-            begins: (
-                "stalled",
-                "HoldfastStalled",
-                "there is a leader, but entries do not commit: no mail is accepted or delivered"
-                    .into(),
-            ),
-            ends: ("commits", "the log is no longer stalled".into()),
-        });
+    fn of_cluster(&mut self, was: &ClusterState, is: &ClusterState) {
         if was.leader != is.leader && !is.leader.is_empty() {
             let text = format!("{} leads (term {})", is.leader, is.term);
             self.add("leader", true, text).node = is.leader.clone();
         }
-        match (was.nodes_may_fail, is.nodes_may_fail) {
-            (1.., 0) if is.quorum => {
-                let text = "no spare node: if one more fails, no mail is accepted; bring a node back, or add one";
-                self.add("no_tolerance", false, text.into()).alert =
-                    "HoldfastNoFailureTolerance".into();
+        for fault in cluster::ALL {
+            let Some(kinds) = &fault.events else { continue };
+            match (was.text_of(fault), is.text_of(fault)) {
+                (None, Some(_)) if *fault == NO_SPARE && is.text_of(&NO_QUORUM).is_some() => {}
+                (None, Some(text)) => {
+                    // Nobody can mend logged time, so it must not keep the exit code at 3.
+                    let is_remark = *fault == LOG_AHEAD;
+                    let event = self.add(kinds.begins, is_remark, text.clone());
+                    event.remark = is_remark;
+                    event.alert = fault.alert.into();
+                }
+                (Some(_), None) => {
+                    self.add(kinds.ends, true, kinds.says_at_end.into());
+                }
+                _ => {}
             }
-            (0, 1..) => {
-                let nodes = count(is.nodes_may_fail.into(), "node");
-                let text = format!("the cluster can lose {nodes} again");
-                self.add("tolerance", true, text);
-            }
-            _ => {}
         }
     }
 
@@ -412,7 +399,7 @@ fn differences(before: &ClusterState, after: &ClusterState) -> Vec<report::Event
         list: Vec::new(),
     };
     events.of_links(&before.links, &after.links);
-    events.of_quorum(before, after);
+    events.of_cluster(before, after);
     events.of_copies(&before.copies, &after.copies);
     events.of_incidents(&before.incidents, &after.incidents);
     events.of_versions(before, after);

@@ -4,6 +4,29 @@ use holdfast_operations::domains::state::backlog::Expiring;
 use holdfast_operations::domains::state::{Kind, Problem};
 
 use super::*;
+use crate::faults::cluster::STALLED;
+use crate::faults::node::{
+    BEHIND, CERTIFICATE_LATE, CLOCK_WRONG, DISK_FILLING, DISK_FULL, DRAINED, NodeFault, SILENT,
+};
+
+impl ClusterState {
+    fn with(mut self, fault: &'static ClusterFault) -> Self {
+        self.faults
+            .push((fault, (fault.text)(&report::StatusReply::default())));
+        self
+    }
+
+    fn with_node(mut self, name: &str, faults: &[&'static NodeFault]) -> Self {
+        let status = report::NodeStatus {
+            name: name.into(),
+            error: "no answer within 2 s".into(),
+            ..Default::default()
+        };
+        let faults = faults.iter().map(|it| (*it, it.text(&status, &[])));
+        self.nodes.get_mut(name).unwrap().faults = faults.collect();
+        self
+    }
+}
 
 fn state() -> ClusterState {
     let node = || Node {
@@ -16,8 +39,6 @@ fn state() -> ClusterState {
         at: Timestamp(1000),
         leader: "n1".into(),
         term: 1,
-        quorum: true,
-        nodes_may_fail: 1,
         level: 1,
         nodes: names.into_iter().map(|name| (name, node())).collect(),
         published: "nodes.ours.example".into(),
@@ -45,11 +66,10 @@ fn what_stays_as_it_is_is_not_told() {
 
 #[test]
 fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
-    let mut down = state();
-    down.nodes.get_mut("n1").unwrap().silent = Some("no answer within 2 s".into());
+    let mut down = state().with(&NO_SPARE).with_node("n1", &[&SILENT]);
     // Its version is not known either.
     down.nodes.get_mut("n1").unwrap().version = String::new();
-    (down.leader, down.term, down.nodes_may_fail) = ("n2".into(), 2, 0);
+    (down.leader, down.term) = ("n2".into(), 2);
     let events = differences(&state(), &down);
     let said: Vec<(&str, &str, &str)> = events
         .iter()
@@ -83,9 +103,7 @@ fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
 
 #[test]
 fn a_disk_that_fills_and_a_clock_that_is_wrong_are_reported_with_their_pages() {
-    let mut bad = state();
-    let node = bad.nodes.get_mut("n2").unwrap();
-    (node.disk_is_full, node.disk_fills, node.clock_is_wrong) = (true, true, true);
+    let bad = state().with_node("n2", &[&DISK_FULL, &DISK_FILLING, &CLOCK_WRONG]);
     let events = differences(&state(), &bad);
     let alerts: Vec<&str> = events.iter().map(|event| event.alert.as_str()).collect();
     assert_eq!(
@@ -314,7 +332,7 @@ fn each_mistaken_change_is_reported_with_how_to_undo_and_to_confirm_it() {
 #[test]
 fn lost_copies_are_reported_from_the_first_one_to_the_damaged_message() {
     let with = |fewest, unreadable: &[&str], damaged: &[&str]| ClusterState {
-        is_stalled: !unreadable.is_empty(),
+        faults: Vec::from_iter(unreadable.first().map(|_| (&STALLED, String::new()))),
         copies: Copies {
             fetching: Vec::new(),
             fewest,
@@ -355,8 +373,7 @@ fn mail_that_bounced_is_reported_once() {
     let mut first = state();
     let domain = example(&mut first);
     (domain.returned, domain.client_unknown) = (5, Some("it does not offer XCLIENT".into()));
-    let mut silent = state();
-    silent.nodes.get_mut("n2").unwrap().silent = Some("no answer within 2 s".into());
+    let mut silent = state().with_node("n2", &[&SILENT]);
     silent.keep_reports_of_silent_nodes(&first);
     assert_eq!(kinds(&first, &silent), ["node_unreachable"]);
     assert_eq!(kinds(&silent, &first), ["node_reachable"]);
@@ -410,9 +427,7 @@ fn a_node_that_a_server_refuses_is_named_with_that_server() {
 
 #[test]
 fn maintenance_is_reported_when_it_begins_and_when_it_is_over() {
-    let mut other = state();
-    let node = other.nodes.get_mut("n3").unwrap();
-    (node.is_drained, node.is_behind, node.certificate_is_late) = (true, true, true);
+    let other = state().with_node("n3", &[&DRAINED, &BEHIND, &CERTIFICATE_LATE]);
     let events = differences(&state(), &other);
     let alerts: Vec<&str> = events.iter().map(|event| event.alert.as_str()).collect();
     assert_eq!(
@@ -429,12 +444,15 @@ fn maintenance_is_reported_when_it_begins_and_when_it_is_over() {
         ["node_undrained", "node_level", "certificate_renewed"]
     );
     // It was stopped after it was drained, and is still known to be drained.
-    let node = other.nodes.get_mut("n3").unwrap();
-    node.silent = Some("no answer within 2 s".into());
+    let mut stopped = state().with_node("n3", &[&SILENT, &DRAINED]);
     assert_eq!(
-        kinds(&other.healthy_baseline(), &other),
+        kinds(&stopped.healthy_baseline(), &stopped),
         ["node_unreachable", "node_drained"]
     );
+    // Its other faults end only when it is seen without them.
+    stopped.keep_reports_of_silent_nodes(&other);
+    assert_eq!(kinds(&other, &stopped), ["node_unreachable"]);
+    assert_eq!(kinds(&stopped, &state()).len(), 4);
 
     let at = |level, next_level| ClusterState {
         level,
@@ -526,15 +544,14 @@ fn nodes_and_domains_that_come_and_go_are_told() {
         kinds(&state(), &other),
         ["node_joined", "node_left", "domain_added", "domain_removed"]
     );
-    let mut voter = other.clone();
+    let mut voter = other.clone().with(&NO_QUORUM).with(&NO_SPARE);
     voter.nodes.get_mut("n4").unwrap().is_voter = true;
-    voter.quorum = false;
     assert_eq!(kinds(&other, &voter), ["quorum_lost", "node_voter"]);
     assert_eq!(
         kinds(
             &voter,
             &ClusterState {
-                quorum: true,
+                faults: voter.faults[1..].to_vec(),
                 ..voter.clone()
             }
         ),

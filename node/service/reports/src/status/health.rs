@@ -8,6 +8,8 @@ use holdfast_ledger::level;
 use holdfast_mail::readable::count;
 use holdfast_report_proto as report;
 
+use crate::faults::node;
+
 pub struct Health {
     pub verdict: Verdict,
     /// Whole sentences.
@@ -160,11 +162,11 @@ pub(crate) fn lacks_room(nodes: &[report::NodeStatus]) -> bool {
 }
 
 pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tolerance) -> Health {
-    let named = |which: fn(&report::NodeStatus) -> bool| {
+    let named = |which: &dyn Fn(&report::NodeStatus) -> bool| {
         let nodes = nodes.iter().filter(|node| !is_joining(node) && which(node));
         nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()
     };
-    let down = named(|node| !node.reachable);
+    let down = named(&|node| !node.reachable);
     let links = broken_links(nodes);
     if !quorum {
         let cause = if !links.is_empty() {
@@ -188,12 +190,12 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
         [] => String::new(),
         _ => format!(" {label}: {}.", names.join(", ")),
     };
-    let drained = listed("Drained", &named(|node| node.drained));
+    let drained = listed("Drained", &named(&|node| node.drained));
     let joining = nodes.iter().filter(|node| is_joining(node));
     let joining: String = joining
         .map(|node| [" ", &node.name, " is joining."].concat())
         .collect();
-    let low = named(|node| node.disk_low);
+    let low = named(&|node| node.disk_low);
     if lacks_room(nodes) {
         let silent = listed("Not answering", &down);
         return Health::impaired(format!(
@@ -202,22 +204,11 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
             low.join(", ")
         ));
     }
-    let closed = named(|node| node.closed && !node.drained);
-    let fetching = named(|node| node.bodies_missing > 0);
-    let checking = named(|node| node.bodies_unchecked);
-    let behind = named(|node| node.reachable && !node.current && !node.cut_off);
-    let cut_off = named(|node| node.cut_off);
-    let faults = [
-        (&down, "not answering"),
-        (&low, "taking no new mail, because the disk is nearly full"),
-        (&closed, "taking no mail, because port 25 is not served"),
-        (&cut_off, "taking no mail, because of a bad link"),
-        (&behind, "behind the log"),
-        (&fetching, "fetching missing bodies"),
-        (&checking, "checking the bodies after a start"),
-    ];
-    let faults = faults.into_iter().filter(|(nodes, _)| !nodes.is_empty());
-    let faults = faults.map(|(nodes, what)| format!("{} {what}", nodes.join(", ")));
+    let faults = node::ALL.iter().filter_map(|fault| {
+        let names = named(&|node| fault.applies_to(node));
+        let what = fault.in_summary.filter(|_| !names.is_empty())?;
+        Some(format!("{} {what}", names.join(", ")))
+    });
     let faults = Vec::from_iter(links.into_iter().chain(faults));
     let spare = tolerance.says(has_unfit_member(nodes));
     let cluster = if tolerance.has_unreadable_mail && tolerance.nodes > 0 {
@@ -358,7 +349,7 @@ mod tests {
         nodes[1].bodies_unchecked = true;
         assert_eq!(
             text(&nodes, 1),
-            "Degraded: eu fetching missing bodies; us checking the bodies after a start. The cluster must not lose \
+            "Degraded: us checking the bodies after a start; eu fetching missing bodies. The cluster must not lose \
              a node now: a message may have no second good copy."
         );
         let five = ["eu", "eu", "us", "us", "ap"].map(|region| node(region, true));

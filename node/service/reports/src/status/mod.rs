@@ -5,16 +5,16 @@ pub mod bounces;
 pub mod certificates;
 mod copies;
 pub(crate) mod health;
-mod incidents;
+pub(crate) mod incidents;
+pub(crate) mod nodes;
 mod oldest_mail;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_cluster::membership::{self, Fitness, Unfit};
-use holdfast_cluster::{BrokenLink, NodeReport, broken_links, now};
+use holdfast_cluster::membership::{self, Fitness};
+use holdfast_cluster::{NodeReport, now};
 use holdfast_cluster_proto::MemberStatus;
 use holdfast_context::Cluster;
 use holdfast_ledger::{KvError, KvRead, level, query};
@@ -27,8 +27,10 @@ use holdfast_operations::{Error, Kind};
 use holdfast_report_proto as report;
 
 use super::hex;
+use crate::faults::cluster::LOG_AHEAD;
 use copies::Copies;
 use health::{Tolerance, has_unfit_member, health, lacks_room, stall};
+use nodes::Consensus;
 use oldest_mail::{OldestMail, Queue};
 
 pub use copies::DAMAGED_COUNTED;
@@ -47,81 +49,15 @@ pub fn with_health<'a>(
     surveys: &'a Surveys,
 ) -> BoxFuture<'a, Result<(report::StatusReply, Health), Error>> {
     Box::pin(async move {
-        let members = cluster.members();
         let reports = cluster.reports_with_tries().await;
-        let links = broken_links(&reports);
+        let consensus = Consensus::of(cluster, &reports);
         let Consensus {
             leader,
             quorum,
             stalled,
-        } = Consensus::of(cluster, &reports, &links);
-        let logs = answers(&reports).filter_map(|status| status.last_log.as_ref());
-        let newest = logs.map(|log| log.index).max().unwrap_or(0);
-        let mut term = 0;
-        let mut nodes = Vec::new();
-        let blocked = membership::blocked(&cluster.view(), &reports)?;
-        for (report, fitness) in Fitness::of_all(&reports) {
-            let raft = &report.member;
-            let rtt = report.round_trip;
-            let blocked = blocked.iter().filter(|it| it.node == raft.id.0);
-            let member = members.iter().find(|member| member.id == raft.id);
-            let from_here = links.iter().filter(|link| link.from.id == raft.id);
-            let mut node = report::NodeStatus {
-                id: raft.id.0,
-                name: raft.name.clone(),
-                region: raft.region.clone(),
-                role: match (leader == Some(raft.id), raft.voter) {
-                    (true, _) => "leader",
-                    (false, true) => "voter",
-                    (false, false) => "learner",
-                }
-                .into(),
-                smtp_name: member.map(|m| m.smtp_name.clone()).unwrap_or_default(),
-                smtp_address: member.map(|m| m.smtp_address.clone()).unwrap_or_default(),
-                cluster_address: member
-                    .map(|m| m.cluster_address.clone())
-                    .unwrap_or_default(),
-                drained: cluster.drained_since(raft.id).is_some(),
-                current: fitness.is_current(),
-                spare: fitness.is_spare(),
-                bad_link: matches!(fitness.fault(), Some(Unfit::BadLink(_))),
-                blocked: blocked.map(blocked_at).collect(),
-                broken_links: from_here.map(broken_link).collect(),
-                ..report::NodeStatus::default()
-            };
-            match &report.status {
-                Ok(status) => {
-                    term = term.max(status.term);
-                    node.reachable = true;
-                    node.last_log = status.last_log.as_ref().map_or(0, |log| log.index);
-                    node.applied = status.applied.as_ref().map_or(0, |log| log.index);
-                    node.lag = newest.saturating_sub(node.applied);
-                    node.behind_ms = status.behind_ms;
-                    node.rtt_micros = u64::try_from(rtt.as_micros()).unwrap_or(u64::MAX);
-                    node.disk_free_bytes = status.disk_free_bytes;
-                    node.disk_total_bytes = status.disk_total_bytes;
-                    node.level = status.level.max(1);
-                    node.version = status.version.clone();
-                    node.wan_profile = status.wan_profile.clone();
-                    node.bodies_missing = status.bodies_missing;
-                    node.bodies_unchecked = status.bodies_unchecked;
-                    node.certificate_ends_ms = status.certificate_ends_ms;
-                    node.certificate_late = status.certificate_late;
-                    let tally = status.tally.unwrap_or_default();
-                    node.accepted = tally.accepted;
-                    node.delivered = tally.delivered;
-                    node.held = tally.held;
-                    node.disk_low = status.disk_low;
-                    node.closed = status.closed;
-                    node.cut_off = status.cut_off;
-                    if raft.id != cluster.me().id {
-                        node.clock_ahead_ms = clock_ahead(status.clock_ms, report.answered_at, rtt);
-                    }
-                }
-                Err(why) => node.error = why.clone(),
-            }
-            nodes.push(node);
-        }
+        } = consensus;
+        let nodes = nodes::statuses(cluster, &reports, consensus)?;
+        let ledger_now = cluster.ledger_now();
         let view = cluster.view();
         let copies = Copies::of(&view, &reports)?;
         let mut tolerance = Tolerance::of(&nodes, copies.fewest);
@@ -129,11 +65,11 @@ pub fn with_health<'a>(
         let total = query::total(&view)?;
         cluster.note_reports(&reports);
         let service = cluster.service();
-        let oldest =
-            cluster.read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, now()));
+        let oldest = cluster
+            .read_long(move |view| OldestMail::of(view, &service, DOMAINS_SHOWN, ledger_now));
         let oldest = oldest.await?;
         let domains = oldest.domains.into_iter();
-        let domains = domains.map(|queue| of_domain(&view, &reports, queue));
+        let domains = domains.map(|queue| of_domain(&view, &reports, queue, ledger_now));
         let domains = domains.collect::<Result<Vec<_>, _>>()?;
         let missed = cluster.read_long(|view| finished::missed(view, DOMAINS_SHOWN));
         let missed = missed.await?.into_iter();
@@ -147,7 +83,7 @@ pub fn with_health<'a>(
         health.add_missed(finished.missed);
         health.add_concern(copies.attention());
         let mut incidents = incidents::of(&reports);
-        incidents.extend(bounces::refused(&view, now())?);
+        incidents.extend(bounces::refused(&view, ledger_now)?);
         health.add_concern(incidents::attention(&incidents));
         let survey = surveys.recent(cluster).await?;
         let lost = survey.as_ref().map(|it| it.lost).filter(|lost| *lost > 0);
@@ -171,11 +107,12 @@ pub fn with_health<'a>(
         for sentence in [drill, certificates].iter().filter(|it| !it.is_empty()) {
             health.details.extend([" ", sentence]);
         }
-        let status = report::StatusReply {
+        let mut status = report::StatusReply {
             cluster_id: hex(&cluster.cluster_id()),
             node_id: cluster.me().id.0,
             leader: leader.map_or(0, |node| node.0),
-            term,
+            term: answers(&reports).map(|it| it.term).max().unwrap_or(0),
+            log_ahead_ms: nodes::log_ahead_ms(cluster, &nodes),
             quorum,
             nodes_may_fail: tolerance.nodes,
             regions_may_fail: tolerance.regions,
@@ -187,7 +124,7 @@ pub fn with_health<'a>(
             unreadable: copies.unreadable,
             damaged: copies.damaged,
             damaged_messages: copies.damaged_count,
-            health: health.to_string(),
+            health: String::new(),
             impaired: matches!(health.verdict, Verdict::Impaired),
             rotation: rotation.as_ref().map(certificates::progress),
             nodes,
@@ -218,72 +155,23 @@ pub fn with_health<'a>(
                 })
                 .collect(),
         };
+        if (LOG_AHEAD.applies)(&status) {
+            health.details += &format!(" The {}.", (LOG_AHEAD.text)(&status));
+        }
+        status.health = health.to_string();
         Ok((status, health))
     })
-}
-
-/// Whether the cluster commits entries, and under which leader.
-struct Consensus {
-    leader: Option<NodeId>,
-    quorum: bool,
-    stalled: bool,
-}
-
-impl Consensus {
-    fn of(cluster: &Cluster, reports: &[NodeReport], links: &[BrokenLink]) -> Self {
-        let commits = |report: &NodeReport| report.links.as_ref().map(|row| row.commits);
-        // This node is cut off while other nodes commit, so their reports count instead of its own view.
-        if cluster.is_cut_off() {
-            let mut committing = reports.iter().filter(|it| commits(it) == Some(true));
-            let leader = committing.find_map(|it| Some(NodeId(it.status.as_ref().ok()?.leader)));
-            return Self {
-                leader,
-                quorum: true,
-                stalled: false,
-            };
-        }
-        let leader = cluster.leader();
-        let quorum = cluster.has_quorum();
-        // The leader notices a stall first. With broken links it does so even before an entry waits.
-        let of_leader = reports.iter().find(|it| Some(it.member.id) == leader);
-        let is_stalled = |report: &NodeReport| {
-            report.status.as_ref().is_ok_and(|it| it.stalled)
-                || quorum && !links.is_empty() && commits(report) == Some(false)
-        };
-        Self {
-            leader,
-            quorum,
-            stalled: cluster.is_stalled() || of_leader.is_some_and(is_stalled),
-        }
-    }
 }
 
 fn answers(reports: &[NodeReport]) -> impl Iterator<Item = &MemberStatus> {
     reports.iter().flat_map(|report| &report.status)
 }
 
-fn broken_link(link: &BrokenLink) -> report::BrokenLink {
-    report::BrokenLink {
-        to: link.to.name.clone(),
-        lack: link.lack().into(),
-        text: link.to_string(),
-        fix: link.fix(),
-    }
-}
-
-fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> report::BlockedAt {
-    report::BlockedAt {
-        destination: block.destination.clone(),
-        why: block.why.clone(),
-        since_ms: block.since_ms,
-        is_refused: block.is_refused,
-    }
-}
-
 fn of_domain(
     view: &dyn KvRead,
     reports: &[NodeReport],
     queue: Queue,
+    now: Timestamp,
 ) -> Result<report::DomainStatus, KvError> {
     let Queue { oldest, tally, .. } = queue;
     let domain = &queue.domain;
@@ -294,7 +182,7 @@ fn of_domain(
     } else {
         (query::lease(view, domain)?, Tried::of(reports, domain))
     };
-    let mut state = queue.state.brief(&tally, now());
+    let mut state = queue.state.brief(&tally, now);
     // The ledger records outages only for customers' primaries. For other servers, use the nodes' failed attempts.
     if queue.state.down().is_none() && tried.failed > 0 {
         let and = if state.is_empty() { "" } else { ", " };
@@ -347,18 +235,6 @@ fn clients_unknown(reports: &[NodeReport]) -> Vec<report::ClientUnknown> {
     by_domain.into_iter().map(describe).collect()
 }
 
-/// How far another node's clock is ahead, milliseconds. The node sent its time `theirs`, and the answer came at `at`.
-/// Older versions send zero.
-fn clock_ahead(theirs: u64, at: Timestamp, rtt: Duration) -> i64 {
-    if theirs == 0 {
-        return 0;
-    }
-    let half_rtt_ms = u64::try_from(rtt.as_millis() / 2).unwrap_or(0);
-    let ours = at.0.saturating_sub(half_rtt_ms);
-    let apart = i64::try_from(theirs.abs_diff(ours)).unwrap_or(i64::MAX);
-    if theirs < ours { -apart } else { apart }
-}
-
 /// Says that a drill is running, because its failures look like real ones.
 fn running_drill(drill: &report::Drill) -> String {
     format!(
@@ -406,6 +282,8 @@ pub async fn advice_after_removal(cluster: &Cluster, node: NodeId) -> String {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use holdfast_mail::Domain;
 
     use super::*;

@@ -51,7 +51,7 @@ pub fn trace(
             ..TraceRequest::default()
         };
         let mut timeline = Timeline::default();
-        timeline.add(cluster.trace_everywhere(&asked).await);
+        timeline.search(&cluster, &asked).await;
         // The search by address has found some events of these messages. All their events are needed, and those of
         // notifications about them.
         let found: BTreeSet<MessageId> = timeline.messages().difference(&ids).copied().collect();
@@ -61,7 +61,7 @@ pub fn trace(
                 messages: wire_ids(&found),
                 ..TraceRequest::default()
             };
-            timeline.add(cluster.trace_everywhere(&asked).await);
+            timeline.search(&cluster, &asked).await;
         }
         // For messages that the request names, add the outages of their primaries, which explain why they were queued.
         for id in &ids {
@@ -79,7 +79,7 @@ pub fn trace(
             }));
         }
         if names_messages && let Some(asked) = timeline.outages_request() {
-            timeline.add(cluster.trace_everywhere(&asked).await);
+            timeline.search(&cluster, &asked).await;
         }
         // The nodes that recorded a fate may be down. The ledger has the fate as long as the finished mail is listed.
         for message in ids.union(&found) {
@@ -127,6 +127,12 @@ struct Timeline {
 }
 
 impl Timeline {
+    /// A node that has not answered is not waited for again.
+    async fn search(&mut self, cluster: &Cluster, request: &TraceRequest) {
+        let silent = Vec::from_iter(self.silent.iter().map(|it| it.node.clone()));
+        self.add(cluster.trace_everywhere(request, &silent).await);
+    }
+
     fn add(&mut self, answers: Vec<NodeHistory>) {
         for NodeHistory { node, reply } in answers {
             match reply {

@@ -7,7 +7,7 @@ use holdfast_mail::readable::count_is;
 use holdfast_reports::NodeStatus;
 
 use super::links::{self, Link, LinkState};
-use super::state::NodeState;
+use super::state::Words;
 use super::watch::{RoundTrips, Watch};
 
 /// The size of a node's box, as in the template. A unit is about a pixel on a phone.
@@ -93,16 +93,12 @@ impl Map {
 
 impl NodeBox {
     fn of(node: &NodeStatus, at: Point) -> Self {
-        let state = NodeState::of(node);
-        let note = match state {
-            NodeState::Closed => "Closed",
-            _ => state.words().badge,
-        };
+        let words = Words::from(node);
         Self {
             at,
             name: shortened(&node.name),
-            note: shortened(note),
-            colour: state.words().colour,
+            note: shortened(words.badge),
+            colour: words.colour,
         }
     }
 }

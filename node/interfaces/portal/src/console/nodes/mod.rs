@@ -12,11 +12,12 @@ use holdfast_cluster::now;
 use holdfast_mail::NodeId;
 use holdfast_mail::readable::{bytes, count, grouped};
 use holdfast_reports::NodeStatus;
+use holdfast_reports::faults::node::{BEHIND, DIVERGED, DRAINED, SILENT, faults};
 
 use super::Console;
 use super::page::{capital, encoded};
 pub(super) use map::Map;
-use state::{NodeState, Words};
+use state::Words;
 use watch::Since;
 pub(super) use watch::Watch;
 
@@ -67,10 +68,11 @@ pub(super) fn regions(console: &Console, nodes: &[NodeStatus]) -> Vec<Region> {
 
 impl Node {
     fn of(console: &Console, node: &NodeStatus) -> Self {
-        let state = NodeState::of(node);
-        let since = match state {
-            NodeState::Silent | NodeState::Behind => Some(console.watch.since(node, now())),
-            NodeState::Drained => drained_since(console, node),
+        let since = match faults(node).next() {
+            Some(fault) if [&DIVERGED, &SILENT, &BEHIND].contains(&fault) => {
+                Some(console.watch.since(node, now()))
+            }
+            Some(fault) if *fault == DRAINED => drained_since(console, node),
             _ => None,
         };
         let used = node.disk_total_bytes.saturating_sub(node.disk_free_bytes);
@@ -78,7 +80,7 @@ impl Node {
             status: node.clone(),
             link: link(&node.name),
             role: capital(&node.role),
-            words: state.words(),
+            words: node.into(),
             since: since.map(|it| it.to_string()).unwrap_or_default(),
             lag: count(node.lag, "entry"),
             copies: match node.bodies_missing {
@@ -121,10 +123,10 @@ mod tests {
     #[test]
     fn a_node_shows_the_cause_of_its_closed_port() {
         let mut node = healthy(1).remove(0);
-        assert_eq!(NodeState::of(&node), NodeState::Up);
+        assert_eq!(Words::from(&node).badge, "Up");
         (node.closed, node.cut_off) = (true, true);
-        assert_eq!(NodeState::of(&node), NodeState::CutOff);
+        assert_eq!(Words::from(&node).badge, "Cut off");
         node.drained = true;
-        assert_eq!(NodeState::of(&node), NodeState::Drained);
+        assert_eq!(Words::from(&node).badge, "Drained");
     }
 }

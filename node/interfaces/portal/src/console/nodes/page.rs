@@ -9,10 +9,10 @@ use holdfast_cluster::now;
 use holdfast_mail::{NodeId, Timestamp};
 use holdfast_operations::Error;
 use holdfast_operations::maintenance::drain;
+use holdfast_reports::faults::node::faults;
 use holdfast_reports::{BlockedAt, NodeStatus, plain, status};
 
 use super::links::{self, Link};
-use super::state::NodeState;
 use super::watch::Since;
 use super::{Node, drained_since};
 use crate::console::actions::{Action, Button};
@@ -70,7 +70,7 @@ pub(in crate::console) async fn show(
         Action::Drain(name)
     };
     let node = Node::of(&console, status);
-    let alert = NodeState::of(status).alert();
+    let alert = faults(status).next().and_then(|fault| fault.alert);
     render(&Page {
         frame: Frame::of(&who, "/"),
         error: plain(&status.error),
@@ -97,7 +97,7 @@ async fn maintenance(console: &Console, node: &NodeStatus) -> Result<(bool, Stri
     let id = NodeId(node.id);
     // This also counts for a drained node: another one may have failed since.
     if node.reachable {
-        drain::dry_run(&console.cluster, id, true).await?;
+        drain::preview(&console.cluster, id).await?;
     }
     let advice = match (node.reachable, node.drained) {
         (false, false) => "Drain the node only if it should accept no mail when it returns.",

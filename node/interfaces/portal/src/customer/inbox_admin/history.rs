@@ -79,7 +79,7 @@ pub(super) async fn show(
     let mut has_gap = false;
     let mut has_older = false;
     let mut cut_ms = 0;
-    for node in portal.cluster.trace_everywhere(&asked).await {
+    for node in portal.cluster.trace_everywhere(&asked, &[]).await {
         has_gap |= !node.reply.as_ref().is_ok_and(|reply| reply.lost == 0);
         has_older |= node.reply.as_ref().is_ok_and(|reply| reply.more);
         cut_ms = cut_ms.max(node.reply.as_ref().map_or(0, |reply| reply.cut_ms));

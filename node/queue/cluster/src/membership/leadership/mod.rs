@@ -20,6 +20,9 @@ use crate::NodeReport;
 use crate::handle::Replica;
 use crate::links::{Table, broken_links};
 
+/// A node whose flushes take this many seconds should not lead, because each body waits for the leader's disk.
+const SLOW_FLUSH_SECONDS: u64 = 5;
+
 /// The advice if the chosen node cannot lead.
 const OTHER_SUCCESSOR: &str =
     "name another node, or none: `holdfast cluster transfer-leader` then chooses one that can";
@@ -90,6 +93,8 @@ pub fn next_leader(
                 .iter()
                 .find(|it| it.other_end(member.id).is_some_and(hinders));
             let bad = bad.map(|link| Unfit::BadLink(link.clone()).to_string());
+            let is_slow = table.flush_seconds(member.id.0) >= Some(SLOW_FLUSH_SECONDS);
+            let bad = bad.or_else(|| is_slow.then(|| "has a disk that hangs".to_owned()));
             match (bad.or_else(|| why_not_ready(status, newest)), status) {
                 (None, Ok(status)) => {
                     let score = (table.reach(member.id.0, &sets), last_index(status));

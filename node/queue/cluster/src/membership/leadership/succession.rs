@@ -11,7 +11,7 @@ use std::time::Duration;
 use holdfast_mail::{NodeId, mutant};
 use tokio::time::{Instant, sleep};
 
-use super::transfer;
+use super::{SLOW_FLUSH_SECONDS, transfer};
 use crate::Replica;
 use crate::links::{Table, is_quorum};
 use crate::membership::{name_of, voter_sets};
@@ -26,9 +26,6 @@ const URGENT_AFTER: Duration = Duration::from_secs(2);
 /// The longer wait if mail is accepted, and another node only reaches more voters. After a partition, the links come
 /// back one by one as TCP tries them again.
 const HAND_OVER_AFTER: Duration = Duration::from_secs(12);
-
-/// A leader whose flushes take this many seconds hands over to a node whose flushes take less than one.
-const SLOW_FLUSH_SECONDS: u64 = 5;
 
 const HAND_OVER_TIME_MAX: Duration = Duration::from_secs(5);
 
@@ -113,12 +110,18 @@ pub(crate) async fn run(replica: Replica) {
             since = Instant::now();
         }
         match next {
-            Some(Move::FallSilent) if since.elapsed() >= URGENT_AFTER => be_silent(&replica).await,
+            Some(Move::FallSilent) if since.elapsed() >= URGENT_AFTER => {
+                be_silent(&replica, "has no good links with a quorum").await
+            }
             Some(Move::HandOver(node)) if since.elapsed() >= HAND_OVER_AFTER => {
                 hand_over(&replica, node, "reaches more nodes").await
             }
             Some(Move::Relieve(node)) if since.elapsed() >= URGENT_AFTER => {
-                hand_over(&replica, node, "has a quicker disk").await
+                hand_over(&replica, node, "has a quicker disk").await;
+                // The transfer itself may need the disk.
+                if matches!(needed_move(&replica), Some(Move::Relieve(_))) {
+                    be_silent(&replica, "has a disk that hangs").await;
+                }
             }
             _ => continue,
         }
@@ -126,10 +129,8 @@ pub(crate) async fn run(replica: Replica) {
     }
 }
 
-async fn be_silent(replica: &Replica) {
-    tracing::warn!(
-        "this leader has no good links with a quorum: it falls silent, so that the other nodes elect a leader"
-    );
+async fn be_silent(replica: &Replica, why: &str) {
+    tracing::warn!("this leader {why}: it falls silent, so that the other nodes elect a leader");
     let until = Instant::now() + replica.0.profile.leader_silence_max() * ELECTION_TIMEOUTS;
     replica.0.silence.0.store(true, Ordering::Relaxed);
     while replica.is_leader()

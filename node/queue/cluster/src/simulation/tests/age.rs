@@ -29,6 +29,7 @@ struct Kept {
     rows: usize,
     entries: u64,
     bodies: usize,
+    with_self_tests: usize,
     body_bytes: u64,
     snapshot_bytes: u64,
 }
@@ -65,6 +66,7 @@ fn after_a_month_of_mail_state_and_disk_are_as_small_as_before() {
         assert!(after.rows <= before.rows + 30 * MESSAGES + 2, "{both}");
         assert!(after.entries <= 2 * SNAPSHOT_EVERY, "{both}");
         assert_eq!((after.bodies, after.snapshot_bytes), (0, 0), "{both}");
+        assert!(after.with_self_tests <= 3 * HOSTS, "{both}");
         assert!(after.body_bytes <= before.body_bytes, "{both}");
     }
 }
@@ -163,7 +165,8 @@ impl Simulation {
         Kept {
             rows: replica.view().rows().count(),
             entries: log.map_or(0, |(first, last)| last + 1 - first),
-            bodies: replica
+            bodies: replica.bodies().ids_of_mail().len(),
+            with_self_tests: replica
                 .bodies()
                 .store()
                 .ids(None, usize::MAX)

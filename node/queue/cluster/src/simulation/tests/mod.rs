@@ -5,6 +5,7 @@ mod catch_up;
 mod copies;
 mod disk_space;
 mod failover;
+mod health;
 mod links;
 mod regions;
 mod repeats;

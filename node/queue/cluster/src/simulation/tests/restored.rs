@@ -83,7 +83,9 @@ fn the_only_complete_node_stops_and_keeps_its_mail_when_two_older_ones_have_gone
             "{later_messages}: it follows another history"
         );
         assert!(bodies.iter().all(|it| simulation.has(whole, it)));
-        simulation.step();
+        assert!(simulation.until(1_100, |it| it.replica(whole).is_none()));
+        let told = simulation.on(away, 10, |it| async move { it.0.links.diverged() });
+        assert_eq!(told, Some(vec![template.identities[whole].node_id.0]));
         let life = simulation.hosts[whole].life;
         assert!(!simulation.until(1_200, |it| it.replica(whole).is_some()));
         assert!(simulation.hosts[whole].life > life, "it was started again");

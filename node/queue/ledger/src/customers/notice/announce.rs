@@ -55,10 +55,15 @@ pub(crate) fn nth_event(
     number: u64,
     event: Event,
 ) -> Result<(), KvError> {
-    let id = MessageId::new(tx.now, u128::from(number) << 64 | u128::from(tx.seq.0)).to_wire();
+    let id = event_id(tx, number).to_wire();
     let has_notices = queue(tx, domain, Event { id, ..event })?;
     tx.effects.extend(has_notices.then_some(Effect::ReportDue));
     Ok(())
+}
+
+/// The id of one of the events that this command causes.
+pub(crate) fn event_id(tx: &Tx<'_>, number: u64) -> MessageId {
+    MessageId::new(tx.now, u128::from(number) << 64 | u128::from(tx.seq.0))
 }
 
 /// Queues a notice for each confirmed target of the domain and of the operator. Returns whether there is one.

@@ -69,6 +69,7 @@ pub fn found_again(kv: &mut dyn Kv, founding: Founding) -> Result<(), KvError> {
         tables::OPERATOR_TOKENS,
         tables::DRAINED,
         tables::READINESS,
+        tables::ALARMS,
         tables::WIPED,
         tables::RECEIVE_SESSIONS,
         tables::FINGERPRINTS,

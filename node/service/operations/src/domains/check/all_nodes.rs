@@ -58,7 +58,7 @@ pub(super) async fn check_everywhere(
                 domain: domain.to_string(),
             };
             cluster
-                .ask::<Check>(member.id, asked)
+                .ask_unless_silent::<Check>(member.id, asked)
                 .await
                 .and_then(from_wire)
         };

@@ -103,6 +103,6 @@ pub(crate) async fn chain_of_node(cluster: &Cluster, node: NodeId) -> Result<Vec
     if node == cluster.me().id {
         return Ok(own_chain(cluster));
     }
-    let asked = cluster.ask::<ShowCertificate>(node, CertificateRequest::default());
+    let asked = cluster.ask_unless_silent::<ShowCertificate>(node, CertificateRequest::default());
     Ok(asked.await?.chain)
 }

@@ -550,14 +550,16 @@ fn filters(policy: &Policy) -> Option<String> {
         Filter::Refuse => "rejected with 554",
     };
     if policy.signed_in_only {
-        return Some(format!("Mail that the nodes' filters suspect is {fate}."));
+        return Some(format!(
+            "At nodes whose file sets a filter, suspect mail is {fate}."
+        ));
     }
     let while_up = match policy.while_up {
         WhileUp::Relay | WhileUp::Defer => "it gets 451",
         WhileUp::Pass => "the primary judges it",
     };
     Some(format!(
-        "Mail that the nodes' filters suspect is {fate} while the primary is down. While the primary is up, {while_up}."
+        "At nodes whose file sets a filter, suspect mail is {fate} while the primary is down. While the primary is up, {while_up}."
     ))
 }
 

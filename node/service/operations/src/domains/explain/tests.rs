@@ -192,7 +192,8 @@ fn spam_is_told_of_where_filters_are_asked() {
     assert_eq!(
         said(Filter::Refuse, WhileUp::Relay).as_deref(),
         Some(
-            "Mail that the nodes' filters suspect is rejected with 554 while the primary is down. While the primary is up, \
+            "At nodes whose file sets a filter, suspect mail is rejected with 554 while the primary is down. \
+             While the primary is up, \
              it gets 451."
         )
     );

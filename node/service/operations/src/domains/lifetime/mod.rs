@@ -56,7 +56,7 @@ pub async fn foresee(
     {
         return Ok(None);
     }
-    let now = holdfast_cluster::now();
+    let now = cluster.ledger_now();
     let read = move |view: &dyn KvRead| Shortened::by(view, &scope, &commands, now);
     cluster.read_long(read).await
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use futures::StreamExt;
 use futures::future::BoxFuture;
-use holdfast_cluster::{ProposeError, now, random_id};
+use holdfast_cluster::ProposeError;
 use holdfast_context::Cluster;
 use holdfast_ledger::{
     Command, KvRead, Policy, PolicyChange, RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX, Refusal,
@@ -214,7 +214,7 @@ async fn propose(
     if distinct(&change.add).len() > RECIPIENTS_MAX {
         return Err(Refusal::TooManyRecipients.into());
     }
-    let import = MessageId::new(now(), random_id());
+    let import = cluster.new_id();
     let command = Command::ImportRecipients {
         domain: domain.clone(),
         import,

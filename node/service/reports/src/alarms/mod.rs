@@ -1,0 +1,174 @@
+//! Tells operators of the cluster's own faults: an unfit node, a failed drill, and what the readiness check has found.
+//!
+//! The leader looks for these faults, and `schedule.rs` decides which notices are due. An *alarm* is what the ledger
+//! remembers of a fault, so that a new leader neither repeats a notice nor begins to count anew.
+
+mod schedule;
+
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use holdfast_context::Cluster;
+use holdfast_ledger::members::{alarm, readiness};
+use holdfast_ledger::{Command, KvError, KvRead, level, query};
+use holdfast_mail::{NodeId, Timestamp};
+use holdfast_operations::Error;
+use holdfast_operations::readiness::{Subject, notices};
+use holdfast_report_proto::NodeStatus;
+use holdfast_system::ticker::Ticker;
+use tokio::time::{Instant, sleep};
+use tokio_util::sync::CancellationToken;
+
+use crate::events::drill;
+use crate::faults::node::{self, DIVERGED, NodeFault};
+use crate::faults::{Gravity, see_runbook};
+use crate::status::nodes::{self, Consensus};
+use schedule::{Fault, Notify, Review};
+
+const CHECK_EVERY: Duration = Duration::from_secs(10);
+
+const PROPOSAL_TIME_MAX: Duration = Duration::from_secs(5);
+
+/// How long nothing is told about a drained node, even if it is stopped.
+const MAINTENANCE_TIME: Duration = Duration::from_secs(86_400);
+
+/// The key of a node's alarm begins with this. A node has one alarm, whatever its faults are.
+const NODE: &str = "node ";
+
+pub fn run(cluster: Cluster, stop: CancellationToken) -> BoxFuture<'static, ()> {
+    Box::pin(async move {
+        let watching = async {
+            let mut ticker = Ticker::of("alarms");
+            loop {
+                ticker.after(sleep(CHECK_EVERY)).await;
+                if let Err(error) = check(&cluster).await {
+                    tracing::error!(%error, "the cluster's faults cannot be read, so no operator is told");
+                }
+            }
+        };
+        stop.run_until_cancelled(watching).await;
+    })
+}
+
+async fn check(cluster: &Cluster) -> Result<(), Error> {
+    // The faults of a drill are simulated.
+    if !cluster.is_acting_leader()
+        || cluster.level() < level::ALARMS
+        || cluster.drill_under_way()?.is_some()
+    {
+        return Ok(());
+    }
+    let faults = faults(cluster).await?;
+    let stored = alarm::stored(&cluster.view())?;
+    let is_heard = query::targets(&cluster.view(), None)?
+        .iter()
+        .any(alarm::is_sent_to);
+    let Review {
+        open,
+        raised,
+        reminded,
+        cleared,
+    } = schedule::review(&stored.open, faults, is_heard, cluster.time());
+    if open == stored.open {
+        return Ok(());
+    }
+    let command = Command::SetAlarms {
+        version: stored.version,
+        open,
+        raised,
+        reminded,
+        cleared,
+    };
+    if let Err(error) = cluster
+        .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
+        .await
+    {
+        tracing::debug!(%error, "the alarms were not stored; the next check tries again");
+    }
+    Ok(())
+}
+
+async fn faults(cluster: &Cluster) -> Result<Vec<Fault>, Error> {
+    let reports = cluster.reports().await;
+    let nodes = nodes::statuses(cluster, &reports, Consensus::of(cluster, &reports))?;
+    let of_nodes = nodes.iter().filter_map(|node| {
+        let drained_since = cluster.drained_since(NodeId(node.id));
+        node_fault(node, &nodes, drained_since, cluster.time())
+    });
+    // These say that a copy is wrong, or that a second machine uses a node's identity.
+    let mut incidents = crate::status::incidents::of(&reports);
+    incidents.retain(|it| !it.alert.is_empty());
+    let incidents = incidents.into_iter().map(|incident| Fault {
+        key: format!("{NODE}{} {}", incident.node, incident.kind),
+        kind: incident.kind,
+        text: incident.text,
+        fix: see_runbook(&incident.alert),
+        notify: Notify::IfItLasts,
+    });
+    let drills = drill::failures(cluster)?
+        .into_iter()
+        .map(|(kind, text)| Fault {
+            key: format!("drill {kind}"),
+            kind: "drill_ended".into(),
+            text,
+            fix: see_runbook("HoldfastDrillFailed"),
+            notify: Notify::AtOnce {
+                since: cluster.time(),
+            },
+        });
+    let mut remarks = readiness::stored(&cluster.view())?.remarks;
+    // A failed drill has its own alarm.
+    remarks.retain(|it| it.subject != Subject::Drill.word() || it.of.is_empty());
+    // A new target must not hear that there is no target, or that it is not confirmed.
+    let of_targets = notices(&cluster.view())?;
+    remarks.retain(|remark| {
+        remark.subject != Subject::Notices.word()
+            || of_targets.iter().any(|it| it.found == remark.found)
+    });
+    let remarks = remarks.into_iter().map(|remark| Fault {
+        key: format!("readiness {} {}", remark.subject, remark.of),
+        kind: "not_ready".into(),
+        text: remark.found,
+        fix: remark.fix,
+        notify: Notify::AtOnce {
+            since: Timestamp(remark.at_ms),
+        },
+    });
+    Ok(of_nodes
+        .chain(incidents)
+        .chain(drills)
+        .chain(remarks)
+        .collect())
+}
+
+fn node_fault(
+    node: &NodeStatus,
+    all: &[NodeStatus],
+    drained_since: Option<Timestamp>,
+    now: Timestamp,
+) -> Option<Fault> {
+    let fault =
+        node::faults(node).find(|it| it.gravity > Gravity::Warning && it.alert.is_some())?;
+    Some(Fault {
+        key: format!("{NODE}{}", node.id),
+        kind: kind_of(fault).into(),
+        text: fault.text(node, all),
+        fix: see_runbook(fault.alert?),
+        notify: match drained_since {
+            None => Notify::IfItLasts,
+            Some(since) if now.since(since) < MAINTENANCE_TIME => Notify::NotYet,
+            Some(since) => Notify::AtOnce { since },
+        },
+    })
+}
+
+fn kind_of(fault: &NodeFault) -> &'static str {
+    fault.events.as_ref().map_or("", |kinds| kinds.begins)
+}
+
+/// Whether a node is known to have stopped because its copy differs. Its peers forget that when they restart.
+pub(crate) fn has_diverged(view: &dyn KvRead, node: NodeId) -> Result<bool, KvError> {
+    let key = format!("{NODE}{}", node.0);
+    let mut open = alarm::stored(view)?.open.into_iter();
+    Ok(open.any(|it| it.key == key && it.kind == kind_of(&DIVERGED) && it.gone_ms == 0))
+}

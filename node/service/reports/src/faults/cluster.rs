@@ -1,0 +1,124 @@
+//! The table of the faults of the whole cluster.
+
+use std::time::Duration;
+
+use holdfast_mail::readable::span;
+use holdfast_report_proto::StatusReply;
+
+use super::{EventKinds, Gravity, node};
+use crate::status::health::Tolerance;
+
+/// Nodes estimate logged time between two entries, so a smaller difference says nothing.
+const LOG_AHEAD_MS_MAX: u64 = 60_000;
+
+#[derive(Debug)]
+pub struct ClusterFault {
+    pub applies: fn(&StatusReply) -> bool,
+    pub gravity: Gravity,
+    pub text: fn(&StatusReply) -> String,
+    /// The name of the alert, and of its runbook.
+    pub alert: &'static str,
+    /// `None`: the events of the nodes tell it.
+    pub events: Option<EventKinds>,
+}
+
+/// A cause comes before its consequences, and warnings come last.
+pub(crate) static ALL: [&ClusterFault; 6] = [
+    &NO_QUORUM,
+    &STALLED,
+    &NO_ROOM,
+    &NO_NODE_ACCEPTS,
+    &NO_SPARE,
+    &LOG_AHEAD,
+];
+
+pub fn faults(status: &StatusReply) -> impl Iterator<Item = &'static ClusterFault> {
+    ALL.into_iter().filter(|fault| (fault.applies)(status))
+}
+
+/// Why the cluster accepts no mail.
+#[must_use]
+pub fn outage(status: &StatusReply) -> Option<&'static ClusterFault> {
+    faults(status).find(|fault| fault.gravity == Gravity::Down)
+}
+
+impl PartialEq for ClusterFault {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self, other)
+    }
+}
+
+pub static NO_QUORUM: ClusterFault = ClusterFault {
+    applies: |status| !status.quorum,
+    gravity: Gravity::Down,
+    text: |_| "no quorum: no mail is accepted, nothing acknowledged is lost".into(),
+    alert: "HoldfastNoQuorum",
+    events: Some(EventKinds {
+        begins: "quorum_lost",
+        ends: "quorum",
+        says_at_end: "there is a quorum again: mail is accepted",
+    }),
+};
+
+pub static STALLED: ClusterFault = ClusterFault {
+    applies: |status| status.stalled,
+    gravity: Gravity::Down,
+    text: |_| {
+        "there is a leader, but entries do not commit: no mail is accepted or delivered".into()
+    },
+    alert: "HoldfastStalled",
+    events: Some(EventKinds {
+        begins: "stalled",
+        ends: "commits",
+        says_at_end: "the log is no longer stalled",
+    }),
+};
+
+pub static NO_ROOM: ClusterFault = ClusterFault {
+    applies: |status| status.no_room,
+    gravity: Gravity::Down,
+    text: |_| "too many disks are nearly full: no mail is accepted".into(),
+    alert: "HoldfastDiskFull",
+    events: None,
+};
+
+pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
+    applies: |status| !status.nodes.iter().any(node::takes_mail),
+    gravity: Gravity::Down,
+    text: |_| "each node is drained or has a fault: no mail is accepted".into(),
+    alert: "HoldfastNotAccepting",
+    events: None,
+};
+
+/// Only a warning, because a cluster of one node is healthy. An unfit node has a fault of its own.
+pub static NO_SPARE: ClusterFault = ClusterFault {
+    applies: |status| Tolerance::of(&status.nodes, None).nodes == 0,
+    gravity: Gravity::Warning,
+    text: |_| {
+        "no spare node: if one more fails, no mail is accepted; bring a node back, or add one"
+            .into()
+    },
+    alert: "HoldfastNoFailureTolerance",
+    events: Some(EventKinds {
+        begins: "no_tolerance",
+        ends: "tolerance",
+        says_at_end: "the cluster can lose a node again",
+    }),
+};
+
+pub static LOG_AHEAD: ClusterFault = ClusterFault {
+    applies: |status| status.log_ahead_ms > LOG_AHEAD_MS_MAX,
+    gravity: Gravity::Warning,
+    text: |status| {
+        format!(
+            "logged time is {} ahead of the clocks, and runs at half speed until they have caught up",
+            span(Duration::from_millis(status.log_ahead_ms))
+        )
+    },
+    alert: "HoldfastClockWrong",
+    events: Some(EventKinds {
+        begins: "log_ahead",
+        ends: "log_ahead_no_more",
+        says_at_end: "logged time agrees with the clocks again",
+    }),
+};
