@@ -51,6 +51,12 @@ fn format_4_opens_whole() {
 }
 
 #[test]
+#[ignore = "needs ops/test"]
+fn format_5_opens_whole() {
+    apart(|| read(&stored("7d7f96b")));
+}
+
+#[test]
 #[ignore = "needs an older binary, which ops/upgrade-from builds"]
 fn what_the_version_before_has_stored_opens_whole() {
     apart(|| {
