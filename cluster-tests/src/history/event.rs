@@ -91,10 +91,12 @@ pub enum Fault {
     SetBack,
     /// A copy of a node runs beside it.
     Cloned,
+    /// Syncs or writes do not return.
+    DiskHangs,
 }
 
 impl Fault {
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 23] = [
         Self::Kill,
         Self::Pause,
         Self::PowerCut,
@@ -117,6 +119,7 @@ impl Fault {
         Self::SmallPackets,
         Self::SetBack,
         Self::Cloned,
+        Self::DiskHangs,
     ];
 
     /// Whether mail servers get no mail from the node.

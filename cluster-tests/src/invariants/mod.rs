@@ -19,6 +19,7 @@
 //! | [`replicas_disagree`] | which of your nodes is right? |
 //! | [`copies_missing`] | you said that all is well, and one of your copies of my mail is gone |
 //! | [`green_while_mail_stands`] | you said that all is well, and took no mail |
+//! | [`healthy_without_a_spare`] | you said "Healthy" while one of your nodes could take no mail |
 //! | [`green_while_unprotected`] | my domain was green, and its mail was turned away, held up or lost |
 //! | [`outage_not_announced_once`] | my server was down, and I was told never, or twice |
 //! | [`quota_not_exact`] | you stored more than I pay for, or refused mail below my quota |
@@ -52,7 +53,7 @@ use delivery::{
 use replication::{copies_missing, replicas_disagree, two_lease_holders};
 use reporting::{
     books_do_not_balance, green_while_mail_stands, green_while_unprotected,
-    outage_not_announced_once,
+    healthy_without_a_spare, outage_not_announced_once,
 };
 
 /// The result of a rule for a history.
@@ -140,6 +141,7 @@ pub const RULES: &[(&str, Rule)] = &[
     ("replicas disagree", replicas_disagree::check),
     ("copies missing", copies_missing::check),
     ("green while mail stands", green_while_mail_stands::check),
+    ("healthy without a spare", healthy_without_a_spare::check),
     ("green while unprotected", green_while_unprotected::check),
     ("outage not told once", outage_not_announced_once::check),
     ("quota not exact", quota_not_exact::check),
@@ -299,6 +301,7 @@ mod tests {
             "replicas disagree",
             "copies missing",
             "green while mail stands",
+            "healthy without a spare",
             "green while unprotected",
             "outage not told once",
             "quota not exact",

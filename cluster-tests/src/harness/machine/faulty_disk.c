@@ -5,7 +5,8 @@
  *     CALLS N WHAT DIRECTORY WORD
  *
  * CALLS is `syncs`, `writes` or `opens` (of a file for writing). WHAT is the name of an error, or the milliseconds
- * of a slow call. WORD is the file for the report. sync_file_range is not counted: it makes nothing durable, so its
+ * of a slow call, or `hang`: then calls do not return while the file WORD exists. Otherwise
+ * WORD is the file for the report. sync_file_range is not counted: it makes nothing durable, so its
  * errors may be ignored. If the file WORD exists, there is no second fault after a restart in the same process.
  */
 #define _GNU_SOURCE
@@ -63,6 +64,11 @@ static int fault_at(const char *kind, const char *call, const char *path) {
     const char *name = strrchr(path, '/');
     if (name && strcmp(name, "/LOG") == 0)
         return 0;
+    if (strcmp(what, "hang") == 0) {
+        while (access(word, F_OK) == 0)
+            usleep(50000);
+        return 0;
+    }
     long turn = atomic_fetch_add(&count, 1) + 1;
     if (turn == nth)
         leave_word(call, path);

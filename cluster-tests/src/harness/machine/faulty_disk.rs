@@ -28,6 +28,8 @@ pub enum Lapse {
     Passing(&'static str),
     /// This call and all later ones take this long.
     Slow(Duration),
+    /// No call returns between [`FaultyDisk::hang`] and [`FaultyDisk::go_on`].
+    Hang,
 }
 
 /// The library, and the file in which it reports what it did.
@@ -78,11 +80,20 @@ impl FaultyDisk {
             Lapse::Broken => "EIO".to_owned(),
             Lapse::Passing(error) => error.to_owned(),
             Lapse::Slow(time) => time.as_millis().to_string(),
+            Lapse::Hang => "hang".to_owned(),
         };
         let (folder, word) = (folder.display(), self.word.display());
         let order = format!("{calls} {nth} {lapse} {folder} {word}");
         let library = self.library.display().to_string();
         [("LD_PRELOAD", library), (ORDER_VARIABLE, order)]
+    }
+
+    pub fn hang(&self) {
+        fs::write(&self.word, "").expect("a file");
+    }
+
+    pub fn go_on(&self) {
+        fs::remove_file(&self.word).expect("the disk hangs");
     }
 
     /// The report, after the fault has happened.

@@ -64,7 +64,7 @@ fn check_within(history: &History, limits: &Limits) -> Verdict {
 }
 
 /// The times in which a node has answered nothing but 451. An answer about a recipient says nothing about the node.
-fn rejections(history: &History) -> Vec<(&String, f64, f64)> {
+pub(super) fn rejections(history: &History) -> Vec<(&String, f64, f64)> {
     let mut attempts = BTreeMap::new();
     let mut unverified = BTreeSet::new();
     let (mut open, mut ended) = (BTreeMap::<&String, (&String, f64, f64)>::new(), Vec::new());

@@ -3,6 +3,7 @@
 mod copies;
 mod disks;
 mod full_node;
+mod hangs;
 mod missing;
 mod power;
 mod restored;

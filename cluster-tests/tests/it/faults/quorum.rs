@@ -3,7 +3,7 @@
 use std::thread::{ScopedJoinHandle, scope};
 use std::time::Duration;
 
-use holdfast_cluster_tests::harness::{Run, Session, Unfinished, apart, wait_for};
+use holdfast_cluster_tests::harness::{Run, Session, Unfinished, apart, node_binary, wait_for};
 
 use crate::ALWAYS_TRIED;
 
@@ -19,7 +19,9 @@ const HALF_SENT: usize = 4;
 fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_delivered_later() {
     apart(|| {
         let mut run = Run::start();
-        let leader = run.leader();
+        let leader = follower_with_short_limits(&mut run);
+        run.sandbox
+            .set_up(&leader, &["cluster", "transfer-leader", &leader]);
         let codes = lose_all_but(&mut run, &leader, Finish::AtOnce);
         assert!(
             !codes.iter().any(|code| matches!(code, Some(0..400))),
@@ -36,9 +38,7 @@ fn without_a_quorum_a_leader_acknowledges_nothing_and_nothing_refused_is_deliver
 fn without_a_quorum_a_follower_defers_mail_and_it_is_never_delivered_later() {
     apart(|| {
         let mut run = Run::start();
-        let leader = run.leader();
-        let mut names = run.sandbox.names().into_iter();
-        let follower = names.find(|name| *name != leader).expect("three nodes");
+        let follower = follower_with_short_limits(&mut run);
         let codes = lose_all_but(&mut run, &follower, Finish::Later);
         assert!(
             codes.iter().all(|code| matches!(code, Some(400..500))),
@@ -50,6 +50,19 @@ fn without_a_quorum_a_follower_defers_mail_and_it_is_never_delivered_later() {
             &[ALWAYS_TRIED, &["delivered although refused"]].concat(),
         );
     });
+}
+
+/// Restarts a follower so that its messages wait seconds for a quorum, instead of more than a minute.
+fn follower_with_short_limits(run: &mut Run) -> String {
+    let [_, follower, _] = run.leader_and_followers();
+    run.kill(&follower);
+    run.restart_as(
+        &follower,
+        &node_binary(),
+        &[("HOLDFAST_SHORT_LIMITS", "1".to_owned())],
+    );
+    run.sandbox.wait_until_healthy();
+    follower
 }
 
 fn finish(mut run: Run, tried: &[&str]) {

@@ -23,7 +23,7 @@ pub(crate) fn behind(mail: &Received, label: &str) -> String {
 }
 
 /// An operator's webhook.
-fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str) {
+pub(crate) fn add_hook(sandbox: &Sandbox, hook: &Hook, path: &str, format: &str) {
     let add = [
         "notify",
         "add",

@@ -1,5 +1,6 @@
 //! What a provider and its operators do.
 
+mod alarms;
 mod billing;
 mod billing_system;
 mod brand;
