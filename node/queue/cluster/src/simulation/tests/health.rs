@@ -41,6 +41,11 @@ const TROUBLES: [Trouble; 6] = [
 ];
 
 impl Simulation {
+    /// No delivery asks for leases, so only the self-tests write.
+    fn without_work(template: &Template, seed: u64) -> Self {
+        Self::begin(template, seed, |_, _| {}).settle()
+    }
+
     fn machine_of(&self, host: usize) -> &Machine {
         &self.hosts[host].running.as_ref().unwrap().1
     }
@@ -51,7 +56,7 @@ impl Simulation {
 
     /// A cluster in which the trouble has just begun, at the leader (`role` 0) or at a follower. Returns its host too.
     fn troubled(template: &Template, seed: u64, role: usize, trouble: Trouble) -> (Self, usize) {
-        let mut simulation = Self::quiet(template, seed);
+        let mut simulation = Self::without_work(template, seed);
         simulation.idle(2_000 + mix(seed) % 5_000);
         let host = simulation.roles(template)[role];
         let next = (host + 1) % HOSTS;
@@ -159,7 +164,8 @@ fn a_node_that_may_stop_can_be_lost_also_just_after_a_fault() {
 fn wherever_the_leaders_disk_hangs_the_others_accept_mail() {
     let template = template();
     for after_mail_ms in [0, 200, 2_000] {
-        let mut simulation = Simulation::quiet(&template, after_mail_ms);
+        let mut simulation = Simulation::without_work(&template, after_mail_ms);
+        simulation.idle(5_000);
         let [leader, other, _] = simulation.roles(&template);
         assert!(simulation.accepts(other));
         simulation.idle(after_mail_ms);
