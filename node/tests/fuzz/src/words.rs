@@ -146,6 +146,7 @@ fn received(name: &str) {
     let is_literal = Domain::parse(name).is_ok_and(|domain| domain.is_literal());
     assert!(is_literal || name.chars().all(plain), "{name:?}");
     let line = trace::received(&trace::Arrival {
+        client_name: None,
         helo: name,
         client: "192.0.2.1",
         by: "mx.example",

@@ -119,6 +119,7 @@ pub(super) async fn submit(
     let id = draft.id();
     let client = client.to_string();
     let line = received(&Arrival {
+        client_name: None,
         helo: &options.name,
         client: &client,
         by: &options.name,

@@ -62,6 +62,7 @@ impl Transaction<'_> {
         if let Some(rejection) = self.no_quorum(QUORUM_WAIT_AT_DATA).await {
             return rejection;
         }
+        let client_name = self.client_name.verified().await;
         let draft = self.shared.cluster.acceptor().begin();
         let id = draft.id();
         let only_recipient = match &self.recipients[..] {
@@ -71,6 +72,7 @@ impl Transaction<'_> {
         let line = received(&Arrival {
             helo: session.helo(),
             client: &self.client.to_string(),
+            client_name,
             by: &self.options.name,
             with: session.protocol(),
             id,

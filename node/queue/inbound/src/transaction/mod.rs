@@ -18,6 +18,7 @@
 
 mod acceptance;
 mod account;
+mod client_name;
 mod content;
 mod filters;
 mod mail_loop;
@@ -37,6 +38,7 @@ use holdfast_cluster_proto::TraceEvent;
 use holdfast_ledger::WhileUp;
 use holdfast_ledger::customers::account::Account;
 use holdfast_ledger::query::{self, DomainRecord};
+use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::{MessageId, Recipient};
 use holdfast_smtp::reply::Reply;
 use holdfast_smtp::request::Mail;
@@ -68,6 +70,7 @@ pub(super) struct Transaction<'a> {
     shared: &'a Shared,
     options: &'a Options,
     client: IpAddr,
+    client_name: client_name::ClientName,
     /// True while the node stops, or is drained.
     closing: watch::Receiver<bool>,
     /// The account that has logged in. It may send mail to any address.
@@ -111,6 +114,7 @@ impl<'a> Transaction<'a> {
             shared,
             options,
             client,
+            client_name: client_name::ClientName::default(),
             closing,
             account: None,
             login_check: None,
@@ -221,7 +225,12 @@ impl SessionHandler for Transaction<'_> {
     async fn ask(&mut self, question: Question, session: &Session) -> Option<Reply> {
         self.reason = None;
         match question {
-            Question::Mail(mail) => Some(self.mail(mail).await),
+            Question::Mail(mail) => {
+                if self.account.is_none() && is_public(self.client) {
+                    self.client_name.look_up(&self.shared.resolver, self.client);
+                }
+                Some(self.mail(mail).await)
+            }
             Question::Rcpt(recipient) => Some(self.rcpt(recipient, session).await),
             Question::Content => Some(self.begin_content(session).await),
             Question::Message => Box::pin(self.message(session)).await,

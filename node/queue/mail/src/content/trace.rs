@@ -10,6 +10,8 @@ pub struct Arrival<'a> {
     pub helo: &'a str,
     /// The client's address, without port.
     pub client: &'a str,
+    /// The client's name in the DNS, if that leads back to its address.
+    pub client_name: Option<&'a str>,
     /// This host, as its banner names it.
     pub by: &'a str,
     /// `SMTP`, `ESMTP`, `ESMTPS`, `UTF8SMTP`, … of the IANA "Mail Transmission Types".
@@ -23,8 +25,8 @@ pub struct Arrival<'a> {
 /// The `Received` line, folded, each line ending with CRLF.
 ///
 /// A primary behind a backup MX takes the sender's address from this line: Microsoft 365 with enhanced filtering,
-/// Google Workspace with an inbound gateway, rspamd with `external_relay`. The form `from HELO ([ADDRESS]) by` is
-/// Gmail's own, and rspamd's and SpamAssassin's parsers know it.
+/// Google Workspace with an inbound gateway, rspamd with `external_relay`. The form
+/// `from HELO (NAME [ADDRESS]) by` is Postfix's. SpamAssassin scores mail if the name is missing (`RDNS_NONE`).
 #[must_use]
 pub fn received(a: &Arrival<'_>) -> String {
     let literal = match a.client.parse().map(|client: IpAddr| client.to_canonical()) {
@@ -39,8 +41,12 @@ pub fn received(a: &Arrival<'_>) -> String {
         .filter(|r| r.is_ascii())
         .map(|r| format!("\r\n\tfor <{r}>"))
         .unwrap_or_default();
+    let name = a
+        .client_name
+        .map(|name| format!("{name} "))
+        .unwrap_or_default();
     format!(
-        "Received: from {} ({literal})\r\n\tby {} with {} id {}{recipient};\r\n\t{}\r\n",
+        "Received: from {} ({name}{literal})\r\n\tby {} with {} id {}{recipient};\r\n\t{}\r\n",
         a.helo,
         a.by,
         a.with,
@@ -109,6 +115,7 @@ mod tests {
 
     fn arrival<'a>(helo: &'a str, client: &'a str) -> Arrival<'a> {
         Arrival {
+            client_name: None,
             helo,
             client,
             by: "mx1.holdfast.example",
@@ -120,6 +127,18 @@ mod tests {
     }
 
     /// As rspamd reads it (`received.cxx`): the address is in the comment behind the client's name.
+    #[test]
+    fn the_verified_name_stands_before_the_address() {
+        let named = Arrival {
+            client_name: Some("out.firm.example"),
+            ..arrival("mx.firm.example", "192.0.2.7")
+        };
+        assert!(
+            received(&named)
+                .starts_with("Received: from mx.firm.example (out.firm.example [192.0.2.7])\r\n")
+        );
+    }
+
     #[test]
     fn a_primary_finds_the_clients_address_in_our_line() {
         for (helo, client, found) in [
