@@ -225,22 +225,22 @@ groups:
           summary: "The list of recipients of {{ $labels.domain }} has lost {{ $value }} names at once"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastRecipientsLost.md
       - alert: HoldfastDeliveryStalled
-        expr: sum by (cluster) (increase(holdfast_courier_attempts_total[30m])) > 0 and sum by (cluster) (increase(holdfast_courier_delivered_total[30m])) == 0 and max by (cluster) (holdfast_held_messages) > 0
-        for: 30m
-        labels:
-          severity: warning
-          cause: customer
-        annotations:
-          summary: "Primaries accept none of the mail that is sent to them"
-          runbook: /usr/share/doc/holdfast/runbooks/HoldfastDeliveryStalled.md
-      - alert: HoldfastPrimaryRefuses
-        expr: sum by (cluster) (rate(holdfast_courier_refused_total[15m])) > sum by (cluster) (rate(holdfast_courier_delivered_total[15m]))
+        expr: max by (cluster) (holdfast_domains{state="stalled"}) > 0
         for: 15m
         labels:
           severity: warning
           cause: customer
         annotations:
-          summary: "Primaries refuse more recipients than they accept"
+          summary: "A primary answers, and accepts none of its queued mail"
+          runbook: /usr/share/doc/holdfast/runbooks/HoldfastDeliveryStalled.md
+      - alert: HoldfastPrimaryRefuses
+        expr: max by (cluster) (holdfast_domains{state=~"refused|refuses_nodes"}) > 0
+        for: 15m
+        labels:
+          severity: warning
+          cause: customer
+        annotations:
+          summary: "A primary refuses the nodes, or mail that does not look like spam"
           runbook: /usr/share/doc/holdfast/runbooks/HoldfastPrimaryRefuses.md
       - alert: HoldfastNotAccepting
         expr: >-

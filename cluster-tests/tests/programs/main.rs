@@ -8,6 +8,7 @@ mod filters;
 mod forged_senders;
 mod from_postfix;
 mod operators_tools;
+mod ordinary_spam;
 mod original_client;
 mod pass_through;
 mod shared_server;

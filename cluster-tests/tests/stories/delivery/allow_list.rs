@@ -21,11 +21,14 @@ struct Seen {
     /// The node of each RCPT. The first one is not on the list.
     tries: Vec<String>,
     messages: usize,
+    /// The server objects to all nodes.
+    is_full: bool,
 }
 
 struct AllowList {
     objection: &'static str,
     node: String,
+    is_spam: bool,
     seen: Arc<Mutex<Seen>>,
 }
 
@@ -36,18 +39,14 @@ impl Script for AllowList {
     }
 
     fn mail(&mut self, mail: &Transaction) -> Reply {
-        let is_spam = mail.sender.as_deref() == Some(SPAMMER);
-        say(if is_spam {
-            "550 5.7.1 no, thank you"
-        } else {
-            "250 ok"
-        })
+        self.is_spam = mail.sender.as_deref() == Some(SPAMMER);
+        say("250 ok")
     }
 
     fn rcpt(&mut self, _: &Transaction, _: &str) -> Reply {
-        let tries = &mut self.seen.lock().tries;
+        let Seen { tries, is_full, .. } = &mut *self.seen.lock();
         tries.push(self.node.clone());
-        say(if tries[0] == self.node {
+        say(if (*is_full || tries[0] == self.node) && !self.is_spam {
             self.objection
         } else {
             "250 ok"
@@ -55,6 +54,9 @@ impl Script for AllowList {
     }
 
     fn message(&mut self, _: Transaction, _: Framing) -> Reply {
+        if self.is_spam {
+            return say("550 5.7.1 no, thank you");
+        }
         self.seen.lock().messages += 1;
         say("250 taken")
     }
@@ -74,6 +76,7 @@ impl Server {
         let script = move |_| AllowList {
             objection,
             node: String::new(),
+            is_spam: false,
             seen: Arc::clone(&shared),
         };
         Self {
@@ -108,10 +111,34 @@ fn mail_that_is_deferred_for_one_node_goes_by_another_after_ten_minutes_or_befor
 
 #[test]
 #[ignore = "needs ops/test"]
-fn a_refusal_is_passed_to_the_sender_only_if_all_nodes_would_get_it() {
+fn a_full_disk_at_the_server_is_no_block_of_the_node_that_tried_first() {
+    apart(|| {
+        let primary = Server::start("452 4.3.1 Insufficient system storage");
+        primary.seen.lock().is_full = true;
+        let sandbox = Sandbox::start(3, DOMAIN, primary.address);
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
+        primary.wait_for("a second try", |seen| seen.tries.len() >= 2);
+        pass(&sandbox, "11m");
+        primary.wait_for("another node", |seen| {
+            seen.tries.last() != seen.tries.first()
+        });
+        primary.seen.lock().is_full = false;
+        sandbox.must("n1", &["mail", "deliver", "--domain", DOMAIN]);
+        wait_until_queued(&sandbox, "n1", 0);
+        let events = sandbox.ask("n1", &["events"]).stdout;
+        let events = String::from_utf8_lossy(&events);
+        assert!(!events.contains("HoldfastNodeBlocked"), "{events}");
+    });
+}
+
+#[test]
+#[ignore = "needs ops/test"]
+fn a_node_that_is_shut_out_passes_no_refusal_to_the_sender() {
     apart(|| {
         let primary = Server::start(DENIED);
         let sandbox = Sandbox::start(3, DOMAIN, primary.address);
+        assert_eq!(send(sandbox.node("n1").smtp, BOB, JOE, "one").code, 250);
+        primary.wait_for("the message from another node", |seen| seen.messages == 1);
         sandbox.must(
             "n1",
             &[
@@ -135,22 +162,17 @@ fn a_refusal_is_passed_to_the_sender_only_if_all_nodes_would_get_it() {
         sandbox.settle();
         let give = |node, from, subject| send(sandbox.node(node).smtp, from, JOE, subject).code;
 
-        // The domain is quiet, so no node is known to be welcome. The first spam is queued, and has a round.
-        assert_eq!(give("n1", SPAMMER, "one"), 250);
-        wait_for("the end of the round", || {
-            sandbox
-                .must("n1", &["mail", "list", "--refused"])
-                .is_object()
-                .then_some(())
-        });
-        sandbox.settle();
+        let shut_out = primary.seen.lock().tries[0].clone();
         for node in ["n1", "n2", "n3"] {
-            assert_eq!(give(node, SPAMMER, "two"), 550, "{node}");
+            let is_shut_out = shut_out.starts_with(node);
+            assert_eq!(give(node, BOB, "two"), 250, "{node}");
+            assert_eq!(
+                give(node, SPAMMER, "three"),
+                if is_shut_out { 250 } else { 550 },
+                "{node}"
+            );
         }
-
-        assert_eq!(give("n1", BOB, "three"), 250);
-        primary.wait_for("the message", |seen| seen.messages == 1);
-        assert!(primary.seen.lock().tries[0].starts_with("n1"));
+        primary.wait_for("all real mail", |seen| seen.messages == 4);
     });
 }
 

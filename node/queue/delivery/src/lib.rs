@@ -78,7 +78,6 @@ pub struct Options {
     mailbox_per_minute: Arc<AtomicU32>,
     probes: Arc<Probes>,
     servers: Arc<Servers>,
-    samples: Arc<round::Samples>,
     /// How long to wait for messages in delivery after `stop` is cancelled.
     pub grace: Duration,
     /// A relay for notifications and for mail that customers send. `None`: they go to the mail exchangers of their
@@ -99,7 +98,6 @@ impl Default for Options {
             mailbox_per_minute: Arc::default(),
             probes: Probes::new(scheduler::PROBED_MAX),
             servers: Arc::default(),
-            samples: Arc::default(),
             grace: GRACE_DEFAULT,
             relay_via: None,
             notifier: None,

@@ -69,7 +69,6 @@ use filters::Filters;
 use metrics::Counters;
 use pass_through::acceptance_history::PassedHistory;
 use pass_through::limits::PassLimits;
-use pass_through::refusals;
 use primary_returned::Primaries;
 use recipient_verification::RecipientVerification;
 use submission::Logins;
@@ -166,7 +165,6 @@ struct Shared {
     deferred_senders: Arc<Mutex<DeferredSenders>>,
     pass_limits: PassLimits,
     passed_history: PassedHistory,
-    welcomes: refusals::Welcomes,
     resolver: Resolver,
     /// The clock that says how long a primary has been up. Tests set it ahead.
     clock: fn() -> Timestamp,
@@ -184,7 +182,6 @@ impl Shared {
             deferred_senders: Arc::default(),
             pass_limits: PassLimits::default(),
             passed_history: PassedHistory::default(),
-            welcomes: refusals::Welcomes::default(),
             pickup_requests: dependencies.pickup_requests,
             logins: dependencies.logins,
             cluster,

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use holdfast_cluster::random_id;
 use holdfast_context::Cluster;
-use holdfast_ledger::{Command, KvError, RecipientStatus, doubt, query};
+use holdfast_ledger::{Command, KvError, RecipientStatus, query, verification_counts};
 use holdfast_mail::address::LOCAL_PART_OCTETS_MAX;
 use holdfast_mail::answer::{MailboxState, Subject};
 use holdfast_mail::ip::network::enclosing_networks;
@@ -273,16 +273,20 @@ impl RecipientVerification {
         let doubtful = || -> Result<bool, KvError> {
             let listing = query::recipient_status(&view, domain, address.local(), now)?;
             let reach = query::reach(&view, domain)?;
-            let question = holdfast_ledger::Question::Verification {
-                is_known: matches!(
-                    listing,
-                    RecipientStatus::Taken | RecipientStatus::TakenUnlessRefused
-                ),
-                reach: reach.as_ref(),
-                level: query::level(&view)?,
-            };
+            let is_known = matches!(
+                listing,
+                RecipientStatus::Taken | RecipientStatus::TakenUnlessRefused
+            );
             let probation = query::policy(&view, domain)?.probation;
-            Ok(doubt(probation, &query::health(&view, domain)?, question, now).is_some())
+            let (health, level) = (query::health(&view, domain)?, query::level(&view)?);
+            Ok(!verification_counts(
+                probation,
+                &health,
+                reach.as_ref(),
+                is_known,
+                level,
+                now,
+            ))
         };
         doubtful().unwrap_or(true)
     }

@@ -28,14 +28,14 @@
 //! |---|---|
 //! | Does a message fit into the quota? | `mail/accept/quota.rs` |
 //! | What if a sender repeats a message whose `250` was lost? | `mail/accept/repeated_message.rs`, `cluster/src/acceptor/commit.rs` |
-//! | When does a `5xx` count, and when is the message kept? | `mail/probation/` |
+//! | When does a `5xx` count, and when is the message kept? | `mail/probation/rule.rs`; up to level 8 `mail/level8/` |
 //! | When does another node try, and whose refusal counts? | `mail/round/`, `mail/round/apply.rs` |
 //! | How long is finished mail kept, and which is evicted from a full disk? | `mail/exit.rs`, `mail/finished/` |
 //! | Which notifications are merged, or wait for the DNS? | `mail/notification/pending_dsn.rs`, `delivery/src/outbox/recheck.rs` |
 //! | Who may read, and is a link still valid? | `customers/inbox/queries.rs` |
 //! | May a link, or a request for confirmation, be mailed to this address? | `customers/allowance/mailing.rs` |
 //! | Which delivered mail stays listed? | `stays_listed` in `mail/exit.rs` |
-//! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/` |
+//! | When does an outage begin and end? | `mail/outage/apply.rs`, `mail/outage/stall.rs` |
 //! | What does a domain's setting do? | `mail/domain/policy.rs`, in words `operations/src/domains/explain/mod.rs` |
 //! | What protects mail from a shorter lifetime, or from a failed export of recipients? | `mail/grace/`, `mail/recipients/lost_names.rs` |
 //! | What does a pause stop, and when does it end? | `mail/pause/`, `delivery/src/scheduler/mod.rs` |
@@ -109,7 +109,8 @@ pub use mail::pause::{PAUSE_MAX, Pause, Stop};
 pub use mail::pickup::acl::{NETWORKS_MAX, PickupAcl};
 pub use mail::pickup::receive_session::RECEIVE_SESSION_TTL_MAX;
 pub use mail::probation::acceptance_history::{AcceptanceHistory, REFUSED_IN_A_ROW, Refused};
-pub use mail::probation::{Doubt, Health, PROOF_KEPT, Question, doubt, is_due_for_retry};
+pub use mail::probation::rule::kept_for;
+pub use mail::probation::{Doubt, Health, PROOF_KEPT, is_due_for_retry, verification_counts};
 pub use mail::queue::dispose::{DISPOSE_MAX, Disposal, UNDELETE_TIME};
 pub use mail::queue::review::REVIEW_MAX;
 pub use mail::recipients::apply::{RECIPIENTS_MAX, RECIPIENTS_PER_COMMAND_MAX};

@@ -282,7 +282,10 @@ impl World {
                 | Verdict::Stalled
                 | Verdict::Spared => Fate::Waiting,
                 Verdict::Refused if kept => Fate::Refused,
-                Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedForAll => Fate::Failed,
+                Verdict::Refused
+                | Verdict::RefusedAsSpam
+                | Verdict::RefusedForAll
+                | Verdict::RefusedRecipient => Fate::Failed,
             };
         }
     }

@@ -254,9 +254,10 @@ impl World {
                     | Verdict::Blocked
                     | Verdict::Stalled
                     | Verdict::Spared => Fate::Waiting,
-                    Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedForAll => {
-                        Fate::Refused
-                    }
+                    Verdict::Refused
+                    | Verdict::RefusedAsSpam
+                    | Verdict::RefusedForAll
+                    | Verdict::RefusedRecipient => Fate::Refused,
                 };
             }
         }

@@ -7,6 +7,27 @@ use crate::printable;
 /// This text is in commands and rows of the ledger, so it must not change.
 pub(crate) const MAIL_IS_KEPT: &str = "; mail is kept";
 
+/// How a server fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unreached {
+    Refused,
+    Silent,
+    NoRoute,
+    NotInDns,
+    Tls,
+    Login,
+    /// The server answers, and ends the session with an error.
+    Closed,
+    CutOff,
+    NotSmtp,
+    /// The address is private, or belongs to the cluster.
+    WrongAddress,
+    Drill,
+    /// The server greets, and accepts no mail.
+    Stalled,
+    Other,
+}
+
 /// `Display` gives the text that is logged, and stored in the ledger.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DownReason {

@@ -36,7 +36,7 @@ pub mod time;
 pub use address::{Address, AddressError, Domain, ReversePath};
 pub use advised::Advised;
 pub use content::summary::Summary;
-pub use down_reason::DownReason;
+pub use down_reason::{DownReason, Unreached};
 pub use envelope::{
     Authentication, BodyRef, BodyType, Envelope, Notify, Proof, Recipient, Ret, Writer,
 };

@@ -255,7 +255,7 @@ fn outage(outage: &holdfast_ledger::Outage) -> Outage {
         since: outage.since.minute(),
         lasted: format!("{}{so_far}", span_in_words(outage.downtime(now()))),
         mail: format!("{delivered} of {all}"),
-        why: whereabouts::why_down(&outage.why),
+        why: whereabouts::why_down(outage.how),
         reply: plain(&outage.why),
     }
 }

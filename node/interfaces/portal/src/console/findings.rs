@@ -193,8 +193,8 @@ fn reword(view: &dyn KvRead, groups: &mut [Group]) -> Result<(), KvError> {
             let name = &finding.domain;
             let text = match (group.kind.as_str(), Domain::from_stored(name)) {
                 ("primary_down", Ok(domain)) => query::reach(view, &domain)?
-                    .and_then(|reach| reach.down)
-                    .map(|why| format!("The server of {name} {}.", why_down(&why))),
+                    .filter(|reach| reach.down.is_some())
+                    .map(|reach| format!("The server of {name} {}.", why_down(reach.how))),
                 ("no_tolerance", _) => Some("If one more node fails, mail may stop.".to_owned()),
                 _ => None,
             };

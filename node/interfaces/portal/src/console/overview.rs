@@ -214,14 +214,14 @@ fn remarks(view: &dyn KvRead) -> Result<(Vec<Remark>, String), KvError> {
 fn queue(view: &dyn KvRead, of: &DomainStatus) -> Result<Queue, KvError> {
     let name = Domain::from_stored(&of.domain).map_err(|error| KvError(error.to_string()))?;
     let record = query::accepting_domain(view, &name)?;
-    let down = query::reach(view, &name)?.and_then(|reach| reach.down);
+    let down = query::reach(view, &name)?.filter(|reach| reach.down.is_some());
     let policy = query::policy(view, &name)?;
     let is_fetched = policy.signed_in_only || policy.atrn && (down.is_some() || of.tries > 0);
     let why = match down {
         _ if of.waiting == 0 && of.refused == 0 => "The mail is on hold or deleted.".to_owned(),
         _ if policy.stop.is_some() => "Delivery is paused.".to_owned(),
         _ if is_fetched => "The mail waits until the customer fetches it.".to_owned(),
-        Some(why) => format!("The server {}.", why_down(&why)),
+        Some(reach) => format!("The server {}.", why_down(reach.how)),
         None if of.tries > 0 => "The server cannot be reached.".to_owned(),
         None if of.last_reply.is_empty() => "The mail waits for its turn.".to_owned(),
         None => format!("The server {}.", what_reply_means(&of.last_reply)),

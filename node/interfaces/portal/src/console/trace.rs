@@ -328,7 +328,10 @@ fn words(event: &Traced) -> (String, String) {
     let mut event = event.clone();
     let meaning = match event.kind.as_str() {
         _ if !event.fate.is_empty() => None,
-        "away" => Some(format!("it {}", whereabouts::why_down(&event.text))),
+        "away" => Some(format!(
+            "it {}",
+            whereabouts::why_down(holdfast_mail::Unreached::of(&event.text))
+        )),
         "deferred" | "rejected" => Some(format!(
             "the server {}",
             whereabouts::what_reply_means(&event.text)

@@ -9,7 +9,7 @@ use std::time::Duration;
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::query::{self, Counts, DomainRecord, Loss, Reach};
 use holdfast_ledger::{FateCounts, KvError, KvRead, Month, Policy};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_operations::domains::explain;
 use holdfast_operations::domains::state::{DomainState, Kind, States, quota};
 use holdfast_operations::mail_search::{self, Tally};
@@ -47,6 +47,8 @@ pub(super) struct DomainStatus {
     pub(super) reach: Option<Reach>,
     /// Recipients whose mail the primary has accepted since it is up again.
     pub(super) delivered: Option<u64>,
+    /// The primary greets, and has taken no mail for so long that this is an outage.
+    pub(super) has_stall_outage: bool,
     /// The beginning and end of the last outage, if it ended within [`OUTAGE_SHOWN`].
     pub(super) recent_outage: Option<(Timestamp, Timestamp)>,
     pub(super) next_try_at: Option<Timestamp>,
@@ -138,6 +140,8 @@ impl DomainStatus {
                 .filter(|reach| is_back(reach))
                 .map(|_| health.taken),
             reach,
+            has_stall_outage: query::running_outage(&view, domain)?
+                .is_some_and(|it| it.how == Unreached::Stalled),
             recent_outage: query::outages(&view, domain)?
                 .pop()
                 .and_then(|last| Some((last.since, last.until?)))

@@ -127,7 +127,8 @@ async fn show(
     list.add_previews(&mut entries).await?;
     let has_failed_blind_copy = list.has_failed_blind_copy;
     let view = portal.cluster.view();
-    let is_down = query::reach(&view, &visitor.domain)?.is_some_and(|it| it.down.is_some());
+    let is_down = query::reach(&view, &visitor.domain)?.is_some_and(|it| it.down.is_some())
+        || query::running_outage(&view, &visitor.domain)?.is_some();
     let about = if is_down {
         "Your company\u{2019}s mail server is down. Your new mail waits here, and goes to your mailbox when the server is back."
     } else if query::policy(&view, &visitor.domain)?.stop.is_some() {

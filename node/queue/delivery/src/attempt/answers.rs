@@ -63,6 +63,18 @@ pub(crate) fn judge_submitted(outcome: &mut Outcome) {
     }
 }
 
+/// A primary that objects to the SPF or DMARC of a forged sender is right. It would say the same without a forwarder.
+pub(crate) fn judge_forged(outcome: &mut Outcome) {
+    for result in &mut outcome.results {
+        if result.about == Some(Subject::Us(Demand::SenderPolicy)) {
+            result.about = Some(Subject::Message);
+            if result.reply.starts_with('5') {
+                result.fate = Fate::Refused;
+            }
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -184,6 +196,23 @@ mod tests {
         ] {
             let mut outcome = deferred(reply, about);
             judge_external(&mut outcome, false);
+            assert_eq!(outcome.results[0].fate, fate, "{reply}");
+        }
+    }
+
+    #[test]
+    fn a_refusal_of_a_forged_sender_is_no_demand_on_the_nodes() {
+        for (reply, demand, fate) in [
+            (
+                "550 5.7.1 rejected by DMARC policy",
+                Demand::SenderPolicy,
+                Fate::Refused,
+            ),
+            ("451 4.7.1 DMARC", Demand::SenderPolicy, Fate::Deferred),
+            ("554 5.7.1 blocklisted", Demand::Reputation, Fate::Deferred),
+        ] {
+            let mut outcome = deferred(reply, Some(Subject::Us(demand)));
+            judge_forged(&mut outcome);
             assert_eq!(outcome.results[0].fate, fate, "{reply}");
         }
     }

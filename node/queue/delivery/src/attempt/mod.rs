@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
-use holdfast_ledger::level::{DOUBTS, FATES, ROUNDS};
+use holdfast_ledger::level::{DOUBTS, FATES, ROUNDS, TIMED_REFUSALS};
 use holdfast_ledger::query::Leaving;
 use holdfast_ledger::{Outcome as Settled, Verdict};
 use holdfast_mail::answer::{Subject, is_spam, names_unknown_mailbox};
 use holdfast_mail::routing::retry;
-use holdfast_mail::{Envelope, MessageId};
+use holdfast_mail::{Envelope, MessageId, Proof};
 use holdfast_smtp::client::{Fate, Mail, Outcome, RecipientResult};
 use holdfast_system::{failpoint, select};
 use holdfast_transport::primary::original_client;
@@ -185,6 +185,8 @@ impl Attempt {
                 }
             } else if envelope.is_submitted() {
                 answers::judge_submitted(&mut outcome);
+            } else if envelope.proof() == Proof::Forged {
+                answers::judge_forged(&mut outcome);
             }
             let are_too_many = answers::are_too_many(&outcome);
             let others = answers::take_excess_recipients(&mut outcome);
@@ -228,6 +230,12 @@ impl Attempt {
 
     pub(super) fn has_deferred(&self) -> bool {
         self.results.iter().any(|it| it.fate == Fate::Deferred)
+    }
+
+    /// Whether each deferral is an answer about this message or its mailbox.
+    pub(super) fn may_be_greylisted(&self) -> bool {
+        let mut deferred = self.results.iter().filter(|it| it.fate == Fate::Deferred);
+        self.has_deferred() && deferred.all(|it| it.about.is_some_and(Subject::may_end_mail))
     }
 
     /// Whether the connection broke without an answer.
@@ -311,6 +319,11 @@ impl Attempt {
                 Fate::Refused if level >= FATES && is_spam(&result.reply) => Verdict::RefusedAsSpam,
                 Fate::Refused if level >= ROUNDS && is_for_all_nodes(&result) => {
                     Verdict::RefusedForAll
+                }
+                Fate::Refused
+                    if level >= TIMED_REFUSALS && result.about == Some(Subject::Mailbox) =>
+                {
+                    Verdict::RefusedRecipient
                 }
                 Fate::Refused => Verdict::Refused,
             },
@@ -473,6 +486,11 @@ mod tests {
                 "554 5.7.1 Recipient address rejected: Access denied",
                 ROUNDS,
                 Verdict::Refused,
+            ),
+            (
+                "550 5.4.1 Access denied",
+                TIMED_REFUSALS,
+                Verdict::RefusedRecipient,
             ),
         ] {
             let refused = RecipientResult {

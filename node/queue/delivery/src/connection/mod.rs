@@ -27,7 +27,6 @@ use crate::domain_delivery::recorder::Report;
 use crate::domain_delivery::state::{DeliveryState, jitter};
 use crate::queue::order::{HANG_TIME, Progress, TRIES_IF_SUSPECT};
 use crate::queue::{After, Job};
-use crate::round::Step;
 use crate::servers::ConnectionSlot;
 use session::{Session, SessionNeeds};
 
@@ -274,17 +273,6 @@ impl DeliveryConnection {
                 return Ok(session);
             }
         };
-        let sampling = match state.step(&job).await {
-            Step::Try(sampling) => sampling,
-            Step::Spare(outcomes) => {
-                let progress = Progress {
-                    answered: outcomes.iter().map(|outcome| outcome.recipient).collect(),
-                    tries_max: None,
-                };
-                self.report(job, &progress, outcomes, After::Done);
-                return Ok(session);
-            }
-        };
         let mut needs = session.needs(state, job.entry.seq, &envelope);
         if !session.fits(&needs) {
             session = match self.reopen(session, &needs).await {
@@ -326,17 +314,18 @@ impl DeliveryConnection {
             Some(session).filter(|_| !attempt.is_aborted)
         };
         self.learn(&job, &attempt);
-        let after = after(&job, &attempt, self.delay(&job));
+        let after = after(
+            &job,
+            &attempt,
+            self.delay(&job, attempt.may_be_greylisted()),
+        );
         let next = if attempt.connection_failed {
             Err(Ended::Lost)
         } else {
             session.ok_or(Ended::Quit)
         };
         let progress = attempt.progress(&job, state.is_external);
-        if let Some(sampling) = sampling {
-            sampling.end(&attempt);
-        }
-        let deferral = state.attempted(&job, &mut attempt, taken);
+        let deferral = state.attempted(&job, &mut attempt);
         let outcomes = attempt.outcomes(job.entry.message, state.level(), deferral);
         self.report(job, &progress, outcomes, after);
         next
@@ -406,7 +395,7 @@ impl DeliveryConnection {
     fn reread(&self, job: &mut Job) -> Result<Arc<Envelope>, After> {
         let state = &*self.state;
         let message = job.entry.message;
-        let delay = self.delay(job);
+        let delay = self.delay(job, false);
         let unreadable = |error: KvError| {
             tracing::error!(msg = %message, %error, "a queued message cannot be read");
             After::Retry(delay)
@@ -484,7 +473,7 @@ impl DeliveryConnection {
         }
     }
 
-    fn delay(&self, job: &Job) -> Duration {
+    fn delay(&self, job: &Job, may_be_greylisted: bool) -> Duration {
         let attempt = job.attempts.saturating_add(1);
         if self.state.is_external {
             retry::external_delay(attempt)
@@ -496,7 +485,11 @@ impl DeliveryConnection {
                 .round
                 .greylisted_until(self.state.me(), now)
                 .since(now);
-            let delay = retry::delay(attempt, jitter());
+            let delay = if may_be_greylisted {
+                retry::greylisting_delay(attempt, jitter())
+            } else {
+                retry::delay(attempt, jitter())
+            };
             if left.is_zero() {
                 delay
             } else {

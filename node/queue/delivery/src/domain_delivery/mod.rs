@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use holdfast_mail::NodeId;
+use holdfast_mail::{NodeId, Unreached};
 use holdfast_system::ticker::Ticker;
 use holdfast_system::{select, spawn};
 use holdfast_transport::primary::health::{self, Compared};
@@ -60,7 +60,7 @@ enum Primary {
     Up,
     Down(Outage),
     /// The primary is down for this reason, and no probe slot is free.
-    NoProbeSlot(String),
+    NoProbeSlot(Unreached, String),
     /// Too many domains wait for a connection to the server.
     Crowded,
     /// An external server is down. External servers are not probed.
@@ -176,7 +176,7 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         () = delivery.deliver() => delivery.early_finish.unwrap_or(match delivery.primary {
             Primary::Backoff => Finish::Backoff,
             Primary::Crowded => Finish::Crowded,
-            Primary::NoProbeSlot(_) => Finish::NoProbeSlot,
+            Primary::NoProbeSlot(..) => Finish::NoProbeSlot,
             Primary::Up | Primary::Down(_) | Primary::Missing => Finish::Done,
         }),
     };
@@ -187,8 +187,8 @@ pub(super) async fn run(state: Arc<DeliveryState>, stop: CancellationToken) -> F
         delivery.template.stop.cancel();
         let _in_time = timeout(LAST_REPLIES_WAIT, delivery.deliver()).await;
     }
-    if let Primary::NoProbeSlot(why) = &delivery.primary {
-        health::mark_down(state.cluster(), state.domain(), why).await;
+    if let Primary::NoProbeSlot(how, why) = &delivery.primary {
+        health::mark_down(state.cluster(), state.domain(), *how, why).await;
     }
     // This aborts the connections and their unfinished messages, and closes the recorder's channel.
     drop(delivery);
@@ -374,7 +374,7 @@ impl DomainDelivery {
             return false;
         }
         match &self.primary {
-            Primary::NoProbeSlot(_) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
+            Primary::NoProbeSlot(..) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
                 true
             }
             Primary::Up => state.is_drained(),

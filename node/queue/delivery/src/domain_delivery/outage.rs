@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use holdfast_ledger::Observation;
-use holdfast_mail::{DownReason, NodeId, released};
+use holdfast_mail::{DownReason, NodeId, Unreached, released};
 use holdfast_system::spawn;
 use holdfast_transport::primary::health::{self, Compared, Failed};
 use holdfast_transport::primary::target::Unreachable;
@@ -69,7 +69,7 @@ impl DomainDelivery {
         }
         match &mut self.primary {
             Primary::Up => self.start_connections(),
-            Primary::NoProbeSlot(_) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
+            Primary::NoProbeSlot(..) | Primary::Crowded | Primary::Backoff | Primary::Missing => {
                 None
             }
             Primary::Down(outage) => {
@@ -93,7 +93,14 @@ impl DomainDelivery {
                 let wake = outage.probe_at;
                 if hangs {
                     let why = DownReason::kept("it accepts connections and does not greet");
-                    self.ask(Failed { why, host: None }, false);
+                    self.ask(
+                        Failed {
+                            how: Unreached::Silent,
+                            why,
+                            host: None,
+                        },
+                        false,
+                    );
                 }
                 Some(wake)
             }
@@ -110,17 +117,17 @@ impl DomainDelivery {
         // If a connection breaks during a message, the reason may be the mailbox. The mailbox has a back-off.
         let backoff = matches!(ended, Ended::Unreachable(_)).then_some(FAILURE_BACKOFF);
         let is_rate_limit = matches!(&ended, Ended::Unreachable(why) if why.is_rate_limit());
-        let (why, final_reply) = match ended {
+        let (how, why, final_reply) = match ended {
             Ended::Quit => return,
             // One broken connection is no outage. The next connection shows whether the primary is down.
             Ended::Lost if state.may_be_up() => {
                 return state.queue_state().failed(None, Instant::now());
             }
-            Ended::Lost => ("the connection broke".to_owned(), None),
+            Ended::Lost => (Unreached::CutOff, "the connection broke".to_owned(), None),
             Ended::Unreachable(why) => {
                 state.counters.unavailable.inc();
                 tracing::info!(domain = %state.domain(), %why, "no connection to the primary");
-                (why.to_string(), why.final_reply())
+                (why.how(), why.to_string(), why.final_reply())
             }
         };
         let is_up = matches!(self.primary, Primary::Up);
@@ -167,7 +174,7 @@ impl DomainDelivery {
             if !health::is_recorded_down(state.cluster(), state.domain()) {
                 state.note("away", String::new(), why.clone());
             }
-            self.primary = Primary::NoProbeSlot(why);
+            self.primary = Primary::NoProbeSlot(how, why);
         }
     }
 
@@ -234,7 +241,7 @@ impl DomainDelivery {
         if outage.probe_slot.server != state.server() {
             match state.probe_slot() {
                 Some(new) => *outage.probe_slot = new,
-                None => return self.primary = Primary::NoProbeSlot(text),
+                None => return self.primary = Primary::NoProbeSlot(why.how(), text),
             }
         }
         // A primary that fails at once is probed often. One that hangs, or refuses this cluster, gets a back-off.
@@ -273,8 +280,10 @@ impl DomainDelivery {
         self.tasks.spawn(async move {
             let (seen, other) = if is_same_for_all {
                 let domain = state.domain().clone();
-                let down = Some(failed.why.to_string());
-                (Observation::current(domain, down), None)
+                (
+                    Observation::failed(domain, failed.how, failed.why.to_string()),
+                    None,
+                )
             } else {
                 health::judged(&state.destination, failed).await
             };

@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply, Verdict};
+use holdfast_ledger::{Command, Outcome, REPLY_TEXT_OCTETS_MAX, Refusal, Reply};
 use holdfast_mail::MessageId;
 use holdfast_system::{failpoint, select};
 use tokio::sync::mpsc;
@@ -97,10 +97,6 @@ pub(crate) async fn run(state: Arc<DeliveryState>, mut reports: mpsc::UnboundedR
 async fn record(state: &DeliveryState, mut batch: Vec<Report>) {
     let tried = tried(&batch);
     let undelivered: Vec<_> = batch.iter().map(undelivered).collect();
-    // `Verdict::Spared` may leave the row unchanged, so only a read barrier shows that it is applied.
-    let is_spared = batch
-        .last()
-        .is_some_and(|last| last.outcomes.iter().all(|it| it.verdict == Verdict::Spared));
     failpoint::reach("before-settle");
     for outcomes in proposals(&mut batch) {
         let command = Command::Settle {
@@ -118,7 +114,6 @@ async fn record(state: &DeliveryState, mut batch: Vec<Report>) {
     failpoint::reach("recorded");
     state.recorded(batch.iter().map(|report| report.row.seq));
     if let Some(last) = batch.last()
-        && !(is_spared && state.cluster().read_barrier().await)
         && !is_shown(state, &last.row).await
     {
         // Under the next lease, the rows are read again after the local state has all earlier entries.
@@ -179,7 +174,7 @@ fn tried(batch: &[Report]) -> Vec<(MessageId, Vec<u32>)> {
     let refused = |report: &Report| {
         let refused = report.outcomes.iter();
         refused
-            .filter(|outcome| outcome.verdict.is_refused() || outcome.verdict == Verdict::Spared)
+            .filter(|outcome| outcome.verdict.is_refused())
             .map(|outcome| outcome.recipient)
             .collect()
     };
@@ -250,6 +245,8 @@ fn is_as_taken(taken: &QueueEntry, now: &QueueEntry) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_ledger::Verdict;
+
     use super::*;
     use crate::tests::rows;
 

@@ -26,7 +26,7 @@ use crate::metrics::Counters;
 use crate::queue::dispatch::{Opening, QueueState, Rows, Unreadable};
 use crate::queue::mailboxes::{Limits, RecipientKeys};
 use crate::queue::{After, Job, Page, QueuedMessage};
-use crate::round::{HandOver, Samples};
+use crate::round::HandOver;
 use crate::servers::probes::{ProbeSlot, Probes};
 use crate::servers::{ServerName, Servers, SlotRequester};
 
@@ -56,11 +56,6 @@ pub(crate) struct DeliveryState {
     pub(crate) tls_fallback: Mutex<TlsFallback>,
     /// Lock order: `queue_state` first, then `hand_over`.
     pub(crate) hand_over: Mutex<HandOver>,
-    pub(crate) samples: Arc<Samples>,
-    /// The samples among this node's second tries. Unlike `samples`, each of them follows a delivery.
-    pub(crate) second_tries: Samples,
-    /// See [`ServerName::shared`].
-    pub(crate) shared_server: Mutex<Option<String>>,
     /// When the next mail is due, if none is due now and no session is open.
     idle_until: Mutex<Option<Instant>>,
     is_slot_wanted: AtomicBool,
@@ -94,9 +89,6 @@ impl DeliveryState {
             queue_state: Mutex::new(QueueState::new(connections_max)),
             tls_fallback: Mutex::default(),
             hand_over: Mutex::default(),
-            samples: Arc::clone(&options.samples),
-            second_tries: Samples::default(),
-            shared_server: Mutex::default(),
             idle_until: Mutex::default(),
             is_slot_wanted: AtomicBool::new(false),
             arrivals: AtomicU64::new(0),
@@ -227,7 +219,6 @@ impl DeliveryState {
     }
 
     pub(crate) fn slot_requester(&self, server: ServerName) -> SlotRequester {
-        *self.shared_server.lock() = server.shared();
         let domain = self.domain().clone();
         let wake = Arc::clone(&self.wake);
         SlotRequester::new(

@@ -41,24 +41,11 @@ const ASK_AGAIN_MAX: Duration = Duration::from_secs(300);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Tried {
-    Delivered {
-        begun: Instant,
-    },
-    Refused,
-    /// The second try has got the same refusal as the first.
-    RefusedAgain,
+    Delivered,
     Deferred(Deferral),
     /// The server is known to take no mail at all from this node.
     ShutOut,
     Otherwise,
-}
-
-/// The server has refused a message, and has then accepted other mail from this node. The refusal may be about the
-/// message, or from a block that has ended. Only another try shows which.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum SecondTry {
-    Due,
-    Failed,
 }
 
 /// An answer that may be greylisting.
@@ -92,10 +79,8 @@ pub(crate) struct HandOver {
     deferred: BTreeMap<Seq, Deferral>,
     /// The `likeness` of the last failure's reply. A deferral with the same one is not greylisting.
     failed_with: u32,
-    /// The time of each refusal whose round may still be open.
-    refused: BTreeMap<Seq, Instant>,
-    /// These messages wait for no other node.
-    second_tries: BTreeMap<Seq, SecondTry>,
+    /// The `likeness` of the last deferral that this node got, also after deliveries.
+    deferred_with: Option<u32>,
     /// Failures since the last delivery.
     failures: u32,
     is_shut_out: bool,
@@ -115,9 +100,7 @@ struct Asked {
 }
 
 impl HandOver {
-    /// Notes an attempt. Returns the refused messages that are due for their second try.
-    pub(super) fn tried(&mut self, seq: Seq, tried: Tried, now: Instant) -> Vec<Seq> {
-        let was_refused = self.refused.contains_key(&seq);
+    pub(super) fn tried(&mut self, seq: Seq, tried: Tried, now: Instant) {
         self.forget(seq);
         self.deferred.remove(&seq);
         self.has_waited_in_vain |= self
@@ -125,16 +108,10 @@ impl HandOver {
             .remove(&seq)
             .is_some_and(|since| since + SLOW_CONTENT <= now);
         match tried {
-            Tried::Delivered { begun } => {
-                let mut due = self.delivered(begun, now);
-                // The refusal may have been for other recipients of this message.
-                due.extend(was_refused.then_some(seq));
-                return due;
-            }
-            Tried::RefusedAgain => drop(self.second_tries.insert(seq, SecondTry::Failed)),
-            Tried::Refused if self.refused.len() < WAITS_MAX => drop(self.refused.insert(seq, now)),
+            Tried::Delivered => self.delivered(now),
             Tried::Deferred(deferral) => {
                 self.is_shut_out = false;
+                self.deferred_with = Some(deferral.likeness);
                 self.deferred.insert(seq, deferral);
                 if self.deferred.len() > WAITS_MAX {
                     self.deferred.pop_first();
@@ -144,33 +121,20 @@ impl HandOver {
                 self.is_shut_out = true;
                 self.quiet_since = Some(now);
             }
-            Tried::ShutOut | Tried::Refused | Tried::Otherwise => {}
+            Tried::ShutOut | Tried::Otherwise => {}
         }
-        Vec::new()
     }
 
-    fn delivered(&mut self, begun: Instant, now: Instant) -> Vec<Seq> {
+    fn delivered(&mut self, now: Instant) {
         self.failures = 0;
         self.has_waited_in_vain = false;
         self.is_shut_out = false;
         self.throttled_since = None;
         self.delivered_at = Some(now);
         self.quiet_since = Some(now);
-        // A message that began before a refusal may have got in just before the server shut this node out.
-        let earlier = self.refused.iter().filter(|(_, at)| **at <= begun);
-        let due: Vec<Seq> = earlier.map(|(seq, _)| *seq).collect();
         for seq in std::mem::take(&mut self.hanging) {
             self.forget(seq);
         }
-        for seq in &due {
-            self.try_again(*seq);
-        }
-        due
-    }
-
-    pub(super) fn try_again(&mut self, seq: Seq) {
-        self.forget(seq);
-        self.second_tries.insert(seq, SecondTry::Due);
     }
 
     pub(crate) fn content_begins(&mut self, seq: Seq, now: Instant) {
@@ -189,10 +153,7 @@ impl HandOver {
     }
 
     pub(super) fn wait_for(&mut self, seq: Seq, awaited: Awaited, now: Instant, clock: Timestamp) {
-        if awaited.nodes.is_empty()
-            || self.second_tries.contains_key(&seq) && !self.hanging.contains(&seq)
-            || self.awaited.len() >= WAITS_MAX
-        {
+        if awaited.nodes.is_empty() || self.awaited.len() >= WAITS_MAX {
             return;
         }
         if self.awaited.is_empty() {
@@ -218,20 +179,14 @@ impl HandOver {
     pub(super) fn forget(&mut self, seq: Seq) {
         self.awaited.remove(&seq);
         self.hanging.remove(&seq);
-        self.refused.remove(&seq);
-        self.second_tries.remove(&seq);
+    }
+
+    pub(super) fn was_deferred_with(&self, likeness: u32) -> bool {
+        self.deferred_with == Some(likeness)
     }
 
     pub(super) fn is_hanging(&self, seq: Seq) -> bool {
         self.hanging.contains(&seq)
-    }
-
-    pub(super) fn second_try(&self, seq: Seq) -> Option<SecondTry> {
-        self.second_tries.get(&seq).copied()
-    }
-
-    pub(super) fn has_delivered(&self) -> bool {
-        self.delivered_at.is_some()
     }
 
     /// When to ask the other nodes to take over. `is_idle`: all mail that is due was tried.
@@ -326,12 +281,12 @@ mod tests {
                     hand_over.content_begins(seq, now - SLOW_CONTENT);
                     (Tried::ShutOut, Some(550))
                 }
-                "accepted" => (Tried::Delivered { begun: now }, None),
+                "accepted" => (Tried::Delivered, None),
                 "greylisted" | "greylisted-in-its-turn" => {
                     (deferred(CLOCK.plus(GREYLISTING_TIME)), None)
                 }
                 "deferred-for-long" => (deferred(CLOCK), Some(451)),
-                "refused" => (Tried::Refused, Some(554)),
+                "refused" => (Tried::Otherwise, Some(554)),
                 "listed" => (Tried::ShutOut, Some(550)),
                 "listed-like-all" => (Tried::ShutOut, None),
                 "sender-refused" => (Tried::Otherwise, Some(550)),
@@ -344,25 +299,6 @@ mod tests {
             }
         }
         hand_over
-    }
-
-    #[test]
-    fn a_refusal_gets_one_second_try_after_a_delivery_that_began_later() {
-        let start = Instant::now();
-        let later = start + Duration::from_secs(10);
-        let mut hand_over = play("refused refused refused", start);
-        let since = |begun| Tried::Delivered { begun };
-        assert_eq!(hand_over.tried(Seq(7), since(start), later), [Seq(0)]);
-        hand_over.tried(Seq(0), Tried::RefusedAgain, later);
-        // Another recipient of the third message is accepted.
-        assert_eq!(
-            hand_over.tried(Seq(2), since(later), later),
-            [Seq(1), Seq(2)]
-        );
-        assert_eq!(
-            [0, 1, 2].map(|seq| hand_over.second_try(Seq(seq))),
-            [Some(SecondTry::Failed), Some(SecondTry::Due), None]
-        );
     }
 
     #[test]
@@ -397,7 +333,7 @@ mod tests {
             ("greylisted sender-refused", AT_LAST, AT_LAST),
             ("refused", AT_LAST, Some(1)),
             ("refused refused refused", Some(1), Some(1)),
-            ("refused accepted", None, None),
+            ("refused accepted", AT_LAST, Some(2)),
             ("greylisted refused refused refused", AT_LAST, AT_LAST),
             ("greylisted deferred-for-long", AT_LAST, Some(2)),
             ("is-filtered listed", AT_LAST, AT_LAST),

@@ -1,29 +1,23 @@
 //! This node's part in a *round*: after one node has failed at a server, the others try before the mail may end.
 //!
-//! A node is *welcome* at a server that has recently accepted its mail. A reply's `likeness` is its fingerprint. The
-//! ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node reports how attempts have
-//! failed, decides when the lease moves (`hand_over.rs`), and which messages of a round it tries (`samples.rs`).
+//! The ledger says which nodes a message waits for (`ledger/src/mail/round/`). Here the node reports how attempts have
+//! failed, and decides when the lease moves (`hand_over.rs`).
 
 mod hand_over;
-mod samples;
 
 use std::sync::Arc;
 
 use holdfast_ledger::mail::round::{self, Failure, ServerRecord};
 use holdfast_ledger::query::QueueEntry;
-use holdfast_ledger::{Outcome, Seq, Verdict, level};
+use holdfast_ledger::{PROOF_KEPT, Seq, Verdict, level};
 use holdfast_mail::answer::{Demand, Subject, likeness};
 use holdfast_mail::routing::retry;
-use holdfast_mail::{Domain, NodeId, mutant};
-use holdfast_smtp::client::Fate;
+use holdfast_mail::{NodeId, mutant};
 use holdfast_transport::primary::other_nodes;
-use tokio::sync::OwnedMutexGuard;
 use tokio::time::Instant;
 
 pub(super) use hand_over::HandOver;
-use hand_over::{Awaited, Deferral, SecondTry, Tried};
-pub(super) use samples::Samples;
-use samples::{FailedSamples, Sample};
+use hand_over::{Awaited, Deferral, Tried};
 
 use crate::attempt::Attempt;
 use crate::domain_delivery::state::DeliveryState;
@@ -32,48 +26,6 @@ use crate::queue::{After, Job};
 
 /// Replaces the domain in reports of nodes that the relay blocks. No domain has this name.
 pub(super) const RELAY: &str = "the relay";
-
-/// What a connection does with a message that it has taken.
-pub(super) enum Step {
-    Try(Option<Sampling>),
-    /// Record these outcomes without an attempt, because the result is known or not needed.
-    Spare(Vec<Outcome>),
-}
-
-impl Step {
-    fn spare(job: &Job, reply: &str) -> Self {
-        let outcomes = job.rcpts.iter().map(|rcpt| Outcome {
-            message: job.entry.message,
-            recipient: rcpt.recipient,
-            verdict: Verdict::Spared,
-            reply: reply.to_owned(),
-        });
-        Self::Spare(outcomes.collect())
-    }
-}
-
-pub(super) struct Sampling {
-    sample: Sample,
-    earlier: OwnedMutexGuard<FailedSamples>,
-}
-
-impl Sampling {
-    pub(super) fn end(mut self, attempt: &Attempt) {
-        let is_alike = attempt.has_reply_like(self.sample.likeness);
-        if !attempt.results.is_empty() {
-            self.earlier
-                .add(self.sample, is_alike && !attempt.has_delivered());
-        }
-    }
-}
-
-impl Attempt {
-    fn has_reply_like(&self, earlier: u32) -> bool {
-        self.results
-            .iter()
-            .any(|result| likeness(&result.reply) == earlier)
-    }
-}
 
 impl DeliveryState {
     /// Whether the cluster has rounds of this feature level.
@@ -92,86 +44,8 @@ impl DeliveryState {
         self.level() < level::ROUNDS && self.has_rounds(level::BLOCKS) && !may_end
     }
 
-    /// Decides whether to try a message. In the last round before expiry each node tries, whatever the samples say.
-    pub(super) async fn step(&self, job: &Job) -> Step {
-        let round = &job.entry.round;
-        let spare = |reply: &str| Step::spare(job, reply);
-        if !round.is_open() || round.is_last() || !self.has_rounds(level::ROUNDS) {
-            return Step::Try(None);
-        }
-        let now = self.cluster().time();
-        let on_duty = self.cluster().on_duty();
-        let has_delivered = self.hand_over.lock().has_delivered();
-        if round.failed.contains(&self.me()) && round.failure() == Failure::Refused {
-            let second_try = self.hand_over.lock().second_try(job.entry.seq);
-            if let Some(second_try) = second_try {
-                return self.step_of_second_try(job, second_try).await;
-            }
-            // The round has waited long enough for the nodes that are down. It can end without another try, unless a
-            // block of this node may be over.
-            if round.failed.len() > 1 && round.next(&on_duty, now).may_end && !has_delivered {
-                return spare(&job.entry.last_reply);
-            }
-        }
-        // Only extra tries of incoming mail are sampled. Due retries and customers' outgoing mail are always tried.
-        let is_extra_try = round.waits_for(self.me()) && job.entry.retry_at > Some(now);
-        let is_incoming = matches!(self.destination.is_external(), Ok(false));
-        if !is_extra_try || !is_incoming || has_delivered || mutant("round-tries-the-queue") {
-            return Step::Try(None);
-        }
-        let server = self.shared_server.lock().clone();
-        let Some(earlier) = self
-            .samples
-            .at(server.unwrap_or_else(|| self.domain().to_string()))
-            .await
-        else {
-            return Step::Try(None);
-        };
-        let sample = self.sample(job);
-        let needs_own_answer = self.server_record(self.domain()).is_welcome(self.me(), now);
-        let is_common = |domain: &Domain| {
-            !needs_own_answer && self.server_record(domain).is_common(sample.likeness, now)
-        };
-        let nodes = on_duty.len();
-        if is_common(self.domain()) || earlier.predict_failure(&sample, nodes, is_common) {
-            spare(&job.entry.last_reply)
-        } else if earlier.are_enough(&sample, nodes) {
-            spare("")
-        } else {
-            Step::Try(Some(Sampling { sample, earlier }))
-        }
-    }
-
-    /// Tries a refused message again, unless the server repeats that refusal although it accepts this node's mail.
-    /// Then the round ends without the other nodes.
-    async fn step_of_second_try(&self, job: &Job, second_try: SecondTry) -> Step {
-        if second_try == SecondTry::Due && !mutant("delivery-confirms-refusals") {
-            if self.is_external {
-                return Step::Try(None);
-            }
-            let Some(earlier) = self.second_tries.at(self.domain().to_string()).await else {
-                return Step::Try(None);
-            };
-            let sample = self.sample(job);
-            if !earlier.repeat_reply_of(&sample) {
-                return Step::Try(Some(Sampling { sample, earlier }));
-            }
-        }
-        self.hand_over.lock().forget(job.entry.seq);
-        Step::spare(job, "")
-    }
-
-    fn sample(&self, job: &Job) -> Sample {
-        Sample {
-            likeness: job.entry.round.likeness(),
-            domain: self.domain().clone(),
-            epoch: self.lease.epoch,
-            at: self.cluster().time(),
-        }
-    }
-
     /// Notes the end of an attempt. Returns the verdict for its deferred recipients.
-    pub(super) fn attempted(&self, job: &Job, attempt: &mut Attempt, begun: Instant) -> Verdict {
+    pub(super) fn attempted(&self, job: &Job, attempt: &mut Attempt) -> Verdict {
         let verdict = self.verdict_of_deferral(job, attempt);
         let is_about_all = match attempt.about_us().filter(|_| verdict == Verdict::Blocked) {
             Some((about, reply)) => {
@@ -185,12 +59,13 @@ impl DeliveryState {
                     && (attempt.is_throttled() || attempt.is_disconnected() && !attempt.is_begun)
             }
         };
-        let results = || attempt.results.iter();
-        let deferral =
-            results().find(|result| result.about.is_some() && result.reply.starts_with('4'));
+        let deferral = attempt
+            .results
+            .iter()
+            .find(|result| result.about.is_some() && result.reply.starts_with('4'));
         let tried = if attempt.has_delivered() {
             self.report_failed_nodes(&job.entry);
-            Tried::Delivered { begun }
+            Tried::Delivered
         } else if is_about_all {
             Tried::ShutOut
         } else if let Some(deferral) = deferral.filter(|_| verdict == Verdict::Deferred) {
@@ -202,34 +77,13 @@ impl DeliveryState {
                     .round
                     .greylisted_until(self.me(), self.cluster().time()),
             })
-        } else if !attempt.results.is_empty()
-            && results().all(|result| result.fate == Fate::Refused)
-        {
-            self.kind_of_refusal(&job.entry, attempt)
         } else {
             Tried::Otherwise
         };
-        let mut hand_over = self.hand_over.lock();
-        let due = hand_over.tried(job.entry.seq, tried, Instant::now());
-        // A block can also begin or end between two recipients.
-        if attempt.has_delivered() && results().any(|result| result.fate == Fate::Refused) {
-            hand_over.try_again(job.entry.seq);
-        }
-        drop(hand_over);
-        self.retry_now(&due);
+        self.hand_over
+            .lock()
+            .tried(job.entry.seq, tried, Instant::now());
         verdict
-    }
-
-    /// The other nodes try in any case before the expiry, and if the second try is refused in new words.
-    fn kind_of_refusal(&self, row: &QueueEntry, attempt: &Attempt) -> Tried {
-        match self.hand_over.lock().second_try(row.seq) {
-            _ if row.round.is_last() => Tried::Otherwise,
-            None => Tried::Refused,
-            Some(SecondTry::Due) if attempt.has_reply_like(row.round.likeness()) => {
-                Tried::RefusedAgain
-            }
-            Some(_) => Tried::Otherwise,
-        }
     }
 
     /// `Deferred` may be greylisting, so the ledger gives this node time. `Blocked` and `Stalled` count as its failure
@@ -266,7 +120,7 @@ impl DeliveryState {
     }
 
     /// Reports the nodes as blocked that failed with a message which this node has delivered. It skips nodes that have
-    /// reported themselves, and temporary failures of welcome nodes, which may be chance.
+    /// reported themselves, and temporary failures of nodes that get other mail through, which may be chance.
     fn report_failed_nodes(&self, row: &QueueEntry) {
         let is_reported = || {
             Subject::of_recorded(&row.last_reply, false)
@@ -275,10 +129,19 @@ impl DeliveryState {
         if !row.round.waits_for(self.me()) || is_reported() || self.level() < level::ROUNDS {
             return;
         }
-        let server = self.server_record(self.domain());
+        // This node got the same answer, so the server has recovered from a fault of its own.
+        if row.round.failure() == Failure::Temporary
+            && self
+                .hand_over
+                .lock()
+                .was_deferred_with(likeness(&row.last_reply))
+        {
+            return;
+        }
+        let server = self.server_record();
         for node in &row.round.failed {
             if row.round.failure() != Failure::Temporary
-                || !server.is_welcome(*node, self.cluster().time())
+                || !server.has_accepted(*node, PROOF_KEPT, self.cluster().time())
             {
                 self.report_block(*node, &row.last_reply);
             }
@@ -315,7 +178,7 @@ impl DeliveryState {
             return;
         }
         let now = self.cluster().time();
-        let server = self.server_record(self.domain());
+        let server = self.server_record();
         let on_duty = self.cluster().on_duty();
         let mut failed = row.round.failed.clone();
         failed.extend(
@@ -342,13 +205,7 @@ impl DeliveryState {
             .filter(|row| row.round.failed.contains(&self.me()))
         {
             Some(row) => {
-                self.hand_over.lock().failed(row.round.likeness());
-                let second_try = self.hand_over.lock().second_try(seq);
-                match second_try {
-                    Some(_) if row.round.failure() == Failure::Refused => self.retry_now(&[seq]),
-                    Some(_) => self.hand_over.lock().forget(seq),
-                    None => {}
-                }
+                self.hand_over.lock().failed(likeness(&row.last_reply));
                 self.wait_for_others(row);
             }
             None => self.hand_over.lock().forget(seq),
@@ -390,25 +247,13 @@ impl DeliveryState {
             .due(is_idle, Instant::now(), self.cluster().time())
     }
 
-    /// Searches for a node that reaches the server, welcome nodes first. Only one search runs at a time.
+    /// Searches for a node that reaches the server. Only one search runs at a time.
     pub(super) fn choose_node(self: &Arc<Self>) -> impl Future<Output = Option<NodeId>> + use<> {
         let state = Arc::clone(self);
         let nodes = self.hand_over.lock().ask();
         async move {
             let cluster = state.cluster();
-            let server = state.server_record(state.domain());
-            let is_welcome = |node: &NodeId| {
-                server.is_welcome(*node, cluster.time()) && cluster.talks_with(*node)
-            };
-            let (welcome, others): (Vec<_>, Vec<_>) = nodes.into_iter().partition(is_welcome);
-            // The others are not kept waiting by a welcome node that hangs.
-            let first = other_nodes::first_that_reaches(cluster, state.domain(), &welcome);
-            let others = match tokio::time::timeout(crate::queue::mailboxes::SLOW, first).await {
-                Ok(Some(node)) => return Some(node),
-                Ok(None) => others,
-                Err(_) => [others, welcome.clone()].concat(),
-            };
-            let found = other_nodes::first_that_reaches(cluster, state.domain(), &others).await;
+            let found = other_nodes::first_that_reaches(cluster, state.domain(), &nodes).await;
             if found.is_none() {
                 let passed_over = state
                     .hand_over
@@ -420,8 +265,9 @@ impl DeliveryState {
         }
     }
 
-    /// If the record cannot be read, no node is welcome and no reply is common. That costs tries, but no mail.
-    fn server_record(&self, domain: &Domain) -> ServerRecord {
+    /// An empty record costs tries, but no mail.
+    fn server_record(&self) -> ServerRecord {
+        let domain = self.domain();
         ServerRecord::read(&self.cluster().view(), domain).unwrap_or_else(|error| {
             tracing::error!(%domain, %error, "the results of earlier rounds cannot be read");
             ServerRecord::default()

@@ -44,11 +44,6 @@ impl fmt::Display for ServerName {
 }
 
 impl ServerName {
-    /// The key under which domains share samples. `None` at a large provider, where each tenant has its own rules.
-    pub(super) fn shared(&self) -> Option<String> {
-        (!self.is_provider).then(|| self.text.clone())
-    }
-
     /// The lowest address of the preferred hosts, so that a host with several addresses is one server.
     pub(super) async fn of(destination: &Destination) -> Option<Self> {
         let target = timeout(LOOK_UP_TIME_MAX, destination.hosts())

@@ -22,6 +22,7 @@ pub(crate) fn row(seq: u64, to: &[u32]) -> QueueEntry {
         last_reply: String::new(),
         retry_at: None,
         round: holdfast_ledger::mail::round::Round::default(),
+        is_refused: false,
         doubts: 0,
         delay_notified: false,
         on_hold: false,

@@ -312,6 +312,7 @@ mod tests {
             ..Policy::default()
         };
         let up = Reach {
+            how: holdfast_mail::Unreached::Refused,
             down: None,
             since: minute(100),
             at: minute(110),

@@ -35,7 +35,7 @@ use tokio::time::timeout;
 
 use super::Shared;
 use limits::PassSlot;
-use refusals::PassedRefusals;
+use refusals::{Given, PassedRefusals};
 
 /// How long one step of the session's opening may take.
 const OPENING_WAIT_MAX: Duration = Duration::from_secs(30);
@@ -180,7 +180,7 @@ impl PrimarySession {
         if result.fate == Fate::Known {
             return Ok(None);
         }
-        match refusal(&result, &self.passed_refusals) {
+        match refusal(&result, self.passed_refusals, Given::Envelope) {
             Some(refusal) => {
                 self.refusals += 1;
                 Ok(Some(refusal))
@@ -222,7 +222,12 @@ impl PrimarySession {
                 if is_failure(&outcome) {
                     self.slot.failed();
                 }
-                let passed = decide(&outcome, &self.passed_refusals);
+                let given = if content.left == 0 {
+                    Given::Content
+                } else {
+                    Given::Envelope
+                };
+                let passed = decide(&outcome, self.passed_refusals, given);
                 self.close();
                 passed
             }
@@ -290,7 +295,7 @@ fn is_failure(outcome: &Outcome) -> bool {
     outcome.connection_failed && !outcome.is_untried && outcome.results.iter().any(is_unanswered)
 }
 
-fn decide(outcome: &Outcome, passed_refusals: &PassedRefusals) -> Passed {
+fn decide(outcome: &Outcome, passed_refusals: PassedRefusals, given: Given) -> Passed {
     let results = &outcome.results;
     let left = results
         .iter()
@@ -300,7 +305,9 @@ fn decide(outcome: &Outcome, passed_refusals: &PassedRefusals) -> Passed {
         let answer = results.first().and_then(|result| reply(&result.reply));
         Some(answer.unwrap_or_else(|| Reply::new(250, 0, 0, "Ok")))
     } else if left.len() == results.len() {
-        let refusals = left.iter().map(|result| refusal(result, passed_refusals));
+        let refusals = left
+            .iter()
+            .map(|result| refusal(result, passed_refusals, given));
         let refusals: Option<Vec<Reply>> = refusals.collect();
         // After a temporary answer the sender tries again, and then gets the other answers at RCPT.
         refusals.and_then(|refusals| refusals.into_iter().min_by_key(|refusal| refusal.code))
@@ -322,10 +329,15 @@ fn decide(outcome: &Outcome, passed_refusals: &PassedRefusals) -> Passed {
 
 /// The refusal for the sender. `None`: the primary refuses this cluster, limits a rate, has a problem of its own, or
 /// did not answer. The sender must not get that.
-fn refusal(result: &RecipientResult, passed_refusals: &PassedRefusals) -> Option<Reply> {
+fn refusal(
+    result: &RecipientResult,
+    passed_refusals: PassedRefusals,
+    given: Given,
+) -> Option<Reply> {
     let is_for_sender = result.about.is_some_and(Subject::may_end_mail);
     let refusal = reply(&result.reply).filter(|_| is_for_sender)?;
-    (refusal.code < 500 || passed_refusals.include(&result.reply)).then_some(refusal)
+    (refusal.code < 500 || passed_refusals.include(&result.reply, result.about, given))
+        .then_some(refusal)
 }
 
 /// A recorded answer of the primary, as a reply to the sender. `None` if the text does not begin with a reply code:
@@ -412,6 +424,43 @@ mod tests {
     }
 
     #[test]
+    fn a_refusal_that_may_be_about_this_node_does_not_reach_the_sender() {
+        for (about, reply, given, is_passed) in [
+            (
+                Subject::Mailbox,
+                "550 5.1.1 No such user",
+                Given::Envelope,
+                true,
+            ),
+            (
+                Subject::Mailbox,
+                "554 5.7.1 Access denied",
+                Given::Envelope,
+                false,
+            ),
+            (
+                Subject::Message,
+                "554 5.7.1 Sender rejected",
+                Given::Envelope,
+                false,
+            ),
+            (
+                Subject::Message,
+                "554 5.7.1 Spam message rejected",
+                Given::Content,
+                true,
+            ),
+        ] {
+            let passed = decide(
+                &outcome(&[(Some(about), reply)]),
+                PassedRefusals::MailboxAndContent,
+                given,
+            );
+            assert_eq!(matches!(passed, Passed::Answered(_)), is_passed, "{reply}");
+        }
+    }
+
+    #[test]
     fn only_answers_about_the_message_or_the_recipient_reach_the_sender() {
         let message = Some(Subject::Message);
         let server = Some(Subject::Server);
@@ -430,7 +479,7 @@ mod tests {
             (&[taken, spam], None),
             (&[(None, "the connection was lost")], None),
         ] {
-            let reported = match decide(&outcome(answers), &PassedRefusals::All) {
+            let reported = match decide(&outcome(answers), PassedRefusals::All, Given::Content) {
                 Passed::Answered(reply) => Some(reply.code),
                 Passed::Queued(_) => None,
             };
@@ -442,15 +491,23 @@ mod tests {
         };
         // The primary has the message for the first recipient only.
         assert_eq!(
-            queued(decide(&outcome(&[taken, spam]), &PassedRefusals::All)),
+            queued(decide(
+                &outcome(&[taken, spam]),
+                PassedRefusals::All,
+                Given::Content
+            )),
             [1]
         );
         // The primary has come back a moment ago.
         assert_eq!(
-            queued(decide(&outcome(&[spam]), &PassedRefusals::None)),
+            queued(decide(
+                &outcome(&[spam]),
+                PassedRefusals::None,
+                Given::Content
+            )),
             [0]
         );
-        let temporary = decide(&outcome(&[later]), &PassedRefusals::None);
+        let temporary = decide(&outcome(&[later]), PassedRefusals::None, Given::Content);
         assert!(matches!(temporary, Passed::Answered(_)));
     }
 }

@@ -2,13 +2,15 @@
 //! (`../pass_through/mod.rs`).
 
 use std::ops::ControlFlow;
+use std::time::Duration;
 
 use holdfast_cluster::acceptor::{Earlier, Message};
 use holdfast_cluster_proto::TraceEvent;
 use holdfast_context::history;
 use holdfast_ledger::mail::domain::names;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{Question, Refused, WhileUp, doubt};
+use holdfast_ledger::round::ServerRecord;
+use holdfast_ledger::{Doubt, Probation, Refused, WhileUp};
 use holdfast_mail::{Domain, Envelope, Recipient, ReversePath};
 use holdfast_smtp::client::OriginalClient;
 use holdfast_smtp::reply::Reply;
@@ -135,22 +137,30 @@ impl Transaction<'_> {
         if !health::passes_through(&policy, &reach, now) {
             return None;
         }
-        let health = query::health(&view, domain).ok()?;
-        let question = Question::PassThrough {
-            up_since: reach.since,
-            refuses_all: self.shared.passed_history.refuses_all(
-                domain,
-                &query::acceptance_history(&view, domain).ok()?,
-                health.last,
-            ),
-        };
-        if doubt(policy.probation, &health, question, now).is_some() {
-            return Some(PassedRefusals::None);
+        if policy.probation == Probation::For(Duration::ZERO) {
+            return Some(PassedRefusals::All);
         }
-        self.shared
-            .welcomes
-            .refusals(&self.shared.cluster, domain, &policy)
-            .ok()
+        let health = query::health(&view, domain).ok()?;
+        let history = query::acceptance_history(&view, domain).ok()?;
+        // The ledger does not see passed mail, which can end a doubt about familiar mail. So this node judges that one.
+        let is_in_doubt = self
+            .shared
+            .passed_history
+            .refuses_all(domain, &history, health.last)
+            || query::doubt(&view, domain)
+                .ok()?
+                .is_some_and(|it| it != Doubt::FamiliarMail);
+        let cluster = &self.shared.cluster;
+        let is_shut_out = ServerRecord::read(&view, domain)
+            .ok()?
+            .shuts_out(cluster.me().id, cluster.time());
+        Some(
+            if is_in_doubt || is_shut_out || !policy.probation.is_over(&health, reach.since, now) {
+                PassedRefusals::None
+            } else {
+                PassedRefusals::MailboxAndContent
+            },
+        )
     }
 
     /// Adds a 5xx of the primary to the acceptance history. A refusal of the content counts as spam.
@@ -208,7 +218,6 @@ impl Transaction<'_> {
             Passed::Answered(reply) => {
                 let envelope = message.envelope();
                 if reply.is_positive() {
-                    self.shared.welcomes.accepted(&self.shared.cluster, &domain);
                     self.shared.passed_history.accepted(
                         &domain,
                         envelope,

@@ -389,13 +389,22 @@ macro_rules! with_mail_commands { ($($earlier:tt)*) => { with_member_commands! {
     body: None; repeat: Repeat::Safe;
     apply: |tx| observe::observe(tx, *node, seen);
 
-    /// The domain's primary has accepted a message that the node has passed through, so the node is welcome there.
+    /// The primary greets, and has accepted no mail since this time. `reply` is its last answer.
+    RecordStall = "record_stall" {
+        domain: Domain,
+        since_ms: u64,
+        reply: String,
+    }
+    body: None; repeat: Repeat::Safe;
+    apply: |tx| outage::stall::begin(tx, domain, Timestamp(*since_ms), reply);
+
+    /// The domain's primary has accepted a message that a node of 0.4.0 has passed through.
     NotePassed = "note_passed" {
         domain: Domain,
         node: NodeId,
     }
     body: None; repeat: Repeat::Safe;
-    apply: |tx| round::apply::note_passed(tx, domain, *node);
+    apply: |tx| level8::note_passed(tx, domain, *node);
 
     /// Forget the mail that the primary has accepted so far, as after an outage.
     RestartProbation = "restart_probation" {

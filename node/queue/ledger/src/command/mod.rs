@@ -43,7 +43,8 @@ use crate::mail::probation::health;
 use crate::mail::queue::{dispose, review};
 use crate::mail::recipients::{import, lost_names};
 use crate::mail::{
-    accept, domain, finished, grace, lease, outcome, pause, recipients, round, verify_cache,
+    accept, domain, finished, grace, lease, level8, outage, outcome, pause, recipients,
+    verify_cache,
 };
 use crate::members::acme::AcmeChange;
 use crate::members::alarm::{self, Alarm};

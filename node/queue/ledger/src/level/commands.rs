@@ -164,6 +164,7 @@ fields! {
         Self::EndInboxKeys: PEOPLE_LIST(domain);
 
         Self::SetAlarms: ALARMS(version, open, raised, reminded, cleared);
+        Self::RecordStall: STALLS(domain, since_ms, reply);
     }
 }
 

@@ -164,7 +164,7 @@ pub const MAILING_LIMITS: u32 = 8;
 /// A node can evict finished mail and keep that whose sender was not notified.
 pub const EVICTED_COPIES: u32 = 8;
 
-/// Any failure of a node can begin a round, and a refusal counts only from a welcome node (`mail/round/`).
+/// Any failure of a node can begin a round (`mail/round/`).
 pub const ROUNDS: u32 = 8;
 
 /// Mail on hold expires at the end of a cancellation, and the domain is retired
@@ -230,6 +230,14 @@ pub const CHECK_TIMES: u32 = 8;
 
 /// Operators get notices of the cluster's own faults (`members/alarm.rs`).
 pub const ALARMS: u32 = 9;
+
+/// Refused mail ends by its age, and not by what else the primary accepts (`mail/probation/rule.rs`). Below this level,
+/// `mail/level8/` judges refusals.
+pub const TIMED_REFUSALS: u32 = 9;
+
+/// A primary that greets and accepts no mail has an outage (`mail/outage/stall.rs`), and each outage has the type of
+/// its cause.
+pub const STALLS: u32 = 9;
 
 /// Removes from an envelope what a cluster at this level cannot store.
 pub fn fit(envelope: &mut Envelope, level: u32) {

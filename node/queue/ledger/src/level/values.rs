@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
     Address, Authentication, BodyRef, BodyType, Domain, MessageId, Network, NodeId, Notify,
-    Recipient, Ret, ReversePath, Summary, Timestamp, Writer,
+    Recipient, Ret, ReversePath, Summary, Timestamp, Unreached, Writer,
 };
 use prost::bytes::Bytes;
 
@@ -49,7 +49,7 @@ fields! {
     }
     Outcome { Self: FIRST(message, recipient, verdict, reply); }
     ReportOutcome { Self: FIRST(seq, fate, reply); }
-    Observation { Self: FIRST(domain, down), CHECK_TIMES(began); }
+    Observation { Self: FIRST(domain, down), CHECK_TIMES(began), STALLS(how); }
     Primary { Self: FIRST(host, port); }
     holdfast_proto::ledger::Primary { Self: FIRST(host, port); }
     Route { Self: FIRST(by_mx, lmtp, tls, login, private, key, direct), CLIENT_INFO(client_info, certificate); }
@@ -123,7 +123,9 @@ variants! {
     Proof: FATES(Proven, Unknown, DnsFailed, Forged);
     // Below level 5, every version treats `Relayed` as `Delivered`.
     Verdict: FIRST(Delivered, Relayed, Deferred, Refused), DOUBTS(InDoubt), FATES(RefusedAsSpam), BLOCKS(Blocked),
-        ROUNDS(Stalled, Spared, RefusedForAll);
+        ROUNDS(Stalled, Spared, RefusedForAll), TIMED_REFUSALS(RefusedRecipient);
+    Unreached: STALLS(Refused, Silent, NoRoute, NotInDns, Tls, Login, Closed, CutOff, NotSmtp, WrongAddress, Drill,
+        Stalled, Other);
     Kind: FIRST(Failed, Delayed), RELAYED(Relayed);
     ReportFate: FIRST(Delivered, Deferred, Dropped);
     Disposal: FIRST(Requeue, Discard, Bounce, Hold, Release, Delete, Undelete), FATES(Redeliver, Dismiss, Purge);

@@ -317,6 +317,7 @@ impl Stage {
             .map(|row| {
                 let name = self.called(row.message);
                 let QueueEntry {
+                    is_refused: _,
                     seq,
                     pending,
                     attempts,

@@ -355,6 +355,7 @@ impl Stage {
                 Some("stalled") => Verdict::Stalled,
                 Some("spared") => Verdict::Spared,
                 Some("refused-for-all") => Verdict::RefusedForAll,
+                Some("refused-recipient") => Verdict::RefusedRecipient,
                 Some("refused") => Verdict::Refused,
                 Some("spam") => Verdict::RefusedAsSpam,
                 _ => panic!("no such verdict: {text}"),

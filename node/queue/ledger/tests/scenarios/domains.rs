@@ -94,6 +94,7 @@ impl Stage {
             ("observe", [name, "by", node, what, "began", time]) => Command::Observe {
                 node: self::node(node),
                 seen: vec![Observation {
+                    how: None,
                     domain: domain(name),
                     down: (*what != "up").then(|| (*what).to_owned()),
                     began: Some(at(time)),

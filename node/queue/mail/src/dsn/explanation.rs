@@ -24,6 +24,9 @@ pub(super) fn write(report: &Report<'_>, out: &mut String) {
     }
     let end = match report.kind {
         Kind::Failed => "There will be no further attempt for the recipients named above.",
+        Kind::Delayed if report.recipients.iter().any(|it| it.reply.starts_with('5')) => {
+            "Please check the address. If it is right, you need not do anything."
+        }
         Kind::Delayed => "You need not do anything. Do not send the message again.",
         Kind::Relayed => {
             "You asked for this notice. The servers named above do not report when a message reaches its \

@@ -284,6 +284,8 @@ fn status(reported: &Reported<'_>, kind: Kind) -> Status {
         Why::Refused | Why::Returned => of_class(5).unwrap_or(Status::new(5, 0, 0)),
         Why::Relayed => of_class(2).unwrap_or(Status::new(2, 0, 0)),
         Why::Delayed if is_deferral => of_class(4).unwrap_or(Status::new(4, 0, 0)),
+        // A refusal that does not count yet.
+        Why::Delayed if reply.starts_with('5') => Status::new(4, 0, 0),
         // "X.4.1 No answer from host".
         Why::Delayed => of_class(4).unwrap_or(Status::new(4, 4, 1)),
     }

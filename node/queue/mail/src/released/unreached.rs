@@ -1,23 +1,6 @@
-//! Classifies the stored text of a failed connection. The result only chooses words for people.
+//! Classifies the text of a failed connection, where no type is stored with it. The result only chooses words for people.
 
-/// How a connection to a server has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Unreached {
-    Refused,
-    Silent,
-    NoRoute,
-    NotInDns,
-    Tls,
-    Login,
-    /// The server answers, and ends the session with an error.
-    Closed,
-    CutOff,
-    NotSmtp,
-    /// The address is private, or belongs to the cluster.
-    WrongAddress,
-    Drill,
-    Other,
-}
+use crate::Unreached;
 
 /// The first match counts. The phrases that a server's own words can follow are first.
 const PHRASES: &[(&str, Unreached)] = &[

@@ -20,6 +20,22 @@ pub fn delay(attempt: u32, jitter: u32) -> Duration {
     full * 3 / 4 + full / 4 * (jitter % 1024) / 1024
 }
 
+/// The first waits after a server has deferred one message, seconds. Greylisting usually lasts one minute or five, so a
+/// retry comes just after each of these.
+const GREYLISTING_DELAYS: [u64; 4] = [5, 60, 240, 300];
+
+/// Like [`delay`], after an answer about one message or its mailbox. `jitter` adds up to a sixteenth.
+#[must_use]
+pub fn greylisting_delay(attempt: u32, jitter: u32) -> Duration {
+    match GREYLISTING_DELAYS.get(attempt.saturating_sub(1) as usize) {
+        Some(seconds) => {
+            let least = Duration::from_secs(*seconds);
+            least + least / 16 * (jitter % 1024) / 1024
+        }
+        None => delay(u32::MAX, jitter),
+    }
+}
+
 /// The first and the longest wait before another attempt at an external server. RFC 5321 section 4.5.4.1 asks for
 /// "at least 30 minutes" in general, and for two tries in the first hour.
 const EXTERNAL_DELAY_MIN: Duration = Duration::from_secs(5 * 60);
@@ -72,6 +88,20 @@ fn doubling(first: Duration, longest: Duration, attempt: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Postfix is refused once, and tries again after five to ten minutes.
+    #[test]
+    fn greylisting_of_five_minutes_costs_three_refusals_and_seconds_more() {
+        for jitter in [0, 1023] {
+            let after = |retries| {
+                (1..=retries)
+                    .map(|attempt| greylisting_delay(attempt, jitter))
+                    .sum::<Duration>()
+                    .as_secs()
+            };
+            assert!((60..70).contains(&after(2)) && (300..330).contains(&after(3)));
+        }
+    }
 
     #[test]
     fn waits_grow_and_stay_below_the_longest() {

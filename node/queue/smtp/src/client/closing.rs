@@ -25,6 +25,8 @@ pub enum Closed {
     /// The primary lacks something that the settings require.
     #[error("nothing was sent: {0}")]
     Unfit(&'static str),
+    #[error("nothing was sent: the primary offers neither AUTH PLAIN nor AUTH LOGIN")]
+    NoLogin,
     #[error("the primary refused the login: {0}")]
     LoginRefused(String),
     /// The session failed at or after XCLIENT, before any message. A session without XCLIENT might succeed.

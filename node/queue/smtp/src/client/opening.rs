@@ -122,9 +122,7 @@ impl Session {
             self.out.extend_from_slice(b"AUTH LOGIN\r\n");
             self.expect(Awaited::AuthName);
         } else {
-            self.fail(Closed::Unfit(
-                "the primary offers neither AUTH PLAIN nor AUTH LOGIN",
-            ));
+            self.fail(Closed::NoLogin);
         }
     }
 

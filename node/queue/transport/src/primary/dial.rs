@@ -16,7 +16,7 @@ use holdfast_cluster::random_id;
 use holdfast_mail::answer::{Demand, Subject};
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_mail::routing::route::NullMx;
-use holdfast_mail::{Domain, DownReason};
+use holdfast_mail::{Domain, DownReason, Unreached};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::client::Closed;
@@ -39,6 +39,8 @@ const ADDRESSES_MAX: usize = 8;
 
 /// Sessions that one message gets in one attempt, each with another host or address.
 pub const SESSIONS_MAX: usize = 3;
+
+pub(crate) const DRILL: &str = "a drill simulates that the server is down";
 
 /// The hosts to try for a domain's mail.
 #[derive(Debug)]
@@ -72,6 +74,8 @@ pub enum NoSession {
     NotNow(String),
     #[error("no address of {host} is known: {why}; mail is kept; check the name and the DNS")]
     NoAddress { host: String, why: String },
+    #[error("{}", DownReason::kept(DRILL))]
+    Drill,
     /// The host does not have the TLS that MTA-STS or DANE demands.
     #[error("{}", DownReason::kept(.0))]
     Policy(String),
@@ -91,6 +95,22 @@ pub enum NoSession {
 }
 
 impl NoSession {
+    pub(crate) fn how(&self) -> Unreached {
+        match self {
+            Self::NoDomain(_)
+            | Self::NullMx(_)
+            | Self::NoServer(_)
+            | Self::NoAddress { .. }
+            | Self::NotNow(_) => Unreached::NotInDns,
+            Self::Loop | Self::FormerNode(_) | Self::Ourselves { .. } | Self::Private { .. } => {
+                Unreached::WrongAddress
+            }
+            Self::Drill => Unreached::Drill,
+            Self::Policy(_) => Unreached::Tls,
+            Self::Unavailable(why) => why.how(),
+        }
+    }
+
     /// Waiting does not help: an operator or the customer has to change something.
     pub fn needs_an_operator(&self) -> bool {
         self.is_loop() || matches!(self, Self::Private { .. }) || self.is_final()

@@ -11,7 +11,7 @@ use futures::future::BoxFuture;
 use holdfast_ledger::query::Reach;
 use holdfast_ledger::{Command, Observation, Policy, WhileUp, level, query};
 use holdfast_mail::checkup::Leaves;
-use holdfast_mail::{Domain, DownReason, NodeId, Timestamp};
+use holdfast_mail::{Domain, DownReason, NodeId, Timestamp, Unreached};
 use holdfast_net::ping;
 use holdfast_system::spawn;
 use tokio::time::Instant;
@@ -64,6 +64,7 @@ pub fn leaves(policy: &Policy) -> Leaves {
 }
 
 pub struct Failed {
+    pub how: Unreached,
     pub why: DownReason,
     /// The host that was tried last.
     pub host: Option<IpAddr>,
@@ -73,6 +74,7 @@ impl From<Unreachable> for Failed {
     fn from(why: Unreachable) -> Self {
         Self {
             host: why.host(),
+            how: why.how(),
             why: why.reason(),
         }
     }
@@ -130,6 +132,7 @@ pub fn check_now(destination: &Destination) -> BoxFuture<'_, Result<Reached, Unr
             let seen = Observation {
                 domain: domain.clone(),
                 down: None,
+                how: None,
                 began: (cluster.level() >= level::CHECK_TIMES).then_some(began),
             };
             note(cluster, vec![seen]).await;
@@ -191,8 +194,10 @@ pub fn judged(
                 if let Some(host) = failed.host.filter(|_| policy.is_ok_and(|it| it.ping)) {
                     why = DownReason::kept(format!("{}; {}", why.cause, ping_hint(host).await));
                 }
-                let down = Some(why.to_string());
-                return (Observation::current(domain, down), None);
+                return (
+                    Observation::failed(domain, failed.how, why.to_string()),
+                    None,
+                );
             }
         };
         (Observation::current(domain, None), other)
@@ -215,8 +220,11 @@ async fn ping_hint(host: IpAddr) -> String {
     }
 }
 
-pub fn note(cluster: &Cluster, seen: Vec<Observation>) -> BoxFuture<'_, ()> {
+pub fn note(cluster: &Cluster, mut seen: Vec<Observation>) -> BoxFuture<'_, ()> {
     Box::pin(async move {
+        if cluster.level() < level::STALLS {
+            seen.iter_mut().for_each(|it| it.how = None);
+        }
         let command = Command::Observe {
             node: cluster.me().id,
             seen,
@@ -230,11 +238,13 @@ pub fn note(cluster: &Cluster, seen: Vec<Observation>) -> BoxFuture<'_, ()> {
 
 /// Records an outage although this node will not probe for its end. The record restarts the primary's probation, in
 /// which its refusals bounce no mail. Other nodes try the mail next, and correct the record if they reach the primary.
-pub async fn mark_down(cluster: &Cluster, domain: &Domain, why: &str) {
+pub async fn mark_down(cluster: &Cluster, domain: &Domain, how: Unreached, why: &str) {
     if !is_recorded_down(cluster, domain) {
-        let domain = domain.clone();
-        let down = Some(why.to_owned());
-        note(cluster, vec![Observation::current(domain, down)]).await;
+        note(
+            cluster,
+            vec![Observation::failed(domain.clone(), how, why.to_owned())],
+        )
+        .await;
     }
 }
 
@@ -298,6 +308,7 @@ mod tests {
         };
         let reach = Reach {
             down: None,
+            how: Unreached::Other,
             since: minute(100),
             at: minute(110),
             node: NodeId(1),

@@ -12,7 +12,7 @@ use futures::StreamExt as _;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use holdfast_ledger::{KvError, Observation, SEEN_MAX, level};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_net::dns::Resolver;
 use holdfast_system::ticker::Ticker;
 use tokio::task::JoinSet;
@@ -65,7 +65,7 @@ struct Checked {
     check: Check,
     began: Timestamp,
     /// Why the server is down. `None`: it is up.
-    down: Option<String>,
+    down: Option<(Unreached, String)>,
 }
 
 struct Pass {
@@ -178,7 +178,7 @@ impl Monitor {
 }
 
 /// `None`: the server is up.
-async fn why_down(destination: &Destination, check: &Check) -> Option<String> {
+async fn why_down(destination: &Destination, check: &Check) -> Option<(Unreached, String)> {
     let mut found = health::reached(destination).await;
     if found.is_err() && check.was_up {
         sleep(SECOND_CHECK).await;
@@ -194,7 +194,10 @@ async fn why_down(destination: &Destination, check: &Check) -> Option<String> {
         }
         // A primary that limits the rate of this cluster is up.
         Err(why) if why.is_rate_limit() => None,
-        Err(why) => health::judged(destination, why.into()).await.0.down,
+        Err(why) => {
+            let (seen, _) = health::judged(destination, why.into()).await;
+            seen.how.zip(seen.down)
+        }
     }
 }
 
@@ -242,7 +245,8 @@ async fn record(cluster: &Cluster, results: &[Checked]) {
             .filter(|(result, domain)| is_of(&result.check, domain))
             .map(|(result, domain)| Observation {
                 domain: (*domain).clone(),
-                down: result.down.clone(),
+                down: result.down.clone().map(|(_, why)| why),
+                how: result.down.as_ref().map(|(how, _)| *how),
                 began: Some(result.began),
             })
             // A result has waited some seconds for this pass. Below that level, the ledger cannot judge its age.

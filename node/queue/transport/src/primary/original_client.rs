@@ -59,6 +59,19 @@ fn is_host_name(name: &str) -> bool {
     !is_numeric && Domain::parse(name).is_ok_and(|name| !name.is_literal())
 }
 
+/// Whether this answer of a primary that knows the original client is about that client.
+pub fn is_about_client(about: Subject, reply: &str) -> bool {
+    match about {
+        Subject::Rate
+        | Subject::Us(
+            Demand::SenderPolicy | Demand::Reputation | Demand::HostName | Demand::Unclear,
+        ) => true,
+        // Postfix's postscreen says so to each client that it sees for the first time.
+        Subject::Server => reply.starts_with("450 4.3.2 "),
+        _ => false,
+    }
+}
+
 /// A primary that knows the original client checks that client instead of this cluster. So its answers about an
 /// address, a host name or a rate are reclassified as being about this message only.
 pub fn judge(outcome: &mut Outcome) {
@@ -66,15 +79,13 @@ pub fn judge(outcome: &mut Outcome) {
         |result: &RecipientResult| result.about.is_some() || result.fate != Fate::Deferred;
     let is_lost = !outcome.results.iter().all(is_answered);
     for result in &mut outcome.results {
-        let is_refusal = match result.about {
-            Some(Subject::Rate) => false,
-            // Postfix's postscreen says so to each client that it sees for the first time.
-            Some(Subject::Server) if result.reply.starts_with("450 4.3.2 ") => false,
-            Some(Subject::Us(
-                Demand::SenderPolicy | Demand::Reputation | Demand::HostName | Demand::Unclear,
-            )) => result.reply.starts_with('5'),
-            _ => continue,
+        let Some(about) = result
+            .about
+            .filter(|it| is_about_client(*it, &result.reply))
+        else {
+            continue;
         };
+        let is_refusal = matches!(about, Subject::Us(_)) && result.reply.starts_with('5');
         result.about = Some(Subject::Message);
         if is_refusal {
             result.fate = Fate::Refused;

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use holdfast_cluster::random_id;
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
 use holdfast_ledger::{KvError, KvRead, Route, RouteTls, query};
-use holdfast_mail::{Domain, DownReason};
+use holdfast_mail::{Domain, DownReason, Unreached};
 use holdfast_net::dns::Resolver;
 use holdfast_net::tls::Trust;
 use holdfast_smtp::PORT;
@@ -81,7 +81,16 @@ impl Unreachable {
                 DownReason::kept(cause)
             }
             Self::NoSession(NoSession::Unavailable(why)) => DownReason::kept(why.cause()),
+            Self::NoSession(NoSession::Drill) => DownReason::kept(dial::DRILL),
             other => DownReason::plain(other.to_string()),
+        }
+    }
+
+    #[must_use]
+    pub fn how(&self) -> Unreached {
+        match self {
+            Self::NoSession(why) => why.how(),
+            Self::NoPrimary | Self::NotSignedIn | Self::State(_) => Unreached::Other,
         }
     }
 
@@ -344,7 +353,7 @@ impl Destination {
         if self.domain.as_str() == DRILL_DOMAIN {
             let faults = self.cluster.fault_injector();
             let sink = faults.sink().filter(|_| !faults.primary_is_down());
-            let down = || NoSession::NotNow("a drill simulates that the server is down".to_owned());
+            let down = || NoSession::Drill;
             return Ok(Endpoint::Sink(sink.ok_or_else(down)?));
         }
         let Some(record) = query::domain(view, &self.domain)? else {

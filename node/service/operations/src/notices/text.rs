@@ -6,7 +6,7 @@ use holdfast_mail::Timestamp;
 use holdfast_mail::address::to_unicode;
 use holdfast_mail::printable::plain;
 use holdfast_mail::readable::{count, count_is, grouped};
-use holdfast_mail::released::for_customers;
+use holdfast_mail::released::{for_customers, without_error_numbers};
 
 use super::alarm_text;
 use crate::domains::explain::primary_text;
@@ -81,7 +81,7 @@ pub(crate) fn subject(event: &Event) -> String {
             count(event.undelivered, "message")
         ),
         EventKind::ServerRefuses if event.refused > 0 => {
-            format!("The mail server of {name} has refused many messages in a row")
+            format!("The mail server of {name} refuses mail that does not look like spam")
         }
         EventKind::ServerRefuses => format!("The mail server of {name} refuses the backup servers"),
         EventKind::DeliveryStalled => format!("Queued mail of {name} is not being delivered"),
@@ -188,8 +188,8 @@ fn paragraphs(event: &Event) -> Vec<String> {
             )
         }
         EventKind::ServerRefuses if event.refused > 0 => format!(
-            "The server has refused {}, at about {from} or later. That may be spam, or a fault of the server. The portal \
-             lists this mail with the server's answers, and can deliver it again for some days.",
+            "The server has refused {}. It may have lost its mailboxes, or its filter may be broken. The mail \
+             is kept, and tried again until it expires. The portal lists it with the server's answers.",
             count(event.refused, "message")
         ),
         EventKind::ServerRefuses | EventKind::DeliveryStalled => {
@@ -256,7 +256,12 @@ fn paragraphs(event: &Event) -> Vec<String> {
                 | EventKind::IssuerRemoved
         );
     // The reason can quote another server, so it may have control characters.
-    let reason = for_customers(&plain(&event.reason));
+    let reason = match event.kind() {
+        EventKind::ServerDown | EventKind::ServerRefuses | EventKind::DeliveryStalled => {
+            without_error_numbers(&plain(&event.reason))
+        }
+        _ => for_customers(&plain(&event.reason)),
+    };
     let reason = has_reason.then(|| format!("Reason: {reason}"));
     let fix = Some(event.fix.clone()).filter(|fix| !fix.is_empty());
     [Some(first), reason, fix].into_iter().flatten().collect()

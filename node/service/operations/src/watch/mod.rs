@@ -3,10 +3,12 @@
 //! - Every node asks the others whether they take mail. With the quorum, that is the `Service`.
 //! - Every node *surveys* the states of all domains, for `status`, the metrics and the console (`survey.rs`).
 //! - The leader's survey also finds what is new, and announces it as events (`news.rs`). The outbox sends them.
-//!   It finds the pauses and the changes of a primary whose time has come, too.
+//!   It also finds the pauses and the changes of a primary whose time has come, and the stalls that are outages.
 //! - The nodes share the reading of the customers' zones (`zones.rs`).
 
 mod changes;
+#[cfg(test)]
+mod month;
 mod news;
 mod survey;
 pub mod zones;
@@ -129,7 +131,7 @@ async fn propose_due(cluster: &Cluster, due: Vec<Command>) {
             .propose(command, Instant::now() + PROPOSAL_TIME_MAX)
             .await
         {
-            return tracing::debug!(%error, "a pause or a change of a primary was not reviewed");
+            return tracing::debug!(%error, "a pause, a stall or a change of a primary was not recorded");
         }
     }
 }

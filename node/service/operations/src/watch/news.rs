@@ -9,11 +9,11 @@ use std::time::Duration;
 use holdfast_cluster::random_id;
 use holdfast_ledger::customers::inbox::Reading;
 use holdfast_ledger::customers::notice::{Announced, Announcement, Event, EventKind};
-use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, query};
+use holdfast_ledger::{Command, KvError, KvRead, Outage, REPEAT_FACTOR, level, query};
 use holdfast_mail::{Domain, MessageId, Timestamp, mutant};
 
 use super::{Change, changes};
-use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem};
+use crate::domains::state::{Audience, DomainState, Kind, Obstacle, Problem, stall};
 
 const GIVE_INBOXES: &str =
     "Your people can read and answer their mail meanwhile. Give them their inboxes in the portal.";
@@ -21,11 +21,11 @@ const GIVE_INBOXES: &str =
 /// A problem must last this long before it is announced.
 const CONFIRMED_AFTER: Duration = Duration::from_secs(10);
 
-/// Undelivered mail makes one event in this time at most, and so do long runs of refusals.
+/// Undelivered mail makes one event in this time at most.
 const DIGEST_EVERY: Duration = Duration::from_secs(86_400);
 
-/// How long the news of a long run of refusals waits at most, so that it comes within an hour.
-const REFUSALS_WAIT_MAX: Duration = Duration::from_secs(30 * 60);
+/// Refused messages that an event counts.
+const REFUSED_COUNTED_MAX: usize = 1_000;
 
 /// The events about problems that last. Each is made once, until its problem is over.
 const LASTING: [EventKind; 7] = [
@@ -47,7 +47,7 @@ pub(super) struct News {
     before: Differences,
     differences: Differences,
     found: Vec<Announcement>,
-    /// Pauses and changes of a primary whose time has come.
+    /// Pauses, changes of a primary, and stalls whose time has come.
     pub(super) due: Vec<Command>,
 }
 
@@ -67,6 +67,7 @@ impl News {
     ) -> Result<(), KvError> {
         self.due
             .extend(crate::self_service::due(view, domain, state, now)?);
+        self.due.extend(stall_to_record(view, domain, state, now)?);
         let known = query::announced(view, domain)?;
         let mut new = Announcement {
             domain: domain.clone(),
@@ -88,15 +89,10 @@ impl News {
                 GIVE_INBOXES.clone_into(&mut down.fix);
             }
         }
-        if !state.problems.is_empty()
-            || !new.raised.is_empty()
-            || known.undelivered + known.refused > 0
-        {
+        if !state.problems.is_empty() || !new.raised.is_empty() || known.undelivered > 0 {
             let notify_after = query::policy(view, domain)?.notify_after;
-            self.of_problems(state, notify_after, now, &mut new);
+            self.of_problems(view, state, notify_after, now, &mut new)?;
             new.events.extend(digest(&known, notify_after, now));
-            new.events
-                .extend(of_refusals(&known, state, notify_after, now));
         }
         if !new.events.is_empty() || !known.raised().eq(new.raised.iter().copied()) {
             for event in &mut new.events {
@@ -109,11 +105,12 @@ impl News {
 
     fn of_problems(
         &mut self,
+        view: &dyn KvRead,
         state: &DomainState,
         notify_after: Duration,
         now: Timestamp,
         new: &mut Announcement,
-    ) {
+    ) -> Result<(), KvError> {
         let topic_of = |problem: &Problem| {
             LASTING
                 .iter()
@@ -144,7 +141,7 @@ impl News {
             match problem {
                 Some(problem) => {
                     new.raised.push(kind);
-                    let event = of_problem(&new.domain, state, problem, since);
+                    let event = of_problem(view, &new.domain, state, problem, since)?;
                     new.events.push(Event {
                         kind: kind.into(),
                         ..event
@@ -158,6 +155,7 @@ impl News {
                 None => {}
             }
         }
+        Ok(())
     }
 }
 
@@ -171,7 +169,7 @@ fn event_of(problem: &Kind) -> Option<EventKind> {
         | Kind::NotAccepting(Obstacle::NoRoom | Obstacle::LargeUser) => EventKind::Unprotected,
         Kind::Full { .. } | Kind::QuotaTiny => EventKind::QuotaFull,
         Kind::QuotaHigh { .. } => EventKind::QuotaHigh,
-        Kind::RefusesNodes { .. } => EventKind::ServerRefuses,
+        Kind::RefusesNodes { .. } | Kind::Refused { is_retried: true } => EventKind::ServerRefuses,
         Kind::Stalled { .. } => EventKind::DeliveryStalled,
         Kind::Expiring(_) => EventKind::MailExpiring,
         Kind::SourceFailed { .. } => EventKind::SourceFailed,
@@ -193,7 +191,13 @@ fn may_be_masked(kind: EventKind, state: &DomainState) -> bool {
     }
 }
 
-fn of_problem(domain: &Domain, state: &DomainState, problem: &Problem, seen: Timestamp) -> Event {
+fn of_problem(
+    view: &dyn KvRead,
+    domain: &Domain,
+    state: &DomainState,
+    problem: &Problem,
+    seen: Timestamp,
+) -> Result<Event, KvError> {
     let mut event = Event {
         since_ms: problem.since.unwrap_or(seen).0,
         queued: state.queued,
@@ -208,9 +212,42 @@ fn of_problem(domain: &Domain, state: &DomainState, problem: &Problem, seen: Tim
         }
         Kind::QuotaHigh { percent } => event.percent = *percent,
         Kind::Expiring(soon) => (event.queued, event.until_ms) = (soon.messages, soon.first.0),
+        Kind::Refused { .. } => {
+            let refused = query::refused(view, domain, REFUSED_COUNTED_MAX)?;
+            event.refused = refused.len().max(1) as u64;
+        }
         _ => event.percent = 100,
     }
-    event
+    Ok(event)
+}
+
+/// The command that begins the outage of a primary that greets and accepts no mail.
+fn stall_to_record(
+    view: &dyn KvRead,
+    domain: &Domain,
+    state: &DomainState,
+    now: Timestamp,
+) -> Result<Option<Command>, KvError> {
+    let stalled = state
+        .problems
+        .iter()
+        .find_map(|problem| match &problem.kind {
+            Kind::Stalled { reply } => Some((problem.since?, reply)),
+            _ => None,
+        });
+    let Some((since, reply)) = stalled else {
+        return Ok(None);
+    };
+    let is_due = query::level(view)? >= level::STALLS
+        && query::domain(view, domain)?.is_some()
+        && query::running_outage(view, domain)?.is_none()
+        && stall::is_outage(view, domain, since, now)?
+        && !mutant("stall-is-no-outage");
+    Ok(is_due.then(|| Command::RecordStall {
+        domain: domain.clone(),
+        since_ms: since.0,
+        reply: reply.clone(),
+    }))
 }
 
 /// The events of an outage that are due and not yet announced. `is_queued`: some mail of the outage is still queued.
@@ -256,25 +293,6 @@ fn digest(known: &Announced, notify_after: Duration, now: Timestamp) -> Option<E
         since_ms: known.first_undelivered_ms,
         undelivered: known.undelivered,
         expired: known.expired,
-        ..Event::default()
-    })
-}
-
-/// Many refusals in a row may be spam, or a broken server. Only the customer can tell.
-fn of_refusals(
-    known: &Announced,
-    state: &DomainState,
-    notify_after: Duration,
-    now: Timestamp,
-) -> Option<Event> {
-    let is_due = known.refused > 0
-        && now.since(Timestamp(known.first_refused_ms)) >= notify_after.min(REFUSALS_WAIT_MAX)
-        && now.since(Timestamp(known.refusals_told_ms)) >= DIGEST_EVERY;
-    is_due.then(|| Event {
-        kind: EventKind::ServerRefuses.into(),
-        since_ms: known.first_refused_ms,
-        queued: state.queued,
-        refused: known.refused,
         ..Event::default()
     })
 }

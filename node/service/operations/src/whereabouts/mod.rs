@@ -12,8 +12,8 @@ mod words;
 
 use holdfast_cluster::NodeReport;
 use holdfast_ledger::{Cause, Content, Ended, Fate, Silence, State};
+use holdfast_mail::Unreached;
 use holdfast_mail::printable::plain;
-use holdfast_mail::released::Unreached;
 use holdfast_mail::{Domain, MessageId, Timestamp};
 
 pub use read::of;

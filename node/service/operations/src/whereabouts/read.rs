@@ -6,7 +6,7 @@ use holdfast_ledger::query::{self, Leaving};
 use holdfast_ledger::{KvError, KvRead, Seq, State, Stop};
 use holdfast_mail::answer::Subject;
 use holdfast_mail::printable::plain;
-use holdfast_mail::released::{Unreached, down_reason};
+use holdfast_mail::released::down_reason;
 use holdfast_mail::{Domain, Envelope, MessageId, Timestamp};
 
 use super::{Meaning, Message, Reason, Recipient, Schedule};
@@ -125,9 +125,9 @@ fn common_reason(
             Leaving::Rehearsal => Reason::Rehearsal,
             Leaving::NotSignedIn => Reason::NotSignedIn,
             Leaving::Cleared(_) => {
-                let down = query::reach(view, domain)?.and_then(|reach| reach.down);
+                let reach = query::reach(view, domain)?;
                 return Ok(
-                    down.map(|why| (Reason::Down(Unreached::of(&why)), down_reason(&why).cause))
+                    reach.and_then(|it| Some((Reason::Down(it.how), down_reason(&it.down?).cause)))
                 );
             }
         },

@@ -1,10 +1,10 @@
 //! Why a recipient is in its state, and what a server's reply means.
 
 use holdfast_ledger::Cause;
+use holdfast_mail::Unreached;
 use holdfast_mail::answer::{
     Deferral, Demand, MailboxState, Subject, is_about_the_sender, is_spam,
 };
-use holdfast_mail::released::Unreached;
 use holdfast_mail::{Status, Timestamp};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -160,7 +160,7 @@ impl Meaning {
                 Unreached::NotInDns => "cannot be found in the DNS",
                 Unreached::Tls => "does not offer the required encryption",
                 Unreached::Login => "does not accept our login",
-                Unreached::Closed => "answers, but takes no mail",
+                Unreached::Closed | Unreached::Stalled => "answers, but takes no mail",
                 Unreached::CutOff => "drops the connection",
                 Unreached::NotSmtp => "does not answer like a mail server",
                 Unreached::WrongAddress => "has an address that we may not deliver to",
@@ -176,10 +176,10 @@ fn is_about_the_size(status: Status) -> bool {
     matches!((status.subject, status.detail), (2, 3) | (3, 4))
 }
 
-/// The stored reason of an outage, as the end of a sentence that begins with "the server".
+/// The reason of an outage, as the end of a sentence that begins with "the server".
 #[must_use]
-pub fn why_down(stored: &str) -> &'static str {
-    Meaning::Unreached(Unreached::of(stored)).predicate()
+pub fn why_down(how: Unreached) -> &'static str {
+    Meaning::Unreached(how).predicate()
 }
 
 /// A negative reply, as the end of a sentence that begins with "the server".

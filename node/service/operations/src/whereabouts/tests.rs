@@ -218,5 +218,8 @@ something new | has not taken the message";
     for (reply, meaning) in CASES.lines().map(|case| case.split_once(" | ").unwrap()) {
         assert_eq!(what_reply_means(reply), meaning, "{reply}");
     }
-    assert_eq!(why_down("something new"), "cannot be reached");
+    assert_eq!(
+        why_down(Unreached::of("something new")),
+        "cannot be reached"
+    );
 }

@@ -118,7 +118,7 @@ impl Events {
 
     fn began(&mut self, name: &str, topic: Topic, problem: &Problem) {
         let (kind, alert, text) = match (&problem.kind, topic) {
-            (Kind::Down { why }, _) => (
+            (Kind::Down { why, .. }, _) => (
                 "primary_down",
                 "",
                 format!("the primary of {name} cannot be reached: {why}"),

@@ -126,7 +126,13 @@ fn a_domains_outage_is_reported_from_its_beginning_to_its_end() {
     let mut down = state();
     let domain = example(&mut down);
     let why = "connection refused".into();
-    domain.problems.push(problem(400, Kind::Down { why }));
+    domain.problems.push(problem(
+        400,
+        Kind::Down {
+            how: holdfast_mail::Unreached::Refused,
+            why,
+        },
+    ));
     let events = differences(&state(), &down);
     assert_eq!(events[0].at_ms, 400, "when the cluster found it so");
     assert_eq!(events[0].domain, "example.org");

@@ -299,6 +299,7 @@ fn plain(kind: u64, choices: &mut Choices<'_>, now: u64, log: &Log) -> Command {
             node: node(choices, log),
             seen: (0..choices.below(3))
                 .map(|_| Observation {
+                    how: None,
                     domain: domain(choices),
                     down: choices.flag().then(|| "refused".to_owned()),
                     began: choices.flag().then(|| {

@@ -90,7 +90,7 @@ impl Report {
             has_mail_here: outage.waiting > 0,
             chart,
             events: Vec::from_iter(events.into_iter().map(|(at, what)| (shown(at), what))),
-            cause: why_down(&outage.why),
+            cause: why_down(outage.how),
             why: outage.why.clone(),
         }
     }
@@ -210,6 +210,7 @@ mod tests {
 
     fn night() -> Outage {
         Outage {
+            how: holdfast_mail::Unreached::Refused,
             id: Seq(1),
             since: minute(0),
             until: Some(minute(90)),

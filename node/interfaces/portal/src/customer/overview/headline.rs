@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_ledger::query::DomainRecord;
 use holdfast_ledger::{KvError, WhileUp};
+use holdfast_mail::released::without_error_numbers;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_operations::domains::state::{Audience, Colour, Kind, Problem};
 use holdfast_operations::mail_search::{State as MailState, Tally};
@@ -16,6 +17,7 @@ use crate::Portal;
 use crate::domain_status::DomainStatus;
 use crate::page::{count, count_is, for_customers, grouped, span_in_words};
 
+const PROTECTED: &str = "Your domain is protected";
 const DOWN: &str = "Your server is down";
 
 const ON_HOLD: &str = "Mail on hold is not delivered until you release it.";
@@ -282,6 +284,9 @@ fn main_point(status: &DomainStatus) -> MainPoint {
                 DOWN.to_owned(),
                 vec![new, refusal + ".", fate],
             )
+        } else if status.state.problems.is_empty() {
+            let usual = format!("{refusal}, as is usual with spam.");
+            point(State::Refused, PROTECTED.to_owned(), vec![usual, fate, new])
         } else {
             point(State::Refused, refusal, vec![fate, new])
         };
@@ -311,7 +316,7 @@ fn main_point(status: &DomainStatus) -> MainPoint {
         .state
         .problems
         .is_empty()
-        .then(|| "Your domain is protected.".to_owned());
+        .then(|| format!("{PROTECTED}."));
     point(
         State::Idle,
         headline.to_owned(),
@@ -386,7 +391,7 @@ fn reasons(status: &DomainStatus) -> Vec<String> {
     let reply = reply.map(|reply| format!("The last attempt to deliver: {reply}"));
     down.into_iter()
         .chain(reply)
-        .map(|it| for_customers(&it))
+        .map(|it| without_error_numbers(&it))
         .collect()
 }
 

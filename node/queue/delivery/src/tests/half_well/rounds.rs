@@ -9,7 +9,7 @@ use holdfast_mail::Domain;
 use holdfast_mail::answer::NoPhrases;
 
 use super::servers::{ANN, Barrier, SPAM, Step};
-use super::stories::{hosts, nothing_waits};
+use super::stories::nothing_waits;
 use super::{HOSTS, Scene, world};
 
 const SHUT_OUT: Barrier = Barrier::Words {
@@ -97,72 +97,53 @@ fn a_node_that_gets_nothing_through_hands_over_whatever_the_server_does() {
 }
 
 #[test]
-fn twenty_refused_spams_cost_a_third_more_at_most_and_the_next_ones_nothing() {
+fn each_node_offers_a_spam_once_and_the_same_words_do_not_stop_real_mail() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let twenty = vec![scene.add_domains(&[0]).remove(0); 20];
     scene.after_outage(&[(SPAM, &twenty)]);
-    let tries = scene.tries_until_refused(20);
-    assert!(tries <= 26, "{tries}");
-    assert_eq!(
-        world(|it| BTreeSet::from_iter(hosts(&it.servers.tries)).len()),
-        HOSTS
-    );
-
+    assert_eq!(scene.tries_until_refused(20), 20 * HOSTS);
     scene.send(SPAM, &twenty, 0);
-    assert_eq!(scene.tries_until_refused(40), tries + 20);
-    let later = world(|it| BTreeSet::from_iter(hosts(&it.servers.tries[tries..])));
-    assert_eq!(later.len(), 1, "one node goes on");
+    assert_eq!(scene.tries_until_refused(40), 40 * HOSTS);
 
-    // New words begin a new round.
-    world(|world| {
-        later
-            .iter()
-            .for_each(|host| world.servers.barriers[*host] = Some(SHUT_OUT))
-    });
-    scene.send(ANN, &twenty[..1], 0);
-    scene.within(5_000, "the real letter arrives", nothing_waits);
+    for listed in 0..HOSTS {
+        world(|it| {
+            it.servers.barriers =
+                std::array::from_fn(|host| (host == listed).then_some(Barrier::LikeSpam))
+        });
+        scene.send(ANN, &twenty[..3], 0);
+        scene.within(5_000, "the real letters arrive", nothing_waits);
+    }
     scene.end();
 }
 
 #[test]
-fn the_domains_of_one_server_share_the_samples_of_a_round() {
+fn a_node_on_a_blocklist_keeps_no_spam_in_the_queue() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
-    scene.has_one_server = true;
-    let domains = scene.add_domains(&[0, 1, 2].repeat(7)[..20]);
-    scene.send(SPAM, &domains, 0);
-    let tries = scene.tries_until_refused(20);
-    assert!(tries <= 26, "{tries}");
+    for listed in 0..HOSTS {
+        world(|it| {
+            it.servers.barriers =
+                std::array::from_fn(|host| (host == listed).then_some(Barrier::Refused))
+        });
+        let domains = scene.add_domains(&[0]);
+        scene.send(SPAM, &domains, 0);
+        scene.tries_until_refused(listed + 1);
+    }
     scene.end();
 }
 
 #[test]
-fn real_mail_behind_spam_finds_the_one_node_that_is_welcome() {
+fn real_mail_behind_spam_finds_the_one_node_that_gets_through() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
-    for welcome in 0..HOSTS {
+    for allowed in 0..HOSTS {
         world(|world| {
             world.servers.barriers =
-                std::array::from_fn(|host| (host != welcome).then_some(SHUT_OUT))
+                std::array::from_fn(|host| (host != allowed).then_some(SHUT_OUT))
         });
         let domains = vec![scene.add_domains(&[0]).remove(0); 10];
         scene.after_outage(&[(SPAM, &domains), (ANN, &domains)]);
         scene.within(10_000, "the real letters arrive", nothing_waits);
     }
     scene.end();
-}
-
-#[test]
-fn spam_needs_no_round_if_the_same_node_delivers_the_next_message() {
-    let mut scene = Scene::begin(0, WanProfile::Lan);
-    let domains = scene.add_domains(&[0]);
-    let twenty = vec![domains[0].clone(); 20];
-    scene.after_outage(&[(SPAM, &twenty)]);
-    scene.within(30_000, "all spam is tried", |world| {
-        world.servers.tries.len() == 20
-    });
-    scene.send(ANN, &domains, 0);
-    scene.tries_until_refused(20);
-    // Two of the refusals get a second try.
-    assert_eq!(hosts(&scene.end().servers.tries), [0; 23]);
 }
 
 #[test]
@@ -176,7 +157,7 @@ fn a_block_that_ends_in_the_middle_of_a_backlog_keeps_no_mail_back() {
         scene.after_outage(&[(ANN, &domains)]);
         scene.within(10_000, "all letters arrive", nothing_waits);
     }
-    assert_eq!(hosts(&scene.end().servers.arrivals), [0; 36]);
+    assert_eq!(scene.end().servers.arrivals.len(), 36);
 }
 
 #[test]

@@ -46,6 +46,8 @@ pub(super) enum Barrier {
         at: Step,
         seed: u64,
     },
+    /// All its mail is refused in the words that spam gets.
+    LikeSpam,
     Throttled,
     /// The host is refused after a long silence.
     Tarpit,
@@ -147,7 +149,9 @@ impl Servers {
                 "554 5.7.1 Your address is on our blocklist"
             }
             GREYLISTS if !self.tries.iter().any(is_known) => "451 4.7.1 Greylisted",
-            SPAM => "550 5.7.1 we do not like this",
+            local if local == SPAM || self.barriers[asked.host] == Some(Barrier::LikeSpam) => {
+                "550 5.7.1 we do not like this"
+            }
             FULL => "452 4.2.2 mailbox full",
             _ => "250 2.1.5 ok",
         }

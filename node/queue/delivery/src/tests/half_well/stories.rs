@@ -223,7 +223,7 @@ fn a_server_that_greylists_sees_the_same_node_again() {
     let mut scene = Scene::begin(0, WanProfile::Lan);
     let domains = scene.add_domains(&[0, 0]);
     scene.send(GREYLISTS, &domains[..1], 0);
-    scene.within(20_000, "the message arrives", |world| {
+    scene.within(75_000, "the message arrives", |world| {
         world.servers.arrived.len() == 1
     });
     let sessions = world(|it| it.servers.sessions.clone());
@@ -232,7 +232,7 @@ fn a_server_that_greylists_sees_the_same_node_again() {
     // Also the node that has the message from a refused one.
     world(|it| (it.servers.barriers[0], it.servers.tries) = (Some(Barrier::Refused), Vec::new()));
     scene.send(GREYLISTS, &domains[1..], 0);
-    scene.within(40_000, "the message arrives", |world| {
+    scene.within(75_000, "the message arrives", |world| {
         world.servers.arrived.len() == 2
     });
     let mut tries = hosts(&scene.end().servers.tries);

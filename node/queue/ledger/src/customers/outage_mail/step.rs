@@ -10,6 +10,7 @@ use super::queries::{is_chosen, stored};
 use crate::customers::allowance::mailing::{Mailbox, Mailing, Purpose};
 use crate::customers::inbox::{Inbox, LinkState};
 use crate::mail::accept::tombstone::{self, Tombstone};
+use crate::mail::outage::stall;
 use crate::row::unreadable;
 use crate::{KvError, KvRead, Refusal, query, row, tables, wire};
 
@@ -184,7 +185,7 @@ pub(super) fn due_run(
     row: &OutageMailsRow,
     now: Timestamp,
 ) -> Result<Option<OutageRun>, KvError> {
-    let Some(reach) = row::get::<ReachRow>(kv, &tables::reach(domain))? else {
+    let Some(reach) = stall::reach_for_people(kv, domain, now)? else {
         return Ok(None);
     };
     let mut run = row.run.clone().unwrap_or_default();
@@ -235,8 +236,7 @@ fn may_begin(
         return Ok(false);
     }
     // A customer who fetches the mail has no outages.
-    let outages = query::outages(kv, domain)?;
-    Ok(outages.last().is_some_and(|it| it.until.is_none()))
+    Ok(query::running_outage(kv, domain)?.is_some())
 }
 
 /// The mails of the run's last step that were not accepted. A mail that is too old to be known counts as sent.

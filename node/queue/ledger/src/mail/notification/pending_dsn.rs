@@ -97,8 +97,35 @@ pub(crate) fn add(
     Ok(())
 }
 
+/// Adds a delay notice about the recipients of these answers. `until`: how long their mail is tried.
+pub(crate) fn add_delayed(
+    tx: &mut Tx<'_>,
+    books: &Books<'_>,
+    envelope: &Envelope,
+    answers: &[proto::Answer],
+    until: Option<Timestamp>,
+) -> Result<(), KvError> {
+    let late = answers
+        .iter()
+        .map(|it| recipient(it, proto::DsnReason::Delayed, ""));
+    add(
+        tx,
+        books,
+        envelope,
+        Kind::Delayed,
+        late.collect(),
+        books.now,
+    )?;
+    let key = tables::pending_dsn(envelope.id, Kind::Delayed);
+    if let Some(mut pending) = row::get::<proto::PendingDsnRow>(tx.kv, &key)? {
+        pending.until_ms = until.unwrap_or_default().0;
+        row::put(tx.kv, &key, &pending);
+    }
+    Ok(())
+}
+
 /// If the domain has sender checks turned off, unauthenticated senders from the internet count as unproven.
-pub(super) fn is_unproven(envelope: &Envelope) -> bool {
+pub(crate) fn is_unproven(envelope: &Envelope) -> bool {
     let is_checked = (envelope.authentication.as_ref()).is_some_and(|it| !it.results.is_empty());
     let is_stranger = envelope.account.is_none() && envelope.client.parse().is_ok_and(is_public);
     envelope.proof() != Proof::Proven || is_stranger && !is_checked

@@ -1,9 +1,9 @@
 //! Keeps the list of a domain's outages. Observe begins and ends them, and their mail is counted when it ends.
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, Unreached};
 use holdfast_proto::ledger as proto;
 
-use super::curve;
+use super::{curve, how};
 use crate::customers::inbox;
 use crate::customers::notice::{EventKind, announce};
 use crate::customers::usage::apply::Movement;
@@ -25,6 +25,7 @@ pub(crate) fn begin(
     domain: &Domain,
     since: Timestamp,
     why: &str,
+    how: Option<Unreached>,
 ) -> Result<(), KvError> {
     let key = tables::outages(domain);
     let proto::OutagesRow { mut outages } = row::get(tx.kv, &key)?.unwrap_or_default();
@@ -37,6 +38,7 @@ pub(crate) fn begin(
     if is_fetched(&policy) {
         return Ok(());
     }
+    let why = &why[..why.floor_char_boundary(WHY_OCTETS_MAX)];
     match (outages.last_mut(), last) {
         (Some(row), Some(last)) if !last.is_over(since) => {
             let plateau = curve::plateau(row, tx.now).into_iter().flatten();
@@ -46,13 +48,18 @@ pub(crate) fn begin(
                 .up_ms
                 .saturating_add(since.0.saturating_sub(row.until_ms));
             row.until_ms = 0;
+            // The type says what ends the outage.
+            if [how, Some(last.how)].contains(&Some(Unreached::Stalled)) {
+                (row.how, row.why) = (how::to_proto(how), why.to_owned());
+            }
         }
         (_, last) => {
             let is_near = |until| since.since(until) < policy.notify_after * REPEAT_FACTOR;
             outages.push(proto::Outage {
                 id: tx.seq.0,
                 since_ms: since.0,
-                why: why[..why.floor_char_boundary(WHY_OCTETS_MAX)].to_owned(),
+                how: how::to_proto(how),
+                why: why.to_owned(),
                 notify_after_ms: policy.notify_after.as_millis() as u64,
                 is_repeat: last
                     .is_some_and(|it| it.is_long(since) && it.until.is_some_and(is_near)),

@@ -2,12 +2,14 @@
 
 pub(crate) mod apply;
 mod curve;
+mod how;
 pub(crate) mod observe;
 pub(crate) mod queries;
+pub(crate) mod stall;
 
 use std::time::Duration;
 
-use holdfast_mail::{Timestamp, released};
+use holdfast_mail::{Timestamp, Unreached, released};
 use holdfast_proto::ledger as proto;
 
 use crate::Seq;
@@ -34,6 +36,8 @@ pub struct Outage {
     pub up: Duration,
     /// How often the primary came back.
     pub returns: u32,
+    pub how: Unreached,
+    /// The error of the connection, or the server's reply.
     pub why: String,
     /// The domain's setting at that time.
     pub notify_after: Duration,
@@ -104,6 +108,7 @@ impl From<&proto::Outage> for Outage {
             until: time(row.until_ms),
             up: Duration::from_millis(row.up_ms),
             returns: row.returns,
+            how: how::from_row(row.how, &row.why),
             why: released::down_reason(&row.why).cause,
             notify_after: Duration::from_millis(row.notify_after_ms),
             is_repeat: row.is_repeat,

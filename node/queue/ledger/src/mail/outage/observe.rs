@@ -1,9 +1,9 @@
 //! Observe: which primaries are up.
 
-use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_mail::{Domain, NodeId, Timestamp, Unreached};
 use holdfast_proto::ledger as proto;
 
-use super::apply;
+use super::{apply, how, stall};
 use crate::level::{EVENTS, OUTAGE_MAILS, OUTAGES_COUNT};
 use crate::mail::probation::health;
 use crate::mail::queue::message_rows::shortened;
@@ -19,6 +19,8 @@ pub struct Observation {
     pub domain: Domain,
     /// Why the primary is down. `None`: it is up.
     pub down: Option<String>,
+    /// The type of that reason.
+    pub how: Option<Unreached>,
     /// When the check began, if its result has waited. `None`: the result is current.
     pub began: Option<Timestamp>,
 }
@@ -30,7 +32,17 @@ impl Observation {
         Self {
             domain,
             down,
+            how: None,
             began: None,
+        }
+    }
+
+    /// A failure that is recorded at once.
+    #[must_use]
+    pub fn failed(domain: Domain, how: Unreached, why: String) -> Self {
+        Self {
+            how: Some(how),
+            ..Self::current(domain, Some(why))
         }
     }
 
@@ -50,6 +62,7 @@ impl Observation {
             domain: self.domain.to_string(),
             up: self.down.is_none(),
             why: self.down.clone().unwrap_or_default(),
+            how: how::to_proto(self.how),
             began_ms: self.began.map_or(0, |began| began.0),
         }
     }
@@ -58,6 +71,7 @@ impl Observation {
         Ok(Self {
             domain: wire::domain(&seen.domain)?,
             down: (!seen.up).then_some(seen.why),
+            how: how::from_proto(seen.how),
             began: (seen.began_ms > 0).then_some(Timestamp(seen.began_ms)),
         })
     }
@@ -112,6 +126,7 @@ pub(crate) fn observe(
             began_ms: began.map_or(0, |began| began.0),
             node: node.0,
             was_up: was_up && !up && level >= OUTAGE_MAILS,
+            how: how::to_proto(observation.how),
             why: shortened(down.as_deref().unwrap_or_default()),
         };
         row::put(tx.kv, &key, &new);
@@ -119,7 +134,11 @@ pub(crate) fn observe(
         let has_recovered = seen.get(at + 1).is_some_and(|next| next.domain == *domain);
         match down {
             _ if level < EVENTS => {}
-            Some(why) if !has_recovered => apply::begin(tx, domain, Timestamp(new.since_ms), why)?,
+            Some(why) if !has_recovered => {
+                apply::begin(tx, domain, Timestamp(new.since_ms), why, observation.how)?
+            }
+            // A greeting does not end a stall.
+            None if stall::is_running(tx.kv, domain)? => stall::end_if_empty(tx, domain)?,
             None if has_changed => apply::end(tx, domain)?,
             _ => {}
         }

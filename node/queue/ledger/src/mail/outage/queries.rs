@@ -1,9 +1,10 @@
 //! Whether a primary is up, and its past outages.
 
-use holdfast_mail::{Domain, NodeId, Timestamp};
+use holdfast_mail::{Domain, NodeId, Timestamp, Unreached};
 use holdfast_proto::ledger as proto;
 
 pub use super::curve::outage_curve;
+use super::how;
 use crate::query::counts;
 use crate::{KvError, KvRead, Outage, row, tables};
 
@@ -12,6 +13,8 @@ use crate::{KvError, KvRead, Outage, row, tables};
 pub struct Reach {
     /// Why it is down. `None`: it is up.
     pub down: Option<String>,
+    /// The type of that reason.
+    pub how: Unreached,
     /// When it went up or down.
     pub since: Timestamp,
     /// The time of the last check.
@@ -23,6 +26,7 @@ pub struct Reach {
 pub fn reach(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Reach>, KvError> {
     let row: Option<proto::ReachRow> = row::get(kv, &tables::reach(domain))?;
     Ok(row.map(|row| Reach {
+        how: how::from_row(row.how, &row.why),
         down: (!row.up).then_some(row.why),
         since: Timestamp(row.since_ms),
         at: Timestamp(row.at_ms),
@@ -38,4 +42,14 @@ pub fn outages(kv: &dyn KvRead, domain: &Domain) -> Result<Vec<Outage>, KvError>
         running.waiting = counts(kv, domain)?.messages;
     }
     Ok(all)
+}
+
+/// The outage that has not ended, if there is one. Its count of waiting mail is not set.
+pub fn running_outage(kv: &dyn KvRead, domain: &Domain) -> Result<Option<Outage>, KvError> {
+    let row: proto::OutagesRow = row::get(kv, &tables::outages(domain))?.unwrap_or_default();
+    Ok(row
+        .outages
+        .last()
+        .filter(|it| it.until_ms == 0)
+        .map(Outage::from))
 }

@@ -8,19 +8,20 @@ use std::collections::BTreeMap;
 
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::routing::retry;
-use holdfast_mail::{Domain, MessageId, NodeId, mutant};
+use holdfast_mail::{Domain, MessageId, NodeId, Unreached, mutant};
 use holdfast_proto::ledger as proto;
 
+use super::judge::{self, Judge, Judges, Ruling, Standing};
 use crate::customers::usage::apply::Movement;
 use crate::mail::exit::How;
 use crate::mail::notification::{pending_dsn, report};
 use crate::mail::probation::refusals::RefusalJudge;
 use crate::mail::queue::books::Books;
 use crate::mail::queue::message_rows::{MessageRows, answer, set_answer, shortened};
-use crate::mail::round::apply::{RoundJudge, Ruling};
-use crate::mail::round::{Round, Standing};
-use crate::mail::{exit, fate, lease, message, round};
-use crate::{Ended, Fate, Kv, KvError, Outcome, Refusal, Reply, Tx, Verdict, level, query, refuse};
+use crate::mail::round::Round;
+use crate::mail::round::apply::RoundJudge;
+use crate::mail::{exit, fate, lease, level8, message, outage};
+use crate::{Ended, Fate, KvError, Outcome, Refusal, Reply, Tx, Verdict, level, query, refuse};
 
 pub(crate) fn record(
     tx: &mut Tx<'_>,
@@ -32,9 +33,35 @@ pub(crate) fn record(
     if lease::apply::held_by(tx.kv, domain, node, epoch)?.is_none() {
         return refuse(Refusal::Fenced);
     }
-    let mut books = Books::open(tx, domain)?;
-    let mut judge = RefusalJudge::open(tx.kv, &books, outcomes)?;
-    let mut rounds = RoundJudge::open(tx.kv, &books, node, outcomes)?;
+    let books = Books::open(tx, domain)?;
+    if books.level < level::TIMED_REFUSALS {
+        let judge = level8::Judges::open(tx.kv, &books, node, outcomes)?;
+        settle_all(tx, books, node, outcomes, judge)?;
+    } else {
+        let running = query::running_outage(tx.kv, domain)?.map(|it| it.how);
+        if running == Some(Unreached::Stalled)
+            && outcomes.iter().any(|it| it.verdict.is_delivered())
+        {
+            outage::stall::end_by_delivery(tx, domain)?;
+        }
+        let is_recorded_down = running.is_some_and(|how| how != Unreached::Stalled);
+        let judge = Judges {
+            refusals: RefusalJudge::open(tx.kv, &books, outcomes, is_recorded_down)?,
+            rounds: RoundJudge::open(tx.kv, &books, node, outcomes)?,
+        };
+        settle_all(tx, books, node, outcomes, judge)?;
+    }
+    Ok(Reply::Done)
+}
+
+fn settle_all(
+    tx: &mut Tx<'_>,
+    mut books: Books<'_>,
+    node: NodeId,
+    outcomes: &[Outcome],
+    mut judge: impl Judge,
+) -> Result<(), KvError> {
+    let domain = books.domain;
     let mut by_message: BTreeMap<MessageId, Vec<&Outcome>> = BTreeMap::new();
     for outcome in outcomes {
         by_message.entry(outcome.message).or_default().push(outcome);
@@ -42,23 +69,11 @@ pub(crate) fn record(
     query::prefetch_queued(tx.kv, domain, by_message.keys().copied())?;
     for (id, outcomes) in by_message {
         if let Some(rows) = MessageRows::find(tx.kv, domain, id)? {
-            settle(
-                tx,
-                &mut books,
-                rows,
-                node,
-                &outcomes,
-                &mut judge,
-                rounds.as_mut(),
-            )?;
+            settle(tx, &mut books, rows, node, &outcomes, &mut judge)?;
         }
     }
     books.close(tx)?;
-    judge.close(tx.kv, domain)?;
-    if let Some(rounds) = rounds {
-        rounds.close(tx.kv, domain)?;
-    }
-    Ok(Reply::Done)
+    judge.close(tx.kv, domain)
 }
 
 /// Applies the results of one message in one domain.
@@ -68,8 +83,7 @@ fn settle(
     mut rows: MessageRows<'_>,
     node: NodeId,
     outcomes: &[&Outcome],
-    judge: &mut RefusalJudge,
-    rounds: Option<&mut RoundJudge>,
+    judge: &mut impl Judge,
 ) -> Result<(), KvError> {
     let is_spared = outcomes.iter().all(|o| o.verdict == Verdict::Spared);
     let attempts = rows.queued.attempts.saturating_add((!is_spared).into());
@@ -77,7 +91,7 @@ fn settle(
     let mut settled = Vec::new();
     let mut late = Vec::new();
     let mut is_answered = false;
-    let ruling = judge_attempt(tx.kv, books, &mut rows, outcomes, judge, rounds)?;
+    let ruling = judge.attempt(tx.kv, books, &mut rows, outcomes)?;
     for outcome in outcomes {
         let recipient = outcome.recipient;
         let now = proto::Answer {
@@ -107,7 +121,10 @@ fn settle(
             Verdict::RefusedForAll => Some(Standing::Counts),
             _ => ruling.refusals,
         };
+        let recorded = || Some(answer(&rows.queued, recipient)).filter(|it| it.awaits_round);
         let refusal = match outcome.verdict {
+            Verdict::Spared => recorded(),
+            Verdict::Blocked if ruling.keeps_refusals && recorded().is_some() => recorded(),
             Verdict::Deferred | Verdict::InDoubt | Verdict::Blocked | Verdict::Stalled => {
                 rows.queued.last_reply.clone_from(&now.reply);
                 set_answer(&mut rows.queued, now);
@@ -118,10 +135,10 @@ fn settle(
                 settled.push(recipient);
                 None
             }
-            Verdict::Spared => {
-                Some(answer(&rows.queued, recipient)).filter(|recorded| recorded.awaits_round)
-            }
-            Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedForAll => Some(now),
+            Verdict::Refused
+            | Verdict::RefusedAsSpam
+            | Verdict::RefusedForAll
+            | Verdict::RefusedRecipient => Some(now),
         };
         let Some(mut refusal) = refusal else { continue };
         refusal.awaits_round = standing.is_none();
@@ -131,7 +148,12 @@ fn settle(
             }
             Some(standing) => {
                 rows.refused.attempts = attempts;
-                judge.refused(books, &mut rows, refusal, standing);
+                let refusal = judge::Refusal {
+                    answer: refusal,
+                    verdict: outcome.verdict,
+                    standing,
+                };
+                judge.refused(tx, books, &mut rows, refusal)?;
             }
             None => {
                 rows.queued.last_reply.clone_from(&refusal.reply);
@@ -168,30 +190,6 @@ fn settle(
     rows.put(tx, books, movement)
 }
 
-/// Records the attempt in the acceptance history, then lets the round decide what follows.
-fn judge_attempt(
-    kv: &mut dyn Kv,
-    books: &mut Books<'_>,
-    rows: &mut MessageRows<'_>,
-    outcomes: &[&Outcome],
-    judge: &mut RefusalJudge,
-    rounds: Option<&mut RoundJudge>,
-) -> Result<Ruling, KvError> {
-    let before = |outcome: &Outcome| answer(&rows.queued, outcome.recipient);
-    // If several nodes are refused in one round, only the first refusal enters the history.
-    let mut unrecorded = outcomes.to_vec();
-    unrecorded.retain(|outcome| !(outcome.verdict.is_refused() && before(outcome).awaits_round));
-    judge.learn(kv, books, rows, &unrecorded)?;
-    let mut open = outcomes.to_vec();
-    open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
-    let mut refusals = open.iter().filter(|outcome| outcome.verdict.is_refused());
-    let would_count = refusals.all(|outcome| judge.would_count(books, &before(outcome)));
-    Ok(match rounds.filter(|_| !open.is_empty()) {
-        Some(rounds) => rounds.attempt(books, rows, &open, would_count),
-        None => Ruling::now(Standing::Counts),
-    })
-}
-
 /// Sets the earliest time of the next attempt.
 fn schedule(
     books: &Books<'_>,
@@ -209,10 +207,10 @@ fn schedule(
         if !has_rounds {
             Round::default().store(&mut rows.queued);
         }
-    } else if has(Verdict::Blocked) {
+    } else if has(Verdict::Blocked) && !ruling.keeps_refusals {
         rows.queued.retry_at_ms = now.plus(retry::demand_delay(rows.queued.attempts)).0;
         if !has_rounds {
-            round::apply::block_at_level_7(books, rows, node);
+            level8::block_at_level_7(books, rows, node);
         }
     } else if !has(Verdict::Spared) || ruling.retry_at.is_some() {
         rows.queued.retry_at_ms = ruling.retry_at.unwrap_or_default().0;

@@ -1,6 +1,7 @@
 //! The results of attempts to deliver mail and notifications.
 
 pub(crate) mod apply;
+pub(crate) mod judge;
 
 use holdfast_mail::MessageId;
 use holdfast_proto::ledger as proto;
@@ -33,13 +34,13 @@ pub enum Verdict {
     Blocked,
     /// Like `Blocked`, but without a wait: the server throttles this node, cuts it off, or does not answer it.
     Stalled,
-    /// The node has skipped its attempt in this round, because other messages have shown the result. The reply is empty
-    /// if their answers differed from this message's. From the node that was refused, an empty reply means that the
-    /// server has accepted later mail, and has then repeated this refusal.
+    /// A node of 0.4.0 has skipped its attempt (`mail/level8/rounds.rs`).
     Spared,
     /// A refusal that every node would get, such as a certain "no such user".
     RefusedForAll,
-    /// 5xx. The message is kept until the refusal counts (`mail/probation/`).
+    /// A refusal of the recipient, in words that may also mean that this node is blocked.
+    RefusedRecipient,
+    /// Any other 5xx. The message is kept until the refusal counts (`mail/probation/`).
     Refused,
     /// Refused because of the message's content or reputation. A sender who is not proven gets no bounce.
     RefusedAsSpam,
@@ -72,8 +73,18 @@ impl Verdict {
     pub fn is_refused(self) -> bool {
         matches!(
             self,
-            Self::Refused | Self::RefusedAsSpam | Self::RefusedForAll
+            Self::Refused | Self::RefusedAsSpam | Self::RefusedForAll | Self::RefusedRecipient
         )
+    }
+
+    /// A refusal that another node might not get.
+    pub(crate) fn may_be_about_node(self) -> bool {
+        self.is_refused() && self != Self::RefusedForAll
+    }
+
+    /// A refusal of the message's content or sender.
+    pub(crate) fn refuses_content(self) -> bool {
+        matches!(self, Self::Refused | Self::RefusedAsSpam)
     }
 }
 
@@ -108,12 +119,15 @@ impl Outcome {
                 Verdict::Stalled => proto::Verdict::Stalled,
                 Verdict::Spared => proto::Verdict::Spared,
                 Verdict::RefusedForAll => proto::Verdict::RefusedForAll,
-                Verdict::Refused | Verdict::RefusedAsSpam => proto::Verdict::Refused,
+                Verdict::Refused | Verdict::RefusedAsSpam | Verdict::RefusedRecipient => {
+                    proto::Verdict::Refused
+                }
             }
             .into(),
             reply: self.reply.clone(),
             relayed: self.verdict == Verdict::Relayed,
             spam: self.verdict == Verdict::RefusedAsSpam,
+            of_recipient: self.verdict == Verdict::RefusedRecipient,
         }
     }
 
@@ -131,6 +145,7 @@ impl Outcome {
                 Ok(proto::Verdict::Spared) => Verdict::Spared,
                 Ok(proto::Verdict::RefusedForAll) => Verdict::RefusedForAll,
                 Ok(proto::Verdict::Refused) if outcome.spam => Verdict::RefusedAsSpam,
+                Ok(proto::Verdict::Refused) if outcome.of_recipient => Verdict::RefusedRecipient,
                 Ok(proto::Verdict::Refused) => Verdict::Refused,
                 Ok(proto::Verdict::Unspecified) | Err(_) => {
                     return Err(Undecodable::unknown("verdict"));

@@ -13,6 +13,8 @@
 //! these mailboxes. So the doubt ends too when the primary has accepted other mail for a day. An outage does not end
 //! it.
 //!
+//! A primary is also in doubt while it has accepted none of an outage's mail. That doubt keeps only this *backlog*.
+//!
 //! Replicas must agree on all of this. So a change of a number, of the hash or of a rule needs a new feature level.
 
 use std::time::Duration;
@@ -20,7 +22,9 @@ use std::time::Duration;
 use holdfast_mail::{Address, MessageId, Proof, ReversePath, Timestamp};
 use holdfast_proto::ledger as proto;
 
-/// This many refused messages, with no accepted one in between, are a *long streak*.
+use crate::Seq;
+
+/// This many refusals of familiar mail, with no accepted message in between, begin a doubt.
 pub const REFUSED_IN_A_ROW: u32 = 5;
 
 /// Two accepted messages of any kind end a doubt, if they are so far apart.
@@ -45,6 +49,30 @@ impl AcceptanceHistory {
     /// The primary has accepted a message for this recipient.
     pub fn accepted(&mut self, from: &ReversePath, proof: Proof, to: &Address, now: Timestamp) {
         self.accepted_names(sender(from, proof), hash(to.local()), now);
+    }
+
+    pub(crate) fn accepted_message(&mut self, message: MessageId, now: Timestamp) {
+        self.0.newest_accepted_ms = self.0.newest_accepted_ms.max(message.at().min(now).0);
+    }
+
+    /// The primary has accepted mail that has waited in an outage.
+    pub(crate) fn accepted_backlog(&mut self, to: &Address, now: Timestamp) {
+        if !is_postmaster(to) {
+            self.0.backlog_accepted_ms = now.0;
+            (self.0.backlog_refused, self.0.backlog_refused_real) = (0, 0);
+        }
+    }
+
+    pub(crate) fn has_accepted_backlog_since(&self, time: Timestamp) -> bool {
+        self.0.backlog_accepted_ms >= time.0
+    }
+
+    /// The primary has refused this message of a backlog, and has accepted none. `is_real`: it does not look like spam.
+    pub(crate) fn refused_backlog(&mut self, message: Seq, is_real: bool) {
+        self.0.backlog_refused = message.0;
+        if is_real {
+            self.0.backlog_refused_real = message.0;
+        }
     }
 
     /// Copies the most recently accepted sender and mailbox from `other`.
@@ -110,10 +138,7 @@ impl AcceptanceHistory {
         refusals: &[Refused<'_>],
         now: Timestamp,
     ) {
-        // Servers exempt postmaster from their lists and filters (RFC 5321 section 4.5.1).
-        let is_evidence =
-            |refusal: &&Refused<'_>| !refusal.to.local().eq_ignore_ascii_case("postmaster");
-        for refusal in refusals.iter().filter(is_evidence) {
+        for refusal in refusals.iter().filter(|it| !is_postmaster(it.to)) {
             let mailbox = hash(refusal.to.local());
             let (kind, is_familiar) = if refusal.is_about_content() {
                 (
@@ -183,6 +208,11 @@ impl Refused<'_> {
         let text = self.reply.get(4..).unwrap_or_default();
         self.is_spam || text.starts_with("5.6.") || text.starts_with("5.7.")
     }
+}
+
+/// Servers exempt postmaster from their lists and filters (RFC 5321 section 4.5.1), so its mail proves nothing.
+fn is_postmaster(to: &Address) -> bool {
+    to.local().eq_ignore_ascii_case("postmaster")
 }
 
 fn sender(from: &ReversePath, proof: Proof) -> Option<u32> {

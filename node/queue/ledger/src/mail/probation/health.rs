@@ -5,7 +5,7 @@ use holdfast_proto::ledger as proto;
 
 use crate::{AcceptanceHistory, Health, Kv, KvError, Tx, level, query, row, tables};
 
-pub(crate) fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: AcceptanceHistory) {
+fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: AcceptanceHistory) {
     let row = proto::HealthRow {
         since_ms: health.since.0,
         last_ms: health.last.0,
@@ -15,6 +15,25 @@ pub(crate) fn put(kv: &mut dyn Kv, domain: &Domain, health: Health, history: Acc
         habits: (history != AcceptanceHistory::default()).then_some(history.0),
     };
     row::put(kv, &tables::health(domain), &row);
+}
+
+/// Writes what a Settle has learned, if that is new.
+pub(crate) fn store(
+    kv: &mut dyn Kv,
+    domain: &Domain,
+    health: Health,
+    history: AcceptanceHistory,
+) -> Result<(), KvError> {
+    // For a domain without a record, the data is deleted with its last message.
+    if !query::has_record_or_mail(kv, domain)? {
+        kv.delete(&tables::health(domain));
+        return Ok(());
+    }
+    let stored = query::health_and_history(kv, domain)?;
+    if health != stored.0 || history != stored.1 {
+        put(kv, domain, health, history);
+    }
+    Ok(())
 }
 
 /// Deletes all that is known of the server's answers.

@@ -1,213 +1,247 @@
-//! Judges the refusals of one Settle, by [`crate::mail::probation`].
-//!
-//! A long streak of refusals may be spam, or a server that is broken. Whether they count or not, their mail can be
-//! delivered again for some days, and the customer is told.
+//! Applies `rule.rs` to the refusals of one Settle, and notes what the primary accepts and refuses.
 
 use std::time::Duration;
 
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, mutant};
 use holdfast_proto::ledger as proto;
 
-use super::{Before, Judgement, health, judge, retry_at};
+use super::health;
+use super::rule::{Case, Phase, RESTORE_TIME};
 use crate::mail::exit::How;
-use crate::mail::finished;
+use crate::mail::notification::pending_dsn;
+use crate::mail::outcome::judge::{Refusal, Standing};
 use crate::mail::queue::books::Books;
-use crate::mail::queue::message_rows::{MessageRows, answer};
-use crate::mail::round::Standing;
-use crate::row::unreadable;
-use crate::wire::field::Field;
+use crate::mail::queue::message_rows::{MessageRows, answer, set_answer};
+use crate::mail::round::TURN_TIME;
 use crate::{
-    AcceptanceHistory, Cause, Health, Kv, KvError, Outcome, Probation, REFUSED_IN_A_ROW, Refused,
-    Silence, Verdict, level, query, tables, wire,
+    AcceptanceHistory, Cause, Health, Kv, KvError, Outcome, Probation, Refused, Tx, Verdict, query,
 };
 
-/// How long the content of mail in a long streak of refusals is kept at least. The customer may be told only after a
-/// day, and then a weekend may come.
-const LONG_STREAK_KEPT: Duration = Duration::from_secs(4 * 24 * 3600);
+/// A proven sender is told that a recipient is refused, if that has lasted so long and the mail is still kept.
+const NOTICE_AFTER: Duration = Duration::from_secs(3600);
 
 pub(crate) struct RefusalJudge {
+    now: Timestamp,
     probation: Probation,
     health: Health,
     history: AcceptanceHistory,
-    has_history: bool,
+    is_external: bool,
+    /// The primary answers, but the end of its outage is not recorded yet.
+    is_recorded_down: bool,
     /// This Settle also reports a delivery, so its refusals are not part of a streak.
     has_delivery: bool,
 }
 
 impl RefusalJudge {
-    /// The accepted recipients count before the refusals are judged.
     pub(crate) fn open(
         kv: &dyn Kv,
         books: &Books<'_>,
         outcomes: &[Outcome],
+        is_recorded_down: bool,
     ) -> Result<Self, KvError> {
         let (mut health, mut history) = query::health_and_history(kv, books.domain)?;
-        let is_external = query::is_external(kv, books.domain)?;
-        let has_history = books.level >= level::ACCEPTANCE_HISTORY && !is_external;
         // The end of a pause changes the domain's own row, but not those of its hosts.
         let resumed_at = books.policy.resumed_at;
         if books.domain != &books.owner && health.since.max(health.restarted) < resumed_at {
-            health = health::restarted_at(if has_history {
-                resumed_at
-            } else {
-                Timestamp::default()
-            });
+            health = health::restarted_at(resumed_at);
             history.end_streak();
         }
-        let taken = outcomes.iter().filter(|o| o.verdict.is_delivered());
+        let taken = outcomes.iter().filter(|it| it.verdict.is_delivered());
         let taken = taken.count() as u64;
         if taken > 0 {
             health.add_accepted(books.now, taken);
             history.end_streak();
         }
-        health.refuses_all = history.refuses_all();
-        // Refusals by an external server are final, because the problem is not a restored server, and the sender
-        // should be told.
-        let probation = if is_external {
-            Probation::For(Duration::ZERO)
-        } else {
-            books.policy.probation
-        };
+        let is_external = query::is_external(kv, books.domain)?;
         Ok(Self {
-            probation,
+            now: books.now,
+            // An external server is not one that is being restored, and the sender should be told.
+            probation: if is_external {
+                Probation::For(Duration::ZERO)
+            } else {
+                books.policy.probation
+            },
             health,
             history,
-            has_history,
+            is_external,
+            is_recorded_down,
             has_delivery: taken > 0,
         })
     }
 
-    /// Notes the answers about one message, before its refusals are judged.
-    pub(crate) fn learn(
-        &mut self,
-        kv: &mut dyn Kv,
-        books: &mut Books<'_>,
-        rows: &MessageRows<'_>,
-        outcomes: &[&Outcome],
-    ) -> Result<(), KvError> {
-        if !self.has_history {
-            return Ok(());
+    /// When the primary last came back.
+    pub(crate) fn restarted(&self) -> Timestamp {
+        if self.is_recorded_down {
+            self.now
+        } else {
+            self.health.restarted
+        }
+    }
+
+    /// Notes the answers about the queued recipients of one message, before its refusals are judged.
+    pub(crate) fn learn(&mut self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) {
+        if self.is_external {
+            return;
         }
         let envelope = &rows.envelope;
+        let (from, proof) = (&envelope.reverse_path, envelope.proof());
+        let is_backlog = envelope.received_at <= self.restarted();
         let mut refusals = Vec::new();
-        let from = &envelope.reverse_path;
-        let proof = envelope.proof();
-        let now = books.now;
-        let has_lasting_doubt = books.level >= level::LASTING_DOUBT;
         for outcome in outcomes {
-            let to = envelope.recipients.get(outcome.recipient as usize);
-            let Some(to) = to.filter(|_| rows.queued.recipients.contains(&outcome.recipient))
-            else {
+            let Some(to) = envelope.recipients.get(outcome.recipient as usize) else {
                 continue;
             };
             if outcome.verdict.is_delivered() {
-                self.history.accepted(from, proof, &to.address, now);
-                self.health.refuses_all = self.history.refuses_all();
-                if has_lasting_doubt {
-                    let newest = &mut self.history.0.newest_accepted_ms;
-                    *newest = envelope.id.at().min(now).0.max(*newest);
+                self.history.accepted(from, proof, &to.address, self.now);
+                self.history.accepted_message(envelope.id, self.now);
+                if is_backlog {
+                    self.history.accepted_backlog(&to.address, self.now);
                 }
-            } else if outcome.verdict.is_refused()
-                && answer(&rows.queued, outcome.recipient).refusals == 0
-            {
-                refusals.push(Refused {
-                    to: &to.address,
-                    reply: &outcome.reply,
-                    is_spam: outcome.verdict == Verdict::RefusedAsSpam,
-                });
+            } else if outcome.verdict.is_refused() {
+                let before = answer(&rows.queued, outcome.recipient);
+                refusals.extend((before.refusals == 0 && !before.awaits_round).then_some(
+                    Refused {
+                        to: &to.address,
+                        reply: &outcome.reply,
+                        is_spam: outcome.verdict.refuses_content(),
+                    },
+                ));
             }
         }
-        if self.has_delivery || refusals.is_empty() {
-            return Ok(());
+        if !self.has_delivery && !refusals.is_empty() {
+            self.history.refused(from, proof, &refusals);
+            self.history
+                .await_mail_like(from, proof, &refusals, self.now);
         }
-        self.history.refused(from, proof, &refusals);
-        if has_lasting_doubt {
-            self.history.await_mail_like(from, proof, &refusals, now);
-        }
-        self.health.refuses_all = self.history.refuses_all();
-        if !self.is_long_streak() {
-            self.history.0.first_refused.push(envelope.id.to_wire());
-            return Ok(());
-        }
-        books.undelivered.refused += 1;
-        for id in std::mem::take(&mut self.history.0.first_refused) {
-            let id = wire::message_id(&id);
-            let id = id.map_err(|error| unreadable(&tables::health(books.domain), error))?;
-            finished::apply::keep_until(kv, &books.owner, id, books.now.plus(LONG_STREAK_KEPT))?;
-            books.undelivered.refused += 1;
-        }
-        Ok(())
     }
 
-    fn is_long_streak(&self) -> bool {
-        self.history.0.refused >= REFUSED_IN_A_ROW
+    /// The time of a refused recipient runs from its first refusal, however long the round takes.
+    pub(crate) fn note_first_refusals(&self, rows: &mut MessageRows<'_>, outcomes: &[&Outcome]) {
+        for refusal in outcomes.iter().filter(|it| it.verdict.is_refused()) {
+            let mut before = answer(&rows.queued, refusal.recipient);
+            if before.first_refused_ms == 0 {
+                before.first_refused_ms = self.now.0;
+                set_answer(&mut rows.queued, before);
+            }
+        }
     }
 
-    /// Whether the probation lets this refusal count, if it is the next one.
-    pub(crate) fn would_count(&self, books: &Books<'_>, answer: &proto::Answer) -> bool {
-        let health = Health {
-            refused: self.health.refused.saturating_add(1),
-            ..self.health
-        };
-        judge(self.probation, health, before(answer), books.now) == Judgement::Counts
+    /// Whether a refusal among these outcomes would end its recipient, if the other nodes agree.
+    pub(crate) fn would_end(&self, rows: &MessageRows<'_>, outcomes: &[&Outcome]) -> bool {
+        let mut refusals = outcomes.iter().filter(|it| it.verdict.may_be_about_node());
+        refusals.any(|refusal| {
+            let before = answer(&rows.queued, refusal.recipient);
+            self.case(rows, &before, refusal.verdict).phase(self.now) == Phase::Counts
+        })
     }
 
     /// Ends a refused recipient, or keeps it for another attempt.
     pub(crate) fn refused(
         &mut self,
-        books: &mut Books<'_>,
+        tx: &mut Tx<'_>,
+        books: &Books<'_>,
         rows: &mut MessageRows<'_>,
-        mut now: proto::Answer,
-        standing: Standing,
-    ) {
-        let at = books.now;
-        let before = before(&now);
+        Refusal {
+            mut answer,
+            verdict,
+            standing,
+        }: Refusal,
+    ) -> Result<(), KvError> {
+        let now = self.now;
         self.health.refused = self.health.refused.saturating_add(1);
-        let cause = Cause::Refused;
-        let silence = Silence::of(&rows.envelope, now.recipient, cause, false, books.level);
-        let retry_at = match judge(self.probation, self.health, before, at) {
-            Judgement::Kept { retry_at } => retry_at,
-            Judgement::Counts if matches!(standing, Standing::AwaitsRound) => {
-                retry_at(self.probation, before, at)
-            }
-            // Below level 6 no finished mail is kept. So mail whose sender is not notified stays until it expires.
-            Judgement::Counts if !books.has_fates() && silence == Some(Silence::Forged) => None,
-            Judgement::Counts => {
-                if self.is_long_streak() {
-                    books.policy.keep_finished = books.policy.keep_finished.max(LONG_STREAK_KEPT);
-                }
-                let how = How::Failed {
-                    cause,
-                    reason: proto::DsnReason::Refused,
-                    notify_from: at,
-                };
-                return rows.end(now, how);
-            }
-        };
-        if !before.is_since(self.health.restarted) {
-            now.first_refused_ms = at.0;
-        }
-        now.refusals = now.refusals.saturating_add(1);
-        rows.refuse(now, retry_at);
-    }
-
-    pub(crate) fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
-        // For a domain without a record, the data is deleted with its last message.
-        if !query::has_record_or_mail(kv, domain)? {
-            kv.delete(&tables::health(domain));
+        let case = self.case(rows, &answer, verdict);
+        if case.phase(now) == Phase::Counts && standing == Standing::Counts {
+            let how = How::Failed {
+                cause: Cause::Refused,
+                reason: proto::DsnReason::Refused,
+                notify_from: now,
+            };
+            rows.end(answer, how);
             return Ok(());
         }
-        let (health, history) = query::health_and_history(kv, domain)?;
-        if self.health != health || self.history != history {
-            health::put(kv, domain, self.health, self.history);
+        let is_proven = !pending_dsn::is_unproven(&rows.envelope);
+        let refused_for = now.since(case.first_refused_at);
+        if self.refuses_backlog_of(rows) {
+            // What the server has refused before its outage shows no fault.
+            let is_new = answer.refusals == 0 || self.history.0.backlog_refused_real != 0;
+            let is_real = is_new && (is_proven || self.is_familiar(rows, &answer, verdict));
+            self.history.refused_backlog(rows.seq, is_real);
+        }
+        let is_of_recipient = matches!(verdict, Verdict::RefusedForAll | Verdict::RefusedRecipient);
+        let tells_sender = is_proven
+            && is_of_recipient
+            && refused_for >= NOTICE_AFTER
+            && !mutant("typo-is-not-told");
+        answer.refusals = answer.refusals.saturating_add(1);
+        rows.refuse(answer.clone(), case.next_try(now));
+        outlast_restore(books, rows, &case);
+        if tells_sender
+            && !rows.queued.delay_notified
+            && !rows.queued.round.is_some_and(|it| it.is_last)
+        {
+            rows.refused.delay_notified = true;
+            let expires_at = rows.expires_at(books);
+            let until = match case.phase(now) {
+                Phase::Kept { until } => Some(expires_at.map_or(until, |end| end.min(until))),
+                _ => expires_at,
+            };
+            pending_dsn::add_delayed(tx, books, &rows.envelope, &[answer], until)?;
         }
         Ok(())
     }
+
+    fn case(&self, rows: &MessageRows<'_>, before: &proto::Answer, verdict: Verdict) -> Case {
+        Case {
+            probation: self.probation,
+            received_at: rows.envelope.received_at,
+            // Level 8 has stored no time during a round.
+            first_refused_at: query::time(before.first_refused_ms).unwrap_or(self.now),
+            returned_at: self.restarted(),
+            is_in_doubt: self.history.refuses_all() || self.refuses_backlog_of(rows),
+            needs_rounds: verdict != Verdict::RefusedForAll,
+        }
+    }
+
+    /// Whether the message has waited in an outage, and the primary has accepted none of that outage's mail.
+    fn refuses_backlog_of(&self, rows: &MessageRows<'_>) -> bool {
+        let received_at = rows.envelope.received_at;
+        received_at <= self.restarted() && !self.history.has_accepted_backlog_since(received_at)
+    }
+
+    fn is_familiar(
+        &self,
+        rows: &MessageRows<'_>,
+        answer: &proto::Answer,
+        verdict: Verdict,
+    ) -> bool {
+        let envelope = &rows.envelope;
+        if verdict.refuses_content() {
+            return self
+                .history
+                .knows_sender(&envelope.reverse_path, envelope.proof());
+        }
+        let to = envelope.recipients.get(answer.recipient as usize);
+        to.is_some_and(|to| self.history.knows_mailbox(&to.address))
+    }
+
+    pub(crate) fn close(mut self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+        self.health.refuses_all = self.history.refuses_all();
+        health::store(kv, domain, self.health, self.history)
+    }
 }
 
-fn before(answer: &proto::Answer) -> Before {
-    Before {
-        refusals: answer.refusals,
-        first: Timestamp(answer.first_refused_ms),
+/// After a long outage, the lifetime of its mail could end before the server had its day. So refused mail lives up to a
+/// day longer, if its lifetime is at least a day.
+fn outlast_restore(books: &Books<'_>, rows: &mut MessageRows<'_>, case: &Case) {
+    let (Probation::For(probation), Some(expires_at)) =
+        (case.probation, books.policy.expires_at(case.received_at))
+    else {
+        return;
+    };
+    let last_try = case
+        .kept_until(probation)
+        .min(expires_at.plus(RESTORE_TIME));
+    if books.policy.hold >= Some(RESTORE_TIME) && books.now < last_try && expires_at <= last_try {
+        rows.refused.kept_until_ms = rows.refused.kept_until_ms.max(last_try.plus(TURN_TIME).0);
     }
 }

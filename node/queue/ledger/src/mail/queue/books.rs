@@ -60,6 +60,10 @@ impl<'a> Books<'a> {
         }
         if self.level >= level::EVENTS {
             outage::apply::count(tx, self.domain, &self.left)?;
+            // A delivery has ended any stall already.
+            if self.fates.delivered == 0 {
+                outage::stall::end_if_empty(tx, self.domain)?;
+            }
             announce::count(tx, &self.owner, self.undelivered)?;
         }
         Ok(())

@@ -133,6 +133,13 @@ impl<'a> MessageRows<'a> {
         self.row(state).is_some_and(|it| !it.recipients.is_empty())
     }
 
+    /// When the queued and the refused recipients expire. `None`: never.
+    pub(crate) fn expires_at(&self, books: &Books<'_>) -> Option<Timestamp> {
+        let kept_until = self.queued.kept_until_ms.max(self.refused.kept_until_ms);
+        let end = books.policy.expires_at(self.envelope.received_at)?;
+        Some(end.max(Timestamp(kept_until)))
+    }
+
     /// Takes the recipients in a state out of their row. The caller puts them into another one.
     pub(crate) fn take(&mut self, state: State) -> proto::QueueRow {
         self.row(state).map(mem::take).unwrap_or_default()

@@ -54,6 +54,8 @@ pub struct QueueEntry {
     /// The message was released or redelivered, and does not expire before this time.
     pub kept_until: Option<Timestamp>,
     pub round: Round,
+    /// The last answer for each recipient is a refusal. If the row is queued, that is only for another try.
+    pub is_refused: bool,
 }
 
 impl QueueEntry {
@@ -349,7 +351,10 @@ fn queue(
 
 pub(crate) fn entry(key: &[u8], value: &[u8]) -> Result<QueueEntry, KvError> {
     let row: proto::QueueRow = row::decode(key, value)?;
+    let is_refusal =
+        |it: &proto::Answer| it.awaits_round || it.refusals > 0 && it.reply.starts_with('5');
     Ok(QueueEntry {
+        is_refused: row.answers.len() == row.recipients.len() && row.answers.iter().all(is_refusal),
         seq: tables::seq_of(key)?,
         message: wire::message_id(&row.message).map_err(|e| unreadable(key, e))?,
         round: Round::of(&row),

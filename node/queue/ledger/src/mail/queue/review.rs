@@ -5,7 +5,6 @@
 
 use std::time::Duration;
 
-use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Timestamp};
 use holdfast_proto::ledger as proto;
 
@@ -15,7 +14,9 @@ use crate::customers::usage::apply::Movement;
 use crate::mail::exit::How;
 use crate::mail::notification::pending_dsn;
 use crate::mail::{fate, probation, round};
-use crate::{Cause, Effect, KvError, Refusal, Reply, Seq, State, Tx, query, refuse, row, tables};
+use crate::{
+    Cause, Effect, KvError, Refusal, Reply, Seq, State, Tx, level, query, refuse, row, tables,
+};
 
 /// Messages that one Review checks, so that it does not delay the commands after it.
 pub const REVIEW_MAX: usize = 256;
@@ -38,6 +39,12 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
         books.remote = domain.to_string();
     }
     let is_leased = query::lease(tx.kv, domain)?.is_some_and(|lease| lease.until > tx.now);
+    let refused_cause =
+        if books.level < level::TIMED_REFUSALS || query::refusals_need_a_person(tx.kv, domain)? {
+            Cause::Expired
+        } else {
+            Cause::Refused
+        };
     let mut messages = 0;
     for queued in seqs {
         let Some(mut rows) = MessageRows::at(tx.kv, domain, *queued)? else {
@@ -47,7 +54,7 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
         let mut movement = Movement::Discarded;
         if has_expired(&books, &mut rows) {
             if !round::apply::before_expiry(tx, &books, &mut rows)? {
-                expire(&books, &mut rows, is_leased);
+                expire(&books, &mut rows, is_leased, refused_cause);
                 if !fate::is_forged(&rows.envelope, books.level) {
                     movement = Movement::Returned;
                 }
@@ -69,20 +76,14 @@ pub(crate) fn review(tx: &mut Tx<'_>, domain: &Domain, seqs: &[Seq]) -> Result<R
     })
 }
 
-/// `None`: the message never expires.
-fn expires_at(books: &Books<'_>, rows: &MessageRows<'_>) -> Option<Timestamp> {
-    let kept_until = rows.queued.kept_until_ms.max(rows.refused.kept_until_ms);
-    let end = books.policy.expires_at(rows.envelope.received_at)?;
-    Some(end.max(Timestamp(kept_until)))
-}
-
 /// Whether the lifetime of queued or refused recipients is over. Mail on hold does not expire.
 fn has_expired(books: &Books<'_>, rows: &mut MessageRows<'_>) -> bool {
     let waits = rows.has(State::Queued) || rows.has(State::Refused);
-    waits && expires_at(books, rows).is_some_and(|end| end <= books.now)
+    waits && rows.expires_at(books).is_some_and(|end| end <= books.now)
 }
 
-fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) {
+/// `refused_cause` is for refused recipients. Their end is an ordinary refusal, unless people were asked to look at them.
+fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool, refused_cause: Cause) {
     let now = books.now;
     let is_queued = rows.has(State::Queued);
     let notify_from = if is_queued && is_leased {
@@ -90,12 +91,25 @@ fn expire(books: &Books<'_>, rows: &mut MessageRows<'_>, is_leased: bool) {
     } else {
         now
     };
-    for (state, reason) in [
-        (State::Queued, proto::DsnReason::Expired),
-        (State::Refused, proto::DsnReason::Refused),
+    if refused_cause == Cause::Refused {
+        // Their last round has waited in vain for a node.
+        let in_round = Vec::from_iter(
+            rows.queued
+                .answers
+                .iter()
+                .filter(|it| it.awaits_round)
+                .cloned(),
+        );
+        for answer in in_round {
+            rows.refuse(answer, None);
+        }
+    }
+    for (state, cause, reason) in [
+        (State::Queued, Cause::Expired, proto::DsnReason::Expired),
+        (State::Refused, refused_cause, proto::DsnReason::Refused),
     ] {
         let how = How::Failed {
-            cause: Cause::Expired,
+            cause,
             reason,
             notify_from,
         };
@@ -143,17 +157,12 @@ fn send_delay_notice(
     if fate::is_forged(&rows.envelope, books.level) {
         return Ok(true);
     }
-    let late = rows.queued.recipients.iter().map(|recipient| {
-        let answer = answer(&rows.queued, *recipient);
-        pending_dsn::recipient(&answer, proto::DsnReason::Delayed, "")
-    });
-    let envelope = &rows.envelope;
-    let late = late.collect();
-    pending_dsn::add(tx, books, envelope, Kind::Delayed, late, now)?;
-    let key = tables::pending_dsn(envelope.id, Kind::Delayed);
-    if let Some(mut pending) = row::get::<proto::PendingDsnRow>(tx.kv, &key)? {
-        pending.until_ms = expires_at(books, rows).unwrap_or_default().0;
-        row::put(tx.kv, &key, &pending);
-    }
+    let late = Vec::from_iter(
+        rows.queued
+            .recipients
+            .iter()
+            .map(|it| answer(&rows.queued, *it)),
+    );
+    pending_dsn::add_delayed(tx, books, &rows.envelope, &late, rows.expires_at(books))?;
     Ok(true)
 }

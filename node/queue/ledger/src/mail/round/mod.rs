@@ -1,14 +1,17 @@
 //! Which node tries next when a server accepts nothing from one node.
 //!
 //! The fault may be that of the node alone: its address is on a blocklist, or missing from an allow list. The reply
-//! text does not show this, because servers use the same one for an unknown mailbox. So the other nodes try. That is a
-//! *round*. [`next`] decides it for primaries, the relay and the outbox.
+//! text does not show this, because servers use the same one for spam. So the other nodes try. That is a *round*.
+//! [`next`] decides it for primaries, the relay and the outbox.
+//!
+//! A message gets a round at its first failure, then once a day, and before it ends. Only its own answers count, never
+//! those of other mail. [`Round::record_failure`] has that rule.
 //!
 //! A queued message has its [`Round`], and a domain has a [`ServerRecord`] of what the rounds have shown.
 //! `apply.rs` writes both. Replicas must agree, so a change of a number or a rule needs a new feature level.
 
 pub(crate) mod apply;
-mod server;
+pub(crate) mod server;
 
 use std::time::Duration;
 
@@ -16,7 +19,7 @@ use holdfast_mail::{NodeId, Timestamp};
 use holdfast_proto::ledger as proto;
 
 pub use proto::Failure;
-pub use server::{ServerRecord, WELCOME_TIME};
+pub use server::ServerRecord;
 
 /// How long a round waits for its next node. After that the node is skipped.
 pub const TURN_TIME: Duration = Duration::from_secs(15 * 60);
@@ -26,6 +29,9 @@ pub const GREYLISTING_TIME: Duration = Duration::from_secs(10 * 60);
 
 /// How long the result of a round stays valid.
 pub const RESULT_KEPT: Duration = Duration::from_secs(24 * 3600);
+
+/// A round that still waits for a node restarts after this time. The server may accept one of the others by then.
+pub(crate) const OPEN_MAX: Duration = Duration::from_secs(4 * 3600);
 
 /// What follows the failure of a node.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,12 +51,16 @@ pub fn next(on_duty: &[NodeId], failed: &[NodeId], waited: Duration) -> Next {
     Next { untried, may_end }
 }
 
-/// Whether a refusal is known to be about the mail, and not about the node that got it.
+/// Where a round is after the failure of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standing {
-    Counts,
-    /// The mail is kept, and tried again.
-    AwaitsRound,
+pub(crate) enum Phase {
+    /// The message has had its round, so this node tries alone.
+    NotNeeded,
+    WaitsForNode,
+    /// The nodes have failed in the same way, so the cause is the mail or the server.
+    Agreed,
+    /// Some nodes have got no final answer.
+    Undecided,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -97,17 +107,59 @@ impl Round {
         self.notes.failure()
     }
 
-    /// The [`holdfast_mail::answer::likeness`] of the last answer.
-    #[must_use]
-    pub fn likeness(&self) -> u32 {
-        self.notes.likeness
-    }
-
     /// Until when a deferral of the message may be the greylisting of this node.
     #[must_use]
     pub fn greylisted_until(&self, node: NodeId, now: Timestamp) -> Timestamp {
         let first_try = (self.notes.tried_by == node.0).then_some(self.notes.tried_since_ms);
         first_try.map_or(now, Timestamp).plus(GREYLISTING_TIME)
+    }
+
+    /// `needed_since`: a round that has ended earlier than this does not count.
+    pub(crate) fn record_failure(
+        &mut self,
+        node: NodeId,
+        failure: Failure,
+        needed_since: Timestamp,
+        on_duty: &[NodeId],
+        now: Timestamp,
+    ) -> Phase {
+        // A more severe failure restarts the round: nodes that were only deferred or cut off might get through.
+        let is_more_severe = failure > self.failure();
+        let had_round =
+            self.notes.ended_ms > needed_since.0 && !is_more_severe && !self.is_in_doubt();
+        if !self.is_open() && (had_round || self.is_last()) {
+            return Phase::NotNeeded;
+        }
+        let is_outdated =
+            self.failed.contains(&node) && now.since(self.since) >= OPEN_MAX && !self.is_last();
+        if !self.is_open() || is_more_severe || is_outdated {
+            self.begin(failure);
+        }
+        let is_blocked_instead = (self.failure(), failure) == (Failure::Refused, Failure::Blocked);
+        self.notes.is_mixed |= failure != self.failure() && !is_blocked_instead;
+        if !self.failed.contains(&node) {
+            self.failed.push(node);
+            self.since = now;
+            self.notes.blocked += u32::from(is_blocked_instead);
+        }
+        let next = self.next(on_duty, now);
+        let is_complete = next.untried.is_empty();
+        // Mail that stays queued in any case goes on waiting for a node that is offline.
+        let has_timed_out = next.may_end && (self.failure() == Failure::Refused || self.is_last());
+        if !is_complete && !has_timed_out {
+            return Phase::WaitsForNode;
+        }
+        // One listed node must not keep all spam for days.
+        let agrees = !self.notes.is_mixed && (self.notes.blocked as usize) * 2 < self.failed.len();
+        if is_complete && agrees {
+            self.notes.ended_ms = now.0;
+        }
+        self.failed.clear();
+        if agrees {
+            Phase::Agreed
+        } else {
+            Phase::Undecided
+        }
     }
 
     pub(crate) fn begin(&mut self, failure: Failure) {
@@ -116,6 +168,7 @@ impl Round {
         self.notes.is_mixed = false;
         self.notes.answers_differ = false;
         self.notes.has_welcome_node = false;
+        self.notes.blocked = 0;
         self.notes.ended_ms = 0;
     }
 
@@ -131,5 +184,76 @@ impl Round {
         row.blocked_nodes = self.failed.iter().map(|node| node.0).collect();
         row.blocked_since_ms = self.since.0;
         row.round = (self.notes != proto::RoundNotes::default()).then_some(self.notes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each step is `MINUTE NODE FAILURE`, and `!` after it says that the mail would end. Returns the last phase.
+    fn play(steps: &str) -> Phase {
+        let on_duty = [1, 2, 3].map(NodeId);
+        let mut round = Round::default();
+        let phases = steps.split(", ").map(|step| {
+            let words = Vec::from_iter(step.split(' '));
+            let now = Timestamp(1_800_000_000_000 + 60_000 * words[0].parse::<u64>().unwrap());
+            let failure = match words[2] {
+                "refused" => Failure::Refused,
+                "blocked" => Failure::Blocked,
+                _ => Failure::Temporary,
+            };
+            let needed_since = if words.len() > 3 { now } else { Timestamp(0) };
+            round.record_failure(
+                NodeId(words[1].parse().unwrap()),
+                failure,
+                needed_since,
+                &on_duty,
+                now,
+            )
+        });
+        *Vec::from_iter(phases).last().unwrap()
+    }
+
+    #[test]
+    fn a_message_needs_the_same_failure_from_all_nodes_that_can_try() {
+        use Phase::{Agreed, NotNeeded, Undecided, WaitsForNode};
+        for (steps, phase) in [
+            ("0 1 refused", WaitsForNode),
+            ("0 1 refused, 0 1 refused, 0 2 refused", WaitsForNode),
+            ("0 1 refused, 0 2 refused, 0 3 refused", Agreed),
+            (
+                "0 1 refused, 0 2 refused, 0 3 refused, 10 1 refused",
+                NotNeeded,
+            ),
+            (
+                "0 1 refused, 0 2 refused, 0 3 refused, 70 1 refused !",
+                WaitsForNode,
+            ),
+            // A node is down.
+            ("0 1 refused, 0 2 refused, 14 2 refused", WaitsForNode),
+            ("0 1 refused, 0 2 refused, 15 2 refused", Agreed),
+            (
+                "0 1 refused, 0 2 refused, 15 2 refused, 25 2 refused",
+                WaitsForNode,
+            ),
+            ("0 1 stalled, 0 2 stalled, 99 2 stalled", WaitsForNode),
+            // The nodes fare differently.
+            ("0 1 refused, 0 2 stalled, 0 3 refused", Undecided),
+            ("0 1 refused, 0 2 blocked, 0 3 refused", Agreed),
+            ("0 1 refused, 0 2 blocked, 0 3 blocked", Undecided),
+            ("0 1 refused, 0 2 blocked, 15 1 refused", Undecided),
+            ("0 1 stalled, 0 2 stalled, 0 3 refused", WaitsForNode),
+            (
+                "0 1 blocked, 0 2 blocked, 0 3 blocked, 1 3 blocked",
+                NotNeeded,
+            ),
+            (
+                "0 1 blocked, 0 2 blocked, 0 3 blocked, 1 3 refused",
+                WaitsForNode,
+            ),
+        ] {
+            assert_eq!(play(steps), phase, "{steps}");
+        }
     }
 }

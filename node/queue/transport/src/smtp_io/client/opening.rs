@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use holdfast_mail::DownReason;
+use holdfast_mail::{DownReason, Unreached};
 use holdfast_net::tls::{Identity, Trust};
 use holdfast_net::{connect, tls};
 use holdfast_smtp::client::{
-    Closed, Options, OriginalClient, Protocol, ProxyHeader, Session, Step, Tls, Xclient,
+    Closed, Loss, Options, OriginalClient, Protocol, ProxyHeader, Session, Step, Tls, Xclient,
 };
 use holdfast_smtp::login::Login;
 use tokio::io::AsyncWriteExt as _;
@@ -108,6 +108,35 @@ impl Unavailable {
             Self::Handshake { address, why } => {
                 format!("{address}: the TLS handshake failed: {why}")
             }
+        }
+    }
+
+    pub(crate) fn how(&self) -> Unreached {
+        match self {
+            Self::Connect { why, .. } => match why.kind() {
+                io::ErrorKind::ConnectionRefused => Unreached::Refused,
+                io::ErrorKind::TimedOut => Unreached::Silent,
+                io::ErrorKind::HostUnreachable | io::ErrorKind::NetworkUnreachable => {
+                    Unreached::NoRoute
+                }
+                io::ErrorKind::ConnectionReset => Unreached::CutOff,
+                _ => Unreached::Other,
+            },
+            Self::Session { why, .. } => match why {
+                Closed::Busy(_) | Closed::ClientRefused(_) | Closed::ClientDenied(_) => {
+                    Unreached::Closed
+                }
+                Closed::Lost {
+                    why: Loss::TimedOut,
+                    ..
+                } => Unreached::Silent,
+                Closed::Lost { .. } => Unreached::CutOff,
+                Closed::Violation(_) | Closed::ChunkRefused(_) => Unreached::NotSmtp,
+                Closed::Unfit(_) => Unreached::Tls,
+                Closed::NoLogin | Closed::LoginRefused(_) => Unreached::Login,
+                Closed::Quit | Closed::Abandoned(_) => Unreached::Other,
+            },
+            Self::Handshake { .. } => Unreached::Tls,
         }
     }
 

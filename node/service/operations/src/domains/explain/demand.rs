@@ -1,30 +1,27 @@
 //! Finds what a primary demands of the nodes, in its replies to queued mail.
 
-use holdfast_ledger::query::{self, QueueEntry};
-use holdfast_ledger::{KvError, KvRead};
+use holdfast_ledger::{KvError, KvRead, query};
 use holdfast_mail::Domain;
 use holdfast_mail::answer::{Demand, Subject, is_about_the_sender};
+
+use crate::domains::state::speakers::{self, Speaker};
 
 /// Messages whose last reply is read to find out what the primary demands.
 const REPLIES_READ_MAX: usize = 64;
 
 /// What the primary demands of the nodes before it takes queued mail, and its reply. The oldest mail counts first.
 pub fn demand(view: &dyn KvRead, domain: &Domain) -> Result<Option<(Demand, String)>, KvError> {
-    let oldest = query::queued(view, domain, None, REPLIES_READ_MAX)?.into_iter();
     let has_login = query::route(view, domain)?.login.is_some();
     let mut guess = None;
-    for QueueEntry {
-        message,
-        last_reply,
-        ..
-    } in oldest
-    {
+    for speaker in speakers::oldest(view, domain, REPLIES_READ_MAX) {
+        let Speaker { row, envelope } = speaker?;
+        let last_reply = row.last_reply;
         let demand = match Subject::of_recorded(&last_reply, has_login) {
             Some(Subject::Us(demand)) => demand,
             Some(_)
                 if last_reply.starts_with('5')
                     && is_about_the_sender(&last_reply)
-                    && query::envelope(view, message)?.is_some_and(|it| it.is_submitted()) =>
+                    && envelope.is_submitted() =>
             {
                 Demand::OwnSender
             }

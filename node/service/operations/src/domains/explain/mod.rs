@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use holdfast_ledger::query::{self, Counts, DomainRecord, Reach, ReceiveSession};
 use holdfast_ledger::{
-    Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, Health, KvError, KvRead, PickupAcl, Policy,
-    PolicyChange, Primary, Probation, Question, SenderCheck, Stop, WhileUp, doubt, level,
+    Doubt, FREE_ENVELOPE_BYTES, Filter, HOSTS_MAX, KvError, KvRead, PickupAcl, Policy,
+    PolicyChange, Primary, Probation, SenderCheck, Stop, WhileUp, kept_for, level,
 };
 use holdfast_mail::readable::{bytes as rounded, span};
 use holdfast_mail::released::{down_reason, without_error_numbers};
@@ -45,7 +45,7 @@ pub fn sentences(
         policy: &query::policy(view, domain)?,
         own: &query::own_policy(view, domain)?,
         plan: query::subscription(view, domain)?.as_ref(),
-        health: &query::health(view, domain)?,
+        doubt: query::doubt(view, domain)?,
         stored: query::quota_used(view, domain)?,
         lost: query::loss(view, domain)?.map_or(0, |loss| loss.names),
         level: query::level(view)?,
@@ -55,7 +55,6 @@ pub fn sentences(
         refused: query::refused(view, domain, REFUSED_MAX)?.len(),
         session: session.as_ref(),
         reach: query::reach(view, domain)?.as_ref(),
-        now,
         clock: holdfast_cluster::now(),
     });
     says.extend(hosts);
@@ -144,7 +143,7 @@ struct Facts<'a> {
     own: &'a PolicyChange,
     /// The plan, with its extra steps.
     plan: Option<&'a (String, u32)>,
-    health: &'a Health,
+    doubt: Option<Doubt>,
     /// What counts against the quota.
     stored: Counts,
     /// Names that the list has lost, and that are still accepted.
@@ -160,8 +159,6 @@ struct Facts<'a> {
     session: Option<&'a ReceiveSession>,
     /// Whether the primary can be reached. `None`: it was not checked yet.
     reach: Option<&'a Reach>,
-    /// The ledger's time. It stands still while there are no commands.
-    now: Timestamp,
     /// This node's time. Its answers to senders depend on it.
     clock: Timestamp,
 }
@@ -475,50 +472,32 @@ fn pickup(facts: &Facts<'_>) -> String {
 }
 
 fn refusal(facts: &Facts<'_>) -> String {
-    let Facts {
-        policy,
-        health,
-        now,
-        ..
-    } = facts;
     let kept = match facts.refused {
         0 => String::new(),
         1 => " One refused message is kept.".to_owned(),
         number => format!(" {number} refused messages are kept."),
     };
-    let Some(doubt) = doubt(policy.probation, health, Question::first_delivery(), *now) else {
-        let why = match policy.probation {
-            Probation::For(Duration::ZERO) => "there is no probation".to_owned(),
-            _ => format!(
-                "the primary has accepted mail for {}",
-                span(now.since(health.since))
-            ),
-        };
-        return format!(
-            "Mail that the primary refuses (5xx) ends at once, because {why}. It {}.{kept}",
-            bounces(facts)
-        );
-    };
-    let why = match doubt {
-        Doubt::Endless => "the probation has no end".to_owned(),
-        Doubt::TakesNoMail => "the primary accepted none in the last half hour".to_owned(),
-        Doubt::RefusesMore => format!(
-            "the primary refused {} recipients and accepted mail for {}",
-            health.refused, health.taken
-        ),
-        Doubt::RefusesAll => {
-            "the primary refuses everything, also mail like that which it used to accept".to_owned()
+    let rule = match (facts.policy.probation, facts.doubt) {
+        (Probation::Endless, _) => "is kept until you decide, because the probation has no end".to_owned(),
+        (Probation::For(Duration::ZERO), _) => format!("ends at once, because there is no probation. It {}", bounces(facts)),
+        (_, Some(Doubt::FamiliarMail)) => {
+            "is tried until it expires, because the primary refuses mail like that which it used to accept".to_owned()
         }
-        Doubt::TooNew => format!(
-            "the primary has accepted mail for only {}",
-            span(now.since(health.since))
-        ),
+        (Probation::For(probation), doubt) => {
+            let (usual, after_outage) = kept_for(probation);
+            let outage = match doubt {
+                Some(_) => " Mail of the last outage is tried until it expires, because the primary has accepted none of it.".to_owned(),
+                None if after_outage > usual => format!(" Mail of an outage is tried until {} after the primary's return.", span(after_outage)),
+                None => String::new(),
+            };
+            return format!(
+                "Mail that the primary refuses (5xx) is tried again for {}. Then it {}.{outage}{kept}",
+                span(usual),
+                bounces(facts)
+            );
+        }
     };
-    let then = match policy.probation {
-        Probation::Endless => "until you decide".to_owned(),
-        Probation::For(probation) => format!("and tried again after {}", span(probation)),
-    };
-    format!("Mail that the primary refuses (5xx) is kept now {then}, because {why}.{kept}")
+    format!("Mail that the primary refuses (5xx) {rule}.{kept}")
 }
 
 fn delay(facts: &Facts<'_>) -> String {

@@ -13,7 +13,7 @@ fn a_new_domain_is_told_of_in_words() {
         policy: &policy,
         own: &PolicyChange::default(),
         plan: None,
-        health: &Health::default(),
+        doubt: None,
         stored: Counts::default(),
         lost: 0,
         level: level::NEWEST,
@@ -23,7 +23,6 @@ fn a_new_domain_is_told_of_in_words() {
         takes_anyone: false,
         session: None,
         reach: None,
-        now: Timestamp(1_800_000_000_000),
         clock: Timestamp(1_800_000_000_000),
     };
     assert_eq!(
@@ -36,8 +35,8 @@ fn a_new_domain_is_told_of_in_words() {
             "Mail that cannot be delivered is tried again for 5d after it arrived. Then it expires, and bounces \
              unless its sender looks forged.",
             "Mail that ends undelivered is kept for 7d, and can be redelivered. Delivered mail is not kept.",
-            "Mail that the primary refuses (5xx) is kept now and tried again after 10m, because the primary accepted \
-             none in the last half hour.",
+            "Mail that the primary refuses (5xx) is tried again for 1h10m. Then it bounces unless its sender looks forged. Mail of an outage is tried until \
+             1d after the primary's return.",
             "Senders are not told that their mail is late.",
             "Any client may ask for delivery (ETRN, finger). The mail goes to mx.a.example:25 in any case.",
             "Senders are checked by SPF, DKIM and DMARC.",
@@ -210,6 +209,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
         ..Policy::default()
     };
     let up = Reach {
+        how: holdfast_mail::Unreached::Refused,
         down: None,
         since: at(0),
         at: at(2),
@@ -227,7 +227,7 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             policy,
             own: &PolicyChange::default(),
             plan: None,
-            health: &Health::default(),
+            doubt: None,
             stored: Counts {
                 messages: 3,
                 bytes: 9,
@@ -241,7 +241,6 @@ fn what_becomes_of_a_message_is_what_its_sender_is_answered() {
             session: None,
             reach: Some(reach),
             // Nothing has happened since the primary was first looked at.
-            now: at(0),
             clock,
         })
     };

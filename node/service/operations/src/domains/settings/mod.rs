@@ -139,9 +139,8 @@ pub static SETTINGS: &[Setting] = &[
     Setting {
         name: "probation",
         value: "TIME",
-        help: "How long a primary that is back must have taken mail before its refusals (5xx) are believed and \
-               bounce the mail: 10m, …; `none` believes all, `endless` keeps all until you decide [unless set: \
-               10m]",
+        help: "When mail that the primary refuses (5xx) is tried again; it bounces after seven times that long: \
+               10m, …; `none` bounces at once, `endless` keeps all until you decide [unless set: 10m]",
         key: "probation_seconds",
         kind: Kind::Time(Time {
             at: |policy| &mut policy.probation_ms,

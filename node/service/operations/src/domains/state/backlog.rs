@@ -1,5 +1,6 @@
 //! The mail of a domain that is near the end of its queue lifetime.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -74,6 +75,7 @@ pub fn expiring(
     let mut found = BTreeMap::<MessageId, Timestamp>::new();
     let mut unnotified = BTreeSet::new();
     let mut age = Duration::ZERO;
+    let counts_refused = LazyCell::new(|| query::refusals_need_a_person(view, domain));
     for (state, queue) in QUEUES {
         let rows = query::in_order(None, |after, limit| queue(view, domain, after, limit));
         for row in rows.take(SCANNED_MAX) {
@@ -87,7 +89,9 @@ pub fn expiring(
                 break;
             }
             let end = row.expires_at(&policy, envelope.received_at);
-            if let Some(end) = end.filter(|end| *end <= until) {
+            let is_routine =
+                (state == State::Refused || row.is_refused) && !counts_refused.clone()?;
+            if let Some(end) = end.filter(|end| *end <= until && !is_routine) {
                 found.insert(row.message, end);
                 age = age.max(end.since(envelope.received_at));
                 if !query::unnotified(view, domain, (state, row.seq), &envelope)?.is_empty() {

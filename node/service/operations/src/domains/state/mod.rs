@@ -7,7 +7,8 @@
 pub mod backlog;
 mod problem;
 pub mod quota;
-mod stall;
+pub(crate) mod speakers;
+pub(crate) mod stall;
 #[cfg(test)]
 pub(crate) mod tests;
 
@@ -45,8 +46,6 @@ const STALLED_AFTER: Duration = Duration::from_secs(15 * 60);
 
 /// A zone is read every day. If that fails for so long, what it said no longer counts.
 const ZONE_TRUSTED_FOR: Duration = Duration::from_secs(3 * 86_400);
-
-const REFUSED_IN_A_ROW: usize = holdfast_ledger::REFUSED_IN_A_ROW as usize;
 
 /// From this use of the quota on, its owner is warned.
 const QUOTA_HIGH_PERCENT: u64 = 80;
@@ -173,12 +172,13 @@ impl<'a> States<'a> {
         }
         if let Some(Reach {
             down: Some(why),
+            how,
             since,
             ..
         }) = &reach
         {
             let why = holdfast_mail::released::down_reason(why).cause;
-            state.add(Some(*since), Kind::Down { why });
+            state.add(Some(*since), Kind::Down { how: *how, why });
         }
         let cannot_verify = down_since.is_some() || policy.signed_in_only;
         if policy.verify
@@ -335,7 +335,14 @@ impl<'a> States<'a> {
                     })
                 });
         }
-        let reply = first.last_reply;
+        let first = match speakers::oldest(view, domain, speakers::ROWS_MAX).next() {
+            Some(speaker) => Some(speaker?.row),
+            None => speakers::of_long_queue(view, domain)?,
+        };
+        let Some(first) = first else {
+            return Ok(());
+        };
+        let (oldest, reply) = (first.message.at(), first.last_reply);
         let since = oldest
             .max(health.last)
             .max(policy.resumed_at)
@@ -375,26 +382,9 @@ impl<'a> States<'a> {
         if let Some(first) = query::oldest_on_hold(view, domain)? {
             state.add(Some(first.message.at()), Kind::OnHold);
         }
-        let is_kept = policy.probation == Probation::Endless;
-        // Refused spam is kept without another try, and is no fault of the primary.
-        let refused = query::refused(view, domain, PAGE)?;
-        let kept = || {
-            refused
-                .iter()
-                .filter(|row| is_kept || row.retry_at.is_some())
-        };
-        if let Some(first) = kept().next() {
-            // A primary that accepts more than it refuses is healthy. Its refusals count after the probation.
-            let health = query::health(view, domain)?;
-            let in_a_row = kept().filter(|row| row.message.at() > health.last).count();
-            let is_healthy = health.taken > health.refused
-                && !health.refuses_all
-                && in_a_row < REFUSED_IN_A_ROW
-                && kept().count() < PAGE;
-            if is_kept || !is_healthy {
-                let is_retried = !is_kept;
-                state.add(Some(first.message.at()), Kind::Refused { is_retried });
-            }
+        if let Some(since) = oldest_refused(view, domain)? {
+            let is_retried = policy.probation != Probation::Endless;
+            state.add(Some(since), Kind::Refused { is_retried });
         }
         Ok(())
     }
@@ -463,12 +453,13 @@ impl<'a> States<'a> {
                 .into_iter()
                 .chain(backlog::expiring(self.view, host, self.now)?)
                 .min_by_key(|it: &Expiring| it.first);
-            let queued = query::queued(self.view, host, None, 1)?.pop();
-            let refused = query::refused(self.view, host, 1)?.pop();
+            let queued = speakers::oldest(self.view, host, PAGE).next().transpose()?;
+            let on_hold = query::oldest_on_hold(self.view, host)?;
             let first = queued
-                .or(refused)
-                .or(query::oldest_on_hold(self.view, host)?);
-            waiting.extend(first.map(|row| (row.message.at(), host)));
+                .map(|it| it.row.message.at())
+                .or(oldest_refused(self.view, host)?)
+                .or(on_hold.map(|row| row.message.at()));
+            waiting.extend(first.map(|since| (since, host)));
         }
         if let Some(soon) = expiring.filter(|_| state.expiring().is_none()) {
             state.add(None, Kind::Expiring(soon));
@@ -480,6 +471,17 @@ impl<'a> States<'a> {
             state.add(Some(since), Kind::HostWaiting { host: host.clone() });
         }
         Ok(())
+    }
+}
+
+/// When the oldest refused message arrived, if people should look at the refused mail.
+fn oldest_refused(view: &dyn KvRead, domain: &Domain) -> Result<Option<Timestamp>, KvError> {
+    let refused = query::refused(view, domain, 1)?.pop();
+    // All of it may be queued for its next try.
+    let queued = query::queued(view, domain, None, 1)?.pop();
+    match refused.or(queued.filter(|row| row.is_refused)) {
+        Some(row) if query::refusals_need_a_person(view, domain)? => Ok(Some(row.message.at())),
+        _ => Ok(None),
     }
 }
 
@@ -533,7 +535,7 @@ impl DomainState {
         self.problems
             .iter()
             .find_map(|problem| match &problem.kind {
-                Kind::Down { why } => Some((problem.since?, why.as_str())),
+                Kind::Down { why, .. } => Some((problem.since?, why.as_str())),
                 _ => None,
             })
     }

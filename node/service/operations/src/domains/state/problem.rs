@@ -9,7 +9,7 @@ use holdfast_mail::answer::Demand;
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_mail::readable::{count, exact_bytes, span};
 use holdfast_mail::released::{for_customers, for_operators};
-use holdfast_mail::{Domain, Timestamp};
+use holdfast_mail::{Domain, Timestamp, Unreached};
 
 use super::Obstacle;
 use super::backlog::Expiring;
@@ -97,6 +97,7 @@ pub enum Kind {
         until: Timestamp,
     },
     Down {
+        how: Unreached,
         why: String,
     },
     Waiting {
@@ -228,7 +229,7 @@ impl Kind {
     #[must_use]
     pub fn what(&self, now: Timestamp) -> String {
         match (self, self.reply().trim_end_matches('.')) {
-            (Self::Down { why }, _) => format!("The mail server is down: {why}."),
+            (Self::Down { why, .. }, _) => format!("The mail server is down: {why}."),
             (_, "") => self.summary(now),
             (_, reply) => format!("{} The last answer: {reply}.", self.summary(now)),
         }
@@ -241,7 +242,7 @@ impl Kind {
             Self::RefusesNodes { reply, .. }
             | Self::Stalled { reply }
             | Self::Waiting { reply }
-            | Self::Down { why: reply } => reply,
+            | Self::Down { why: reply, .. } => reply,
             _ => "",
         }
     }
@@ -297,7 +298,7 @@ impl Kind {
                 "Delivery is paused until {}. New mail is queued, and none expires.",
                 until.minute()
             ),
-            Self::Down { why } => format!("The mail server is down: it {}.", why_down(why)),
+            Self::Down { how, .. } => format!("The mail server is down: it {}.", why_down(*how)),
             Self::Waiting { .. } => "Mail is queued.".to_owned(),
             Self::HostWaiting { host } => format!(
                 "Mail for the host {} is not delivered yet.",
@@ -307,7 +308,7 @@ impl Kind {
                 format!("Mail that was sent to {} is not delivered yet.", to.to_unicode())
             }
             Self::Refused { is_retried: true } => {
-                "The mail server has refused mail, which is kept and tried again.".to_owned()
+                "The mail server refuses mail that does not look like spam. It is kept and tried again.".to_owned()
             }
             Self::Refused { .. } => {
                 "The mail server has refused mail, which is kept until a person decides.".to_owned()

@@ -5,18 +5,21 @@
 //! itself, or several *cases*: deferrals that one sender or one mailbox does not explain.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{AcceptanceHistory, KvError, KvRead};
 use holdfast_mail::answer::Deferral;
-use holdfast_mail::{Domain, Envelope, MessageId, Proof, Timestamp};
+use holdfast_mail::{Domain, Envelope, MessageId, Proof, Timestamp, mutant};
 
 use super::STALLED_AFTER;
+use super::speakers::{self, ROWS_MAX, Speaker};
 
 const CASES_MIN: usize = 3;
 
-/// Rows that are read. A longer queue that does not move counts as stalled.
-const ROWS_MAX: usize = 1_024;
+/// A stall is an outage when it has lasted so long, for so many mailboxes and senders.
+const OUTAGE_AFTER: Duration = Duration::from_secs(30 * 60);
+const OUTAGE_NAMES_MIN: usize = 2;
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Case {
@@ -33,13 +36,11 @@ pub(super) fn evidence(
 ) -> Result<Option<QueueEntry>, KvError> {
     let history = query::acceptance_history(view, domain)?;
     let mut cases = BTreeSet::new();
-    for (count, row) in (1..).zip(query::queued(view, domain, None, ROWS_MAX)?) {
+    for speaker in speakers::oldest(view, domain, ROWS_MAX) {
+        let Speaker { row, envelope } = speaker?;
         if now.since(row.message.at()) < STALLED_AFTER {
             continue;
         }
-        let Some(envelope) = query::envelope(view, row.message)? else {
-            continue;
-        };
         let deferral = Deferral::of(&row.last_reply);
         let is_enough = if row.attempts == 0 {
             // Untried mail proves a stall, unless it waits behind deferred mail for the same mailbox.
@@ -49,11 +50,51 @@ pub(super) fn evidence(
             cases.extend(case(deferral, &row, &envelope, &history));
             deferral == Deferral::Server && !history.has_accepted_later_mail(row.message)
         };
-        if is_enough || cases.len() >= CASES_MIN || count == ROWS_MAX {
+        if is_enough || cases.len() >= CASES_MIN {
             return Ok(Some(row));
         }
     }
-    Ok(None)
+    // A long queue that does not move counts as stalled.
+    Ok(speakers::of_long_queue(view, domain)?
+        .filter(|row| now.since(row.message.at()) >= STALLED_AFTER))
+}
+
+/// Whether a primary that has accepted nothing since this time is in an outage for its people. Full mailboxes and
+/// forged senders do not count.
+pub(crate) fn is_outage(
+    view: &dyn KvRead,
+    domain: &Domain,
+    since: Timestamp,
+    now: Timestamp,
+) -> Result<bool, KvError> {
+    if now.since(since) < STALLED_AFTER + OUTAGE_AFTER
+        || evidence(view, domain, now.minus(OUTAGE_AFTER))?.is_none()
+    {
+        return Ok(false);
+    }
+    let history = query::acceptance_history(view, domain)?;
+    let (mut mailboxes, mut senders) = (BTreeSet::new(), BTreeSet::new());
+    for speaker in speakers::oldest(view, domain, ROWS_MAX) {
+        let Speaker { row, envelope } = speaker?;
+        let deferral = Deferral::of(&row.last_reply);
+        if now.since(row.message.at()) < STALLED_AFTER
+            || deferral == Deferral::BusyMailbox
+            || envelope.proof() == Proof::Forged && !mutant("deferred-spam-is-an-outage")
+            || case(deferral, &row, &envelope, &history).is_none()
+        {
+            continue;
+        }
+        let recipients = row
+            .pending
+            .iter()
+            .filter_map(|it| envelope.recipients.get(*it as usize));
+        mailboxes.extend(recipients.map(|to| to.address.local().to_lowercase()));
+        senders.insert(envelope.reverse_path.as_str().to_lowercase());
+        if mailboxes.len().min(senders.len()) >= OUTAGE_NAMES_MIN {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// The case that this deferral belongs to. `None`: a healthy server defers such mail too.

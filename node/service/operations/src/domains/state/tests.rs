@@ -1,7 +1,9 @@
 use std::sync::Arc;
 
 use holdfast_fixtures::ledger::{Counting, TestState, domain};
-use holdfast_ledger::{Command, Disposal, Outcome, PolicyChange, Primary, Reply, Route, Verdict};
+use holdfast_ledger::{
+    ClientInfo, Command, Disposal, Outcome, PolicyChange, Primary, Reply, Route, Verdict,
+};
 use holdfast_mail::{Address, BodyRef, Envelope, MessageId, NodeId, Recipient, ReversePath};
 
 use super::*;
@@ -208,34 +210,53 @@ fn mail_on_its_way_is_no_problem_but_deferred_mail_is() {
 }
 
 #[test]
-fn refusals_change_the_colour_only_if_the_primary_accepts_too_little() {
+fn refusals_change_the_colour_only_if_the_primary_used_to_accept_such_mail() {
     let mut ledger = protected();
-    ledger.accept(NAME);
-    ledger.settle(NAME, Verdict::Refused, "550 5.1.1 no such user");
-    is(&ledger, "yellow: refused");
-    for _ in 0..2 {
+    let refuse = |ledger: &mut TestState| {
         ledger.accept(NAME);
-        ledger.settle(NAME, Verdict::Delivered, "250 ok");
-    }
+        ledger.settle(NAME, Verdict::RefusedForAll, "550 5.1.1 no such user");
+    };
+    (0..20).for_each(|_| refuse(&mut ledger));
     is(&ledger, "green:");
 
-    // What it accepted long ago does not make up for refusing everything now.
-    for _ in 0..20 {
-        ledger.accept(NAME);
-        ledger.settle(NAME, Verdict::Delivered, "250 ok");
-    }
+    ledger.accept(NAME);
+    ledger.settle(NAME, Verdict::Delivered, "250 ok");
     ledger.pass(MINUTE * 60);
-    for refusals in 1..=REFUSED_IN_A_ROW {
-        ledger.accept(NAME);
-        ledger.settle(NAME, Verdict::Refused, "550 5.1.1 no such user");
-        is(
-            &ledger,
-            if refusals < REFUSED_IN_A_ROW {
-                "green:"
-            } else {
-                "yellow: refused"
-            },
-        );
+    for _ in 0..holdfast_ledger::REFUSED_IN_A_ROW {
+        is(&ledger, "green:");
+        refuse(&mut ledger);
+    }
+    is(&ledger, "yellow: refused");
+}
+
+#[test]
+fn an_answer_about_a_spammer_does_not_speak_for_the_domain() {
+    const NO_PTR: &str = "450 4.7.25 Client host rejected: cannot find your hostname";
+    for (client_info, expected) in [
+        (ClientInfo::None, "red: refuses_nodes"),
+        (ClientInfo::Xclient, "green:"),
+    ] {
+        let mut ledger = protected();
+        let route = Route {
+            client_info,
+            ..Route::default()
+        };
+        ledger.enter(Command::SetRoute {
+            domain: domain(NAME),
+            route,
+        });
+        ledger.observe(NAME, true);
+        let envelope = Envelope {
+            client: "192.0.2.66".to_owned(),
+            ..holdfast_fixtures::ledger::envelope(
+                MessageId::new(ledger.now, 1),
+                &format!("ann@{NAME}"),
+            )
+        };
+        ledger.enter(Command::Accept { envelope });
+        ledger.settle(NAME, Verdict::Deferred, NO_PTR);
+        ledger.pass(MINUTE * 60);
+        is(&ledger, expected);
     }
 }
 

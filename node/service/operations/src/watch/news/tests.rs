@@ -1,5 +1,6 @@
-use holdfast_fixtures::ledger::{TestState, domain};
-use holdfast_ledger::{Command, PolicyChange, Verdict, level};
+use holdfast_fixtures::ledger::{TestState, domain, envelope};
+use holdfast_ledger::{Command, Outcome, PolicyChange, Verdict, level};
+use holdfast_mail::{Address, Authentication, Envelope, Proof, ReversePath};
 
 use super::*;
 use crate::notices::event_type;
@@ -43,6 +44,9 @@ impl Leader {
             );
             if !announcements.is_empty() {
                 self.ledger.enter(Command::Announce { announcements });
+            }
+            for command in std::mem::take(&mut self.news.due) {
+                self.ledger.enter(command);
             }
         }
         types.join(" ")
@@ -218,20 +222,99 @@ fn undelivered_mail_makes_one_event_a_day() {
 }
 
 #[test]
-fn a_long_row_of_refusals_is_told_within_an_hour_and_once_a_day() {
+fn refusals_are_told_once_and_only_if_the_server_used_to_accept_such_mail() {
     let mut leader = Leader::new();
-    let refuse = |leader: &mut Leader, messages: u32| {
+    let answer = |leader: &mut Leader, messages: u32, verdict, reply| {
         for _ in 0..messages {
             leader.ledger.accept(NAME);
-            (leader.ledger).settle(NAME, Verdict::RefusedAsSpam, "550 5.7.1 spam");
+            leader.ledger.settle(NAME, verdict, reply);
         }
     };
-    refuse(&mut leader, 4);
+    answer(&mut leader, 1, Verdict::Delivered, "250 ok");
+    answer(&mut leader, 20, Verdict::RefusedAsSpam, "550 5.7.1 spam");
     assert_eq!(leader.minutes(60), "");
-    refuse(&mut leader, 1);
+    answer(
+        &mut leader,
+        5,
+        Verdict::RefusedForAll,
+        "550 5.1.1 no such user",
+    );
     assert_eq!(leader.minutes(60), "server.refuses");
-    refuse(&mut leader, 10);
-    assert_eq!(leader.minutes(22 * 60), "");
-    assert_eq!(leader.minutes(2 * 60), "server.refuses");
+    answer(
+        &mut leader,
+        5,
+        Verdict::RefusedForAll,
+        "550 5.1.1 no such user",
+    );
     assert_eq!(leader.minutes(25 * 60), "");
+}
+
+/// Four senders have written, and the server gives each of them this reply.
+fn deferring(reply: &str, proof: Proof, mailboxes: u64) -> Leader {
+    let mut leader = Leader::new();
+    let ledger = &mut leader.ledger;
+    let mut outcomes = Vec::new();
+    for number in 0..4 {
+        let id = MessageId::new(ledger.now, number.into());
+        let from = Address::parse(&format!("s{number}@sender.example"), false).unwrap();
+        let envelope = Envelope {
+            reverse_path: ReversePath::Mailbox(from),
+            authentication: Some(Authentication {
+                proof,
+                ..Authentication::by_login()
+            }),
+            ..envelope(id, &format!("u{}@{NAME}", number % mailboxes))
+        };
+        ledger.accept_envelope(envelope);
+        outcomes.push(Outcome {
+            message: id,
+            recipient: 0,
+            verdict: Verdict::Deferred,
+            reply: reply.to_owned(),
+        });
+    }
+    ledger.settle_all(NAME, outcomes);
+    leader
+}
+
+#[test]
+fn a_server_that_takes_no_mail_is_in_an_outage_but_not_for_spam_or_full_mailboxes() {
+    const FULL_DISK: &str = "452 4.3.1 Insufficient system storage";
+    for (reply, proof, mailboxes, is_outage) in [
+        (FULL_DISK, Proof::Proven, 4, true),
+        (
+            "451 4.7.1 Service unavailable - try again later",
+            Proof::Unknown,
+            2,
+            true,
+        ),
+        ("451 nicht jetzt", Proof::Unknown, 4, true),
+        (FULL_DISK, Proof::Proven, 1, false),
+        ("451 4.7.1 not now", Proof::Forged, 4, false),
+        ("452 4.2.2 Mailbox full", Proof::Proven, 4, false),
+        (
+            "450 4.1.8 Sender address rejected: Domain not found",
+            Proof::Unknown,
+            4,
+            false,
+        ),
+    ] {
+        let mut leader = deferring(reply, proof, mailboxes);
+        assert!(!leader.minutes(44).contains("server.down"), "{reply}");
+        assert_eq!(
+            leader.minutes(5) == "server.down",
+            is_outage,
+            "{reply} {proof:?}"
+        );
+    }
+}
+
+#[test]
+fn a_stall_ends_with_accepted_mail_and_not_with_a_greeting() {
+    let mut leader = deferring("452 4.3.1 Insufficient system storage", Proof::Proven, 4);
+    assert_eq!(leader.minutes(50), "delivery.stalled server.down");
+    assert_eq!(leader.server(false).server(true).minutes(60), "");
+    assert_eq!(query::is_away(&leader.ledger.kv, &domain(NAME)), Ok(true));
+    leader.ledger.settle(NAME, Verdict::Delivered, "250 ok");
+    assert_eq!(leader.minutes(10), "server.back");
 }

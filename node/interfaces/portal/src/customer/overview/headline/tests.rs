@@ -31,6 +31,7 @@ fn idle() -> DomainStatus {
         bounced: bounced(0),
         reach: Some(server(None, 134)),
         delivered: None,
+        has_stall_outage: false,
         recent_outage: None,
         next_try_at: None,
         last_reply: String::new(),
@@ -62,6 +63,7 @@ fn summary(status: DomainStatus) -> Summary {
 
 fn server(down: Option<&str>, minutes: u64) -> Reach {
     Reach {
+        how: holdfast_mail::Unreached::Refused,
         down: down.map(str::to_owned),
         since: minutes_ago(minutes),
         at: NOW,
@@ -92,7 +94,13 @@ fn queued(number: u64) -> DomainStatus {
 fn down(status: DomainStatus) -> DomainStatus {
     let reach = Some(server(Some("refused"), 134));
     let why = "refused".to_owned();
-    and(DomainStatus { reach, ..status }, Kind::Down { why })
+    and(
+        DomainStatus { reach, ..status },
+        Kind::Down {
+            how: holdfast_mail::Unreached::Refused,
+            why,
+        },
+    )
 }
 
 fn delivering(delivered: u64, all: u64) -> DomainStatus {
@@ -184,6 +192,13 @@ fn the_headline_says_what_matters_most() {
             Tone::Bad,
             "1 message queued",
             "Your server has accepted no mail for 2 hours 14 minutes.",
+        ),
+        (
+            with(|s| s.tally.refused = 30),
+            State::Refused,
+            Tone::Good,
+            "Your domain is protected",
+            "Your server refused 30 messages, as is usual with spam.",
         ),
         (
             refused(2574),

@@ -1,0 +1,119 @@
+//! What Settle asks about each attempt: whether other nodes try next, and whether a refusal ends the mail.
+
+use holdfast_mail::{Domain, Timestamp};
+use holdfast_proto::ledger as proto;
+
+use crate::mail::probation::refusals::RefusalJudge;
+use crate::mail::queue::books::Books;
+use crate::mail::queue::message_rows::MessageRows;
+use crate::mail::round::apply::RoundJudge;
+use crate::{Kv, KvError, Outcome, Tx, Verdict};
+
+/// Whether a refusal is known to be about the mail, and not about the node that got it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Counts,
+    /// The mail is kept, and tried again.
+    AwaitsRound,
+}
+
+/// What an attempt means for a message.
+pub(crate) struct Ruling {
+    /// `None`: its refused recipients stay queued for the next node.
+    pub(crate) refusals: Option<Standing>,
+    /// When the nodes that have failed try again.
+    pub(crate) retry_at: Option<Timestamp>,
+    /// This node was blocked, so the refusals that other nodes got remain the last answers.
+    pub(crate) keeps_refusals: bool,
+}
+
+impl Ruling {
+    pub(crate) fn now(standing: Standing) -> Self {
+        Self {
+            refusals: Some(standing),
+            retry_at: None,
+            keeps_refusals: false,
+        }
+    }
+
+    pub(crate) fn stays_queued(retry_at: Option<Timestamp>) -> Self {
+        Self {
+            refusals: None,
+            retry_at,
+            keeps_refusals: false,
+        }
+    }
+}
+
+/// Judges the attempts of one Settle, by the rules of one feature level.
+pub(crate) trait Judge {
+    /// Notes the answers about one message, and decides about its round.
+    fn attempt(
+        &mut self,
+        kv: &mut dyn Kv,
+        books: &mut Books<'_>,
+        rows: &mut MessageRows<'_>,
+        outcomes: &[&Outcome],
+    ) -> Result<Ruling, KvError>;
+
+    /// Ends a refused recipient, or keeps it for another attempt.
+    fn refused(
+        &mut self,
+        tx: &mut Tx<'_>,
+        books: &mut Books<'_>,
+        rows: &mut MessageRows<'_>,
+        refusal: Refusal,
+    ) -> Result<(), KvError>;
+
+    fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError>;
+}
+
+/// The refusal of one recipient, after its round.
+pub(crate) struct Refusal {
+    pub(crate) answer: proto::Answer,
+    pub(crate) verdict: Verdict,
+    pub(crate) standing: Standing,
+}
+
+pub(crate) struct Judges {
+    pub(crate) refusals: RefusalJudge,
+    pub(crate) rounds: RoundJudge,
+}
+
+impl Judge for Judges {
+    fn attempt(
+        &mut self,
+        _: &mut dyn Kv,
+        books: &mut Books<'_>,
+        rows: &mut MessageRows<'_>,
+        outcomes: &[&Outcome],
+    ) -> Result<Ruling, KvError> {
+        let mut open = outcomes.to_vec();
+        open.retain(|outcome| rows.queued.recipients.contains(&outcome.recipient));
+        if open.is_empty() {
+            return Ok(Ruling::now(Standing::Counts));
+        }
+        self.refusals.learn(rows, &open);
+        self.refusals.note_first_refusals(rows, &open);
+        let would_end = self.refusals.would_end(rows, &open);
+        let restarted = self.refusals.restarted();
+        Ok(self
+            .rounds
+            .attempt(books, rows, &open, would_end, restarted))
+    }
+
+    fn refused(
+        &mut self,
+        tx: &mut Tx<'_>,
+        books: &mut Books<'_>,
+        rows: &mut MessageRows<'_>,
+        refusal: Refusal,
+    ) -> Result<(), KvError> {
+        self.refusals.refused(tx, books, rows, refusal)
+    }
+
+    fn close(self, kv: &mut dyn Kv, domain: &Domain) -> Result<(), KvError> {
+        self.refusals.close(kv, domain)?;
+        self.rounds.close(kv, domain)
+    }
+}
