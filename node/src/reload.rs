@@ -30,7 +30,7 @@ impl Node {
             tracing::info!("configuration: {change}");
         }
         let config = old.reloaded(&new);
-        observe::set_log_level(config.log.level);
+        observe::reload_log(&config.log);
         if let Some(member) = member {
             member.settings.set_clients(&member.cluster, clients);
             member.settings.delivery.set(&config.courier);

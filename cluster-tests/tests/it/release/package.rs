@@ -179,7 +179,7 @@ fn a_port_without_its_unit_is_told_with_the_line_that_opens_it() {
         let server = server();
         use_the_example(&server);
         server.must(&format!(
-            "printf '[finger]\\nlisten = \"0.0.0.0:79\"\\n' >>{FILE}"
+            "printf 'finger.listen = \"0.0.0.0:79\"\\n' >>{FILE}"
         ));
         server.must("systemctl enable holdfast-smtp.socket holdfast");
         let refused = server.run("systemctl start holdfast");
@@ -209,9 +209,10 @@ fn who_names_certbots_files_is_told_how_to_open_them_and_a_member_takes_mail_wit
         use_the_example(&server);
         server.must(AS_CERTBOT);
         let live = "/etc/letsencrypt/live/mx1";
-        let lines =
-            format!("tls_cert = \"{live}/fullchain.pem\"\\ntls_key = \"{live}/privkey.pem\"");
-        server.must(&format!("sed -i 's|^\\[smtp\\]|&\\n{lines}|' {FILE}"));
+        let lines = format!(
+            "smtp.tls_cert = \"{live}/fullchain.pem\"\\nsmtp.tls_key = \"{live}/privkey.pem\""
+        );
+        server.must(&format!("printf '{lines}\\n' >>{FILE}"));
         server.must("systemctl enable holdfast-smtp.socket holdfast");
         let refused = server.run("systemctl start holdfast");
         assert!(!refused.status.success());

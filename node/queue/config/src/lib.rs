@@ -24,6 +24,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use holdfast_cluster::WanProfile;
+use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_mail::ip::ip_scope::is_public;
 use holdfast_smtp::PORT;
 use serde::{Deserialize, Serialize};
@@ -46,6 +47,7 @@ pub struct Config {
     /// What operators call this node.
     pub name: String,
     /// Nodes that may fail together are in one region. No region should have a majority of the voters.
+    #[serde(default = "unknown_region")]
     pub region: String,
     /// Only in a sandbox: the file that says by how many milliseconds this node's clock is ahead. `holdfast dev clock`
     /// writes it.
@@ -93,6 +95,10 @@ pub struct Config {
     pub filters: Filters,
     #[serde(default)]
     pub log: Log,
+}
+
+fn unknown_region() -> String {
+    UNKNOWN_REGION.to_owned()
 }
 
 const NO_POSTMASTER: &str = "smtp.postmaster is missing: mail to <postmaster>, and answers to notifications of this \

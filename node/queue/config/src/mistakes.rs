@@ -3,7 +3,7 @@
 use super::text;
 
 /// Every setting, with an example. The manual's page of settings has the same.
-pub(super) const EXAMPLES: [(&str, &str); 48] = [
+pub(super) const EXAMPLES: [(&str, &str); 49] = [
     ("data_dir", r#""/var/lib/holdfast""#),
     ("name", r#""fra1""#),
     ("region", r#""eu""#),
@@ -64,13 +64,17 @@ pub(super) const EXAMPLES: [(&str, &str); 48] = [
     ("filters.blocklists", r#"["zen.example"]"#),
     ("log.format", r#""json""#),
     ("log.level", r#""info""#),
+    ("log.addresses", "true"),
 ];
+
+/// The settings without a default.
+pub(super) const NEEDED: [&str; 4] = ["data_dir", "name", "smtp.name", "cluster.address"];
 
 /// Rewords an error of the `toml` library, which has only a message, and says what to write instead.
 pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String, Option<String>) {
     if let Some((unknown, known)) = unknown_key(message) {
-        let fix = match (place_of(unknown), nearest(unknown, &known)) {
-            (Some(place), _) => format!("move the line {place}"),
+        let fix = match (place_of(unknown, text), nearest(unknown, &known)) {
+            (Some(place), _) => place,
             (None, Some(near)) => format!("did you mean `{near}`?"),
             (None, None) => format!("valid here: {}", known.join(", ")),
         };
@@ -80,18 +84,19 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
     let Some(line) = line else {
         return (message, None);
     };
-    if let Some(missing) = message.strip_prefix("missing field ") {
-        let key = full_key(text::table_at(text, line), missing.trim_matches('`'));
-        return (message, example_line(&key));
+    if let Some(key) = first_missing(text).filter(|_| message.starts_with("missing field ")) {
+        return (format!("{key} is missing"), example_line(key, text));
     }
     let written = text::line(text, line);
     if message.starts_with("duplicate key")
         && let Some(header) = written.trim().strip_prefix('[')
     {
         let table = header.split(']').next().unwrap_or_default().trim();
-        let fix = format!(
-            "keep one [{table}], and move every line that begins with `{table}.` below it, without `{table}.`"
-        );
+        let fix = if text::tables(text).filter(|it| *it == table).count() > 1 {
+            format!("keep one [{table}], and move all its settings below it")
+        } else {
+            format!("remove [{table}], and write `{table}.` before each of its settings")
+        };
         return (
             format!("an earlier line has settings of [{table}] too"),
             Some(fix),
@@ -100,7 +105,7 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
     let Some((key, _)) = written.split_once(['=', ':']) else {
         return (message, None);
     };
-    let key = full_key(text::table_at(text, line), key.trim());
+    let key = text::full_key(text::table_at(text, line), key.trim());
     // The line alone is not valid TOML, or it has a number instead of a name.
     let may_lack_quotes =
         written.parse::<toml::Table>().is_err() || message.contains("expected a string");
@@ -115,40 +120,44 @@ pub(super) fn explain(message: &str, text: &str, line: Option<usize>) -> (String
             return (format!("{key}: `{wrong}` is not one of {known}"), None);
         }
     }
-    (format!("{key}: {message}"), example_line(&key))
+    (format!("{key}: {message}"), example_line(&key, text))
 }
 
-/// Where to move a misplaced key, if exactly one table has it.
-fn place_of(key: &str) -> Option<String> {
+fn first_missing(text: &str) -> Option<&'static str> {
+    let file = toml::Value::Table(text.parse().ok()?);
+    let value = |key: &str| key.split('.').try_fold(&file, |at, part| at.get(part));
+    NEEDED.into_iter().find(|key| value(key).is_none())
+}
+
+/// How to correct a misplaced key, if exactly one table has it. The advice keeps to the notation of the file.
+fn place_of(key: &str, text: &str) -> Option<String> {
+    const AT_THE_TOP: &str = "move the line above the first [table]";
     let mut tables: Vec<&str> = Vec::new();
     for (known, _) in EXAMPLES {
         let (table, name) = known.split_once('.').unwrap_or(("", known));
         // A line such as `smtp.name = …` below a table is read as the key `smtp` of that table.
-        if table == key {
-            return Some(format!(
-                "below [{table}], without `{table}.`, or above the first [table] if the file has no [{table}]"
-            ));
+        if table == key && text::has_table(text, table) {
+            return Some(format!("move the line below [{table}], without `{table}.`"));
+        } else if table == key {
+            return Some(AT_THE_TOP.to_owned());
         }
         tables.extend((name == key).then_some(table));
     }
     match tables[..] {
-        [""] => Some("above the first [table]".to_owned()),
-        [table] => Some(format!("below [{table}]")),
+        [""] => Some(AT_THE_TOP.to_owned()),
+        [table] if text::has_table(text, table) => Some(format!("move the line below [{table}]")),
+        [table] => Some(format!("write `{table}.{key}`, above any [table]")),
         _ => None,
     }
 }
 
-fn example_line(key: &str) -> Option<String> {
+fn example_line(key: &str, text: &str) -> Option<String> {
     let (_, value) = EXAMPLES.iter().find(|(known, _)| *known == key)?;
-    let name = key.rsplit_once('.').map_or(key, |(_, name)| name);
+    let name = match key.split_once('.') {
+        Some((table, name)) if text::has_table(text, table) => name,
+        _ => key,
+    };
     Some(format!("such as: {name} = {value}"))
-}
-
-fn full_key(table: &str, key: &str) -> String {
-    match table {
-        "" => key.to_owned(),
-        table => format!("{table}.{key}"),
-    }
 }
 
 /// The line with its value in quotes, if that makes it valid.
@@ -194,14 +203,24 @@ mod tests {
                 "[metrics]\nwan_profile = \"lan\"",
                 "line 2: unknown key `wan_profile`; move the line above the first",
             ),
-            ("tls_key = \"k\"", "move the line below [smtp]"),
+            ("tls_key = \"k\"", "write `smtp.tls_key`"),
+            ("tls_key = \"k\"\n[smtp]", "move the line below [smtp]"),
             (
                 "[metrics]\nsmtp.name = \"mx\"",
+                "move the line above the first [table]",
+            ),
+            (
+                "[metrics]\nsmtp.name = \"mx\"\n[smtp]",
                 "below [smtp], without `smtp.`",
+            ),
+            ("[smtp]\n[smtp]", "keep one [smtp]"),
+            (
+                "smtp.listen = []\ndata_dir = \"d\"\nname = \"n\"",
+                "smtp.name is missing; such as: smtp.name = ",
             ),
             (
                 "smtp.name = \"mx\"\n[smtp]\nlisten = []",
-                "line 2: an earlier line has settings of [smtp] too; keep one",
+                "line 2: an earlier line has settings of [smtp] too; remove [smtp]",
             ),
         ] {
             assert!(reported(text).contains(fix), "{}", reported(text));

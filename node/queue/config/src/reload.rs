@@ -21,6 +21,7 @@ impl Config {
             },
             log: Log {
                 level: new.log.level,
+                addresses: new.log.addresses,
                 ..self.log.clone()
             },
             smtp: Smtp {

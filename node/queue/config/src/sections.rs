@@ -295,6 +295,8 @@ pub struct Log {
     pub format: LogFormat,
     #[serde(deserialize_with = "values::word")]
     pub level: LogLevel,
+    /// Whether the log names the sender and the recipients of each message. An erasure does not reach the log.
+    pub addresses: bool,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]

@@ -116,7 +116,7 @@ fn every_fault_names_its_key_and_line() {
         (
             "address = \"fra1.holdfast.example:7400\"",
             "",
-            "line 9: missing field `address`; such as: address = \"fra1.holdfast.example:7400\"",
+            "line 9: cluster.address is missing; such as: address = \"fra1.holdfast.example:7400\"",
         ),
         (
             "[cluster]",
@@ -479,11 +479,11 @@ fn the_manual_has_every_setting_with_its_default() {
         .collect();
     assert_eq!(documented.keys().cloned().collect::<Vec<_>>(), keys());
     let least = LEAST.replace("listen = \"0.0.0.0:7400\"\n", "");
+    let least = least.replace("region = \"eu\"\n", "");
     let defaults = flat(&parse(&least).unwrap());
-    let needed = ["data_dir", "name", "region", "smtp.name", "cluster.address"];
     for (key, written) in &documented {
         let default = match defaults.get(key) {
-            _ if needed.contains(&key.as_str()) => "needed",
+            _ if mistakes::NEEDED.contains(&key.as_str()) => "needed",
             Some(default) if default != "[]" => default,
             _ => "none",
         };

@@ -40,31 +40,45 @@ pub(super) fn line(text: &str, number: usize) -> &str {
         .unwrap_or_default()
 }
 
-/// The table that a line belongs to. Empty for the lines before the first table.
-pub(super) fn table_at(text: &str, number: usize) -> &str {
-    let lines = text.lines().take(number);
-    let headers = lines.filter_map(|line| line.trim().strip_prefix('['));
-    let last = headers.last().and_then(|header| header.split(']').next());
-    last.unwrap_or_default().trim()
+/// The name in a line such as `[smtp]`.
+fn header(line: &str) -> Option<&str> {
+    let (name, _) = line.trim().strip_prefix('[')?.split_once(']')?;
+    Some(name.trim())
 }
 
-/// The number of the line that sets `key`, with its table: `limits.connections_max`.
+/// The tables that have a line of their own. Keys with dots need none.
+pub(super) fn tables(text: &str) -> impl Iterator<Item = &str> {
+    text.lines().filter_map(header)
+}
+
+pub(super) fn has_table(text: &str, table: &str) -> bool {
+    tables(text).any(|it| it == table)
+}
+
+/// The table that a line belongs to. Empty for the lines before the first table.
+pub(super) fn table_at(text: &str, number: usize) -> &str {
+    let headers = text.lines().take(number).filter_map(header);
+    headers.last().unwrap_or_default()
+}
+
+/// The number of the line that sets a key such as `limits.connections_max`, in either notation.
 pub(super) fn line_of_key(text: &str, key: &str) -> Option<usize> {
-    let (table, key) = key.rsplit_once('.').unwrap_or(("", key));
-    let mut current = "";
+    let mut table = "";
     for (at, line) in text.lines().enumerate() {
-        let line = line.trim();
-        if let Some(header) = line.strip_prefix('[') {
-            current = header.split(']').next().unwrap_or_default().trim();
-        } else if current == table
-            && line
-                .split_once('=')
-                .is_some_and(|(left, _)| left.trim() == key)
-        {
+        table = header(line).unwrap_or(table);
+        let written = line.split_once('=').map(|(left, _)| left.trim());
+        if written.is_some_and(|it| full_key(table, it) == key) {
             return Some(at + 1);
         }
     }
     None
+}
+
+pub(super) fn full_key(table: &str, key: &str) -> String {
+    match table {
+        "" => key.to_owned(),
+        table => format!("{table}.{key}"),
+    }
 }
 
 #[cfg(test)]
@@ -98,6 +112,7 @@ mod tests {
         assert_eq!(line_of_key(text, "listen"), Some(1));
         assert_eq!(line_of_key(text, "admin.listen"), Some(5));
         assert_eq!(line_of_key(text, "smtp.listen"), None);
+        assert_eq!(line_of_key("name = 1\nsmtp.name = 2", "smtp.name"), Some(2));
         assert_eq!(table_at(text, 3), "smtp");
         assert_eq!(table_at(text, 1), "");
     }

@@ -85,11 +85,11 @@ mod tests {
             "\n.SH THE CLUSTER\n",
             "\n.TP\n.B smtp.listen\nWhere mail comes in. A machine without IPv6 leaves [::] out. Default: [",
             "The networks of load balancers that send",
-            "\n.br\n\\&    name = \"fra1\"\n",
+            "\n.br\n\\&    name = \"mx1\"\n",
         ] {
             assert!(page.contains(part), "{part}: {page}");
         }
-        assert_eq!(page.matches("\n.TP\n").count(), 48);
+        assert_eq!(page.matches("\n.TP\n").count(), 49);
         assert!(!page.contains('|'), "{page}");
     }
 }

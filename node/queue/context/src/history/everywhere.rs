@@ -45,6 +45,7 @@ impl Cluster {
 
     /// As [`Self::note`], with the duration for the event's OpenTelemetry span.
     pub fn note_lasting(&self, trace_event: TraceEvent, took: Duration) {
+        crate::observe::addresses::log(&trace_event);
         if let Some(traces) = self.traces() {
             let at = match trace_event.at_ms {
                 0 => holdfast_cluster::now(),

@@ -10,6 +10,7 @@ use tracing_subscriber::fmt::MakeWriter;
 use tracing_subscriber::prelude::*;
 use tracing_subscriber::{EnvFilter, Registry, reload};
 
+use super::addresses;
 use super::journal::{self, Journal};
 use holdfast_config::{Log, LogFormat, LogLevel};
 
@@ -17,6 +18,7 @@ static FILTER: OnceLock<reload::Handle<EnvFilter, Registry>> = OnceLock::new();
 
 /// Starts logging to standard error. `HOLDFAST_LOG` overrides the level, in the syntax of tracing's `EnvFilter`.
 pub fn start_log(settings: &Log) -> io::Result<()> {
+    addresses::set(settings.addresses);
     let (filter, handle) = reload::Layer::new(filter(settings.level));
     let out = tracing_subscriber::fmt::layer().with_ansi(false);
     let out = match (settings.format, journal::is_connected_to(&io::stderr())) {
@@ -41,10 +43,11 @@ pub fn start_log(settings: &Log) -> io::Result<()> {
     Ok(())
 }
 
-/// Changes the level of the running log. `HOLDFAST_LOG` still overrides it.
-pub fn set_log_level(level: LogLevel) {
+/// Changes all settings of the running log but its format. `HOLDFAST_LOG` still overrides the level.
+pub fn reload_log(settings: &Log) {
+    addresses::set(settings.addresses);
     if let Some(handle) = FILTER.get()
-        && let Err(error) = handle.reload(filter(level))
+        && let Err(error) = handle.reload(filter(settings.level))
     {
         tracing::error!("the log level stays as it was: {error}");
     }

@@ -1,6 +1,7 @@
 //! How operators and their programs observe this node: log, metrics, readiness, traces, and its state for systemd.
 
 pub mod activity;
+pub(crate) mod addresses;
 mod blocked;
 mod http;
 mod journal;
@@ -21,7 +22,7 @@ use prometheus_client::encoding::text::encode;
 use prometheus_client::registry::Registry;
 use tokio_util::sync::CancellationToken;
 
-pub use log::{set_log_level, start_log};
+pub use log::{reload_log, start_log};
 pub use ready::Check;
 pub use traces::Traces;
 

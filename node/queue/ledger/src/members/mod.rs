@@ -14,6 +14,9 @@ pub mod restore_cluster;
 use holdfast_mail::NodeId;
 use holdfast_proto::ledger as proto;
 
+/// The region of a node whose file names none. Such a node may be in the region of any other node.
+pub const UNKNOWN_REGION: &str = "unknown";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub id: NodeId,
