@@ -281,6 +281,13 @@ fn incoming(
                         };
                         let _stopping = ready.send(Ok(conn)).await;
                     }
+                    // A member tries the port of a node that joins in this way, and so do monitors.
+                    Ok(Err(error))
+                        if error.kind() == io::ErrorKind::UnexpectedEof
+                            && matches!(admits, Admits::Nodes) =>
+                    {
+                        tracing::debug!(%address, "a client has left the cluster port before its handshake");
+                    }
                     Ok(Err(error)) => admits.refused(address, error),
                     Err(_) => {
                         admits.refused(address, "it did not complete the TLS handshake in time")

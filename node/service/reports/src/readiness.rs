@@ -11,7 +11,7 @@ use holdfast_operations::watch::Surveys;
 use holdfast_report_proto::{self as report, readiness_finding};
 
 use crate::faults::{Gravity, cluster, node, see_runbook};
-use crate::status::health::{Tolerance, has_unfit_member};
+use crate::status::health::{Tolerance, has_unfit_member, without_region};
 use crate::status::status;
 
 /// `server` is where the outgoing port 25 is tried, as the operator has typed it.
@@ -90,15 +90,22 @@ fn spare(status: &report::StatusReply) -> Finding {
     }
     let has_unfit = has_unfit_member(&status.nodes);
     let found = format!("the cluster {}", by_quorum.says(has_unfit));
-    match (by_quorum.regions, has_unfit) {
-        (1.., _) => Spare.good("", found),
-        (0, true) => Spare.fault("", found, SEE_WHY),
-        (0, false) => Spare.fault(
-            "",
-            found,
-            "put nodes into three regions: holdfast cluster invite",
-        ),
+    if by_quorum.regions > 0 {
+        return Spare.good("", found);
     }
+    let fix = match without_region(&status.nodes) {
+        _ if has_unfit => SEE_WHY,
+        Some(names) if status.nodes.len() >= 3 => {
+            let fix = "say where each stands: set `region` in its file, and restart it, one node at a time";
+            return Spare.fault(
+                "",
+                format!("{found}, but no region is set for {names}"),
+                fix,
+            );
+        }
+        _ => "put nodes into three regions: holdfast cluster invite",
+    };
+    Spare.fault("", found, fix)
 }
 
 fn reported(finding: Finding) -> report::ReadinessFinding {
@@ -112,7 +119,10 @@ fn reported(finding: Finding) -> report::ReadinessFinding {
         verdict: verdict.into(),
         fix: finding.verdict.fix().unwrap_or_default().into(),
         of: finding.of,
-        found: finding.found,
+        found: match finding.examples.join(", ") {
+            examples if examples.is_empty() => finding.found,
+            examples => format!("{} ({examples})", finding.found),
+        },
     }
 }
 

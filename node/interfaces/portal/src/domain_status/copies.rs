@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use holdfast_context::Cluster;
+use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::{KvError, KvRead, Seq};
 use holdfast_mail::{Domain, MessageId, Timestamp};
 use holdfast_operations::whereabouts::{self, Recipient, Tried};
@@ -95,11 +96,12 @@ impl Copies {
 fn copies(answers: &Answers, seq: Seq) -> String {
     let has_it = |node: &&NodeLog| node.last >= seq.index();
     let holders: Vec<_> = answers.nodes.iter().filter(has_it).collect();
-    let regions: BTreeSet<_> = holders.iter().map(|node| &node.region).collect();
+    let regions = holders.iter().map(|node| &node.region);
+    let regions: BTreeSet<_> = regions.filter(|it| *it != UNKNOWN_REGION).collect();
     let majority = answers.voters / 2 + 1;
     match (holders.len(), regions.len()) {
         (nodes, _) if nodes < majority => count(majority as u64, "server"),
-        (nodes, 1) => count(nodes as u64, "server"),
+        (nodes, 0 | 1) => count(nodes as u64, "server"),
         (nodes, regions) => format!(
             "{} in {}",
             count(nodes as u64, "server"),

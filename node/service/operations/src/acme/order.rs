@@ -203,7 +203,7 @@ async fn failed_names(order: &mut Order) -> Option<Failure> {
         }
     }
     let why = format!(
-        "the authority could not check every name. Each name must lead to a node with [acme] listen on port 80. {}",
+        "the authority could not check every name. Each name must lead to a node with acme.listen on port 80. {}",
         reasons.join("; ")
     );
     (!blamed.is_empty()).then_some(Failure { why, blamed })

@@ -9,6 +9,7 @@ use holdfast_cluster::membership::Fitness;
 use holdfast_context::Cluster;
 use holdfast_context::rank::rank;
 use holdfast_ledger::level;
+use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_ledger::members::drill::{
     DRILL_DOMAIN, DRILL_RATE_MAX, DRILL_TIME_MAX, Drill, DrillKind, DrillPlan, KINDS,
 };
@@ -16,6 +17,9 @@ pub use holdfast_ledger::members::drill::{kind, kind_name};
 use holdfast_mail::{Domain, NodeId};
 
 use crate::Error;
+
+const WITHOUT_A_SPARE: &str = "grow to three nodes first (holdfast cluster invite), or rehearse an outage of a primary: \
+                               holdfast drill run --kind primary-outage";
 
 /// The drill that an operator or a schedule asks for.
 #[derive(Clone, Debug)]
@@ -88,6 +92,10 @@ pub fn takes_node(kind: DrillKind) -> bool {
     )
 }
 
+fn takes_region(kind: DrillKind) -> bool {
+    matches!(kind, DrillKind::RegionLoss | DrillKind::Partition)
+}
+
 /// Whether the nodes that fail are cut off from the others.
 pub fn cuts_off(kind: DrillKind) -> bool {
     !matches!(
@@ -113,8 +121,7 @@ pub fn check(request: &DrillRequest, regions: &BTreeSet<&str>) -> Result<(), Err
         let fix = format!("--rate 5, or another number up to {DRILL_RATE_MAX}");
         return Err(Error::wrong(why).operator_fix(fix));
     }
-    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
-    if !request.region.is_empty() && !takes_region {
+    if !request.region.is_empty() && !takes_region(request.kind) {
         let why = "only region-loss and partition have a region";
         return Err(Error::wrong(why).operator_fix("leave out --region, or choose one of them"));
     }
@@ -143,6 +150,12 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
         let fix = format!("try again when {name} is back in service (holdfast cluster status)");
         return Err(Error::conflict(why).operator_fix(fix));
     }
+    let unplaced = nodes.iter().find(|node| node.region == UNKNOWN_REGION);
+    if let Some(Candidate { name, .. }) = unplaced.filter(|_| takes_region(request.kind)) {
+        let why = format!("no region is set for {name}, so it is not known what fails together");
+        let fix = "set `region` in the file of each node, or rehearse the loss of a node: holdfast drill run";
+        return Err(Error::conflict(why).operator_fix(fix));
+    }
     let failing = failing(nodes, me, request)?;
     let voters = nodes.iter().filter(|node| node.voter).count();
     let quorum = voters / 2 + 1;
@@ -155,8 +168,12 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
             "of {voters} voters {left} would be left and {quorum} are needed: no mail would be taken while the \
              drill lasts"
         );
-        let fix = "let nodes in other regions join first (holdfast cluster invite), or simulate the loss \
-                   of less: holdfast drill run --kind node-loss";
+        let fix = if voters < 3 {
+            WITHOUT_A_SPARE
+        } else {
+            "let nodes in other regions join first (holdfast cluster invite), or simulate the loss of less: holdfast \
+             drill run --kind node-loss"
+        };
         return Err(Error::conflict(why).operator_fix(fix));
     }
     let coordinator = nodes
@@ -165,8 +182,7 @@ fn choose(nodes: &[Candidate], me: NodeId, request: &DrillRequest) -> Result<Dri
         .min_by_key(|node| (node.id != me, !node.voter, node.id));
     let Some(coordinator) = coordinator else {
         let why = "no node would be left to take mail, or to end the drill";
-        let fix = "let another node join first: holdfast cluster invite";
-        return Err(Error::conflict(why).operator_fix(fix));
+        return Err(Error::conflict(why).operator_fix(WITHOUT_A_SPARE));
     };
     Ok(DrillPlan {
         kind: request.kind.into(),
@@ -250,8 +266,7 @@ fn hardest_region(nodes: &[Candidate], me: NodeId) -> String {
 
 /// The region of a scheduled drill. If the schedule has none, the region whose last drill was longest ago.
 pub(crate) fn overdue_region(cluster: &Cluster, request: &DrillRequest, past: &[Drill]) -> String {
-    let takes_region = matches!(request.kind, DrillKind::RegionLoss | DrillKind::Partition);
-    if !request.region.is_empty() || !takes_region {
+    if !request.region.is_empty() || !takes_region(request.kind) {
         return request.region.clone();
     }
     let members = cluster.members();
@@ -312,6 +327,39 @@ mod tests {
             }) => format!("{why}\nfix: {fix}"),
             Err(error) => error.to_string(),
         }
+    }
+
+    #[test]
+    fn a_drill_that_a_refusal_advises_is_not_refused() {
+        let mut advised = 0;
+        for regions in [
+            "eu",
+            "eu us",
+            "eu eu eu",
+            "eu eu us",
+            "eu eu us us",
+            "unknown",
+            "eu us unknown",
+        ] {
+            let nodes = nodes(&Vec::from_iter(regions.split(' ').map(|it| ("n", it))));
+            let plan = |kind| choose(&nodes, NodeId(1), &request(kind));
+            for (asked, _) in KINDS {
+                let refusal = outcome(&plan(asked));
+                if let Some((_, name)) = refusal.split_once("--kind ") {
+                    assert!(plan(kind(name).unwrap()).is_ok(), "{regions}: {refusal}");
+                    advised += 1;
+                }
+            }
+        }
+        assert!(advised > 10, "{advised}");
+    }
+
+    #[test]
+    fn a_region_is_not_rehearsed_while_a_node_has_none() {
+        let nodes = nodes(&[("n1", "eu"), ("n2", "us"), ("n3", UNKNOWN_REGION)]);
+        let at = |kind| outcome(&choose(&nodes, NodeId(1), &request(kind)));
+        assert!(at(DrillKind::RegionLoss).starts_with("no region is set for n3"));
+        assert_eq!(at(DrillKind::LeaderLoss), "[1] fail, 2 coordinates");
     }
 
     #[test]

@@ -18,6 +18,9 @@ pub const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long this node may take to apply what the cluster has committed.
 const APPLY_TIME_MAX: Duration = Duration::from_secs(10);
 
+const STOP_WITHOUT_A_SPARE: &str = "stop the node without a drain: systemctl stop 'holdfast*.socket' holdfast.service. \
+     Its mail stays on its disk, and senders try again later. Or grow to three nodes first (holdfast cluster invite)";
+
 /// Says what [`set`] would do, or fails as it would.
 pub fn dry_run(
     cluster: &Cluster,
@@ -226,16 +229,16 @@ fn may_stop(members: &[MemberState], node: NodeId) -> Result<usize, Advised> {
             first.push(format!("undrain {name} (holdfast node undrain {name})"));
         }
     }
-    if why.is_empty() {
-        why.push(format!("the cluster has {}", count(all as u64, "voter")));
-        first.push("let another node join (holdfast cluster invite)".to_owned());
+    let mut fix = format!("{} first, and then try again", first.join(", or "));
+    if all < 3 {
+        why.insert(0, format!("the cluster has {}", count(all as u64, "voter")));
+        fix = STOP_WITHOUT_A_SPARE.to_owned();
     }
     let why = format!(
         "{}: with this node stopped too, {left} of {all} voters would be left, and {quorum} are needed to accept \
          mail",
         why.join(", and ")
     );
-    let fix = format!("{} first, and then try again", first.join(", or "));
     Err(Advised::new(why, fix))
 }
 
@@ -283,7 +286,10 @@ mod tests {
 
         let two = [member(1, true, false), member(2, true, false)];
         let why = may_stop(&two, NodeId(1)).unwrap_err().text();
-        assert!(why.contains("let another node join"), "{why}");
+        assert!(
+            why.contains("\nfix: stop the node without a drain"),
+            "{why}"
+        );
     }
 
     #[test]

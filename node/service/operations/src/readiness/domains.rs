@@ -8,8 +8,14 @@ use holdfast_mail::readable::{count, count_is};
 use super::Subject::{Domains, Filters};
 use super::{Finding, Node};
 use crate::domains;
+use crate::domains::check::zone::lacks_a_spare_host;
 
 const ADD_FILTERS: &str = "set filters.rspamd or filters.blocklists in the file of each node";
+
+const PUBLISH: &str = "publish the records of: holdfast domain dns DOMAIN";
+
+/// The most domains that a finding names.
+const NAMED_MAX: usize = 5;
 
 /// Numbers of domains.
 #[derive(Default)]
@@ -19,6 +25,9 @@ struct Census {
     with_mx: u64,
     unprotected: u64,
     unchecked: u64,
+    /// Their MX records name one node, and should name more.
+    with_one_node: u64,
+    first_with_one_node: Vec<String>,
     filtered: u64,
 }
 
@@ -75,6 +84,12 @@ impl Census {
             }
             census.all += 1;
             census.filtered += u64::from(query::policy(view, &name)?.filter != Filter::Off);
+            if lacks_a_spare_host(view, &name)? {
+                census.with_one_node += 1;
+                if census.first_with_one_node.len() < NAMED_MAX {
+                    census.first_with_one_node.push(name.to_unicode().into());
+                }
+            }
             match query::zone(view, &name)?.and_then(|record| record.zone) {
                 Some(zone) => {
                     census.with_mx += u64::from(!zone.nodes.is_empty());
@@ -86,26 +101,37 @@ impl Census {
         Ok(census)
     }
 
-    /// Some unprotected domains are no fault of the cluster: their zones are their owners'.
+    /// What some zones lack is no fault of the cluster: they are their owners'. What all lack is.
     fn protection(&self) -> Finding {
+        if self.all == 0 {
+            let fix = "holdfast domain add DOMAIN --primary HOST";
+            return Domains.fault("", "no domain is protected yet", fix);
+        }
         let all = count(self.all, "domain");
         let mut found = format!("{all}, {} not protected", self.unprotected);
         if self.unchecked > 0 {
             found = format!("{found}, {} not checked", self.unchecked);
         }
-        if self.with_mx > 0 || self.all == 0 {
+        if self.with_one_node > 0 {
+            found = format!(
+                "{found}, {} with only one node in the MX records",
+                self.with_one_node
+            );
+        }
+        let finding = if self.with_mx > self.with_one_node {
             Domains.good("", found)
+        } else if self.with_one_node > 0 {
+            Domains.fault("", found, PUBLISH)
         } else if self.unchecked > 0 {
-            Domains
-                .not_tried("", found)
-                .to_try("holdfast domain check DOMAIN")
+            let not_tried = Domains.not_tried("", found);
+            not_tried.to_try("holdfast domain check DOMAIN")
         } else {
             let found = format!("{found}: no MX record names a node, so no mail can come");
-            Domains.fault(
-                "",
-                found,
-                "publish the records of: holdfast domain dns DOMAIN",
-            )
+            Domains.fault("", found, PUBLISH)
+        };
+        Finding {
+            examples: self.first_with_one_node.clone(),
+            ..finding
         }
     }
 }
@@ -117,7 +143,7 @@ mod tests {
     #[test]
     fn a_cluster_with_domains_is_ready_only_if_one_of_them_names_a_node() {
         for (with_mx, unprotected, unchecked, expected) in [
-            (0, 0, 0, "good domains: 0 domains, 0 not protected"),
+            (0, 0, 0, "fault domains: no domain is protected yet"),
             (1, 9, 0, "good domains: 10 domains, 9 not protected"),
             (0, 1, 0, "fault domains: 1 domain, 1 not protected: no MX"),
             (
@@ -133,10 +159,31 @@ mod tests {
                 with_mx,
                 unprotected,
                 unchecked,
-                filtered: 0,
+                ..Census::default()
             };
             let line = census.protection().to_string();
             assert!(line.starts_with(expected), "{line}");
+        }
+    }
+
+    #[test]
+    fn zones_with_one_node_are_counted_and_are_a_fault_if_no_zone_is_better() {
+        for (with_mx, verdict) in [(2, "good"), (1, "fault")] {
+            let census = Census {
+                all: with_mx,
+                with_mx,
+                with_one_node: 1,
+                first_with_one_node: vec!["a.example".into()],
+                ..Census::default()
+            };
+            let finding = census.protection();
+            assert_eq!(finding.verdict.word(), verdict);
+            assert!(
+                finding
+                    .found
+                    .ends_with("1 with only one node in the MX records")
+            );
+            assert_eq!(finding.examples, ["a.example"]);
         }
     }
 }

@@ -31,7 +31,7 @@ pub enum Verdict {
     NotTried { fix: Option<String> },
 }
 
-/// A fault is stored, and an erasure does not search it. So a fault must name no customer.
+/// A fault is stored, and an erasure does not search it. So a fault names customers only in `examples`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     pub subject: Subject,
@@ -40,6 +40,8 @@ pub struct Finding {
     pub verdict: Verdict,
     /// What was found, or why nothing was tried. It can be read without `of`.
     pub found: String,
+    /// Some of the domains that `found` ends with. They are shown, and not stored.
+    pub examples: Vec<String>,
 }
 
 impl Subject {
@@ -73,6 +75,7 @@ impl Subject {
             of: of.into(),
             verdict: Verdict::Good,
             found: found.into(),
+            examples: Vec::new(),
         }
     }
 

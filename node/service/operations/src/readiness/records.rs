@@ -178,7 +178,7 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
         }
     }
     let Some(&(kind, age)) = passed.first() else {
-        return Ok(Drill.fault("", "no drill has passed", run("leader-loss")));
+        return Ok(Drill.fault("", "no drill has passed", "holdfast drill run"));
     };
     let found = format!("the last drill passed {} ago", span(age));
     Ok(if age > DRILL_AGE_MAX {

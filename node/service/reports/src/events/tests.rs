@@ -81,7 +81,7 @@ fn a_node_that_dies_and_comes_back_is_reported_once_each_way() {
             ("leader", "n2 leads (term 2)", ""),
             (
                 "no_tolerance",
-                "no spare node: if one more fails, no mail is accepted; bring a node back, or add one",
+                down.text_of(&NO_SPARE).unwrap(),
                 "HoldfastNoFailureTolerance"
             ),
             (

@@ -6,7 +6,7 @@ use holdfast_mail::readable::span;
 use holdfast_report_proto::StatusReply;
 
 use super::{EventKinds, Gravity, node};
-use crate::status::health::Tolerance;
+use crate::status::health::{Tolerance, has_unfit_member};
 
 /// Nodes estimate logged time between two entries, so a smaller difference says nothing.
 const LOG_AHEAD_MS_MAX: u64 = 60_000;
@@ -94,9 +94,9 @@ pub static NO_NODE_ACCEPTS: ClusterFault = ClusterFault {
 pub static NO_SPARE: ClusterFault = ClusterFault {
     applies: |status| Tolerance::of(&status.nodes, None).nodes == 0,
     gravity: Gravity::Warning,
-    text: |_| {
-        "no spare node: if one more fails, no mail is accepted; bring a node back, or add one"
-            .into()
+    text: |status| {
+        let says = Tolerance::of(&status.nodes, None).says(has_unfit_member(&status.nodes));
+        format!("the cluster {says}")
     },
     alert: "HoldfastNoFailureTolerance",
     events: Some(EventKinds {

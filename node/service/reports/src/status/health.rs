@@ -5,6 +5,7 @@ use std::fmt;
 
 use holdfast_cluster::membership::ENTRIES_BEHIND_MAX;
 use holdfast_ledger::level;
+use holdfast_ledger::members::UNKNOWN_REGION;
 use holdfast_mail::readable::count;
 use holdfast_report_proto as report;
 
@@ -95,6 +96,7 @@ pub(crate) struct Tolerance {
     /// Some messages have no good copy already.
     pub(crate) has_unreadable_mail: bool,
     has_bad_links: bool,
+    lacks_regions: bool,
 }
 
 impl Tolerance {
@@ -109,15 +111,12 @@ impl Tolerance {
             *all_by_region.entry(&voter.region).or_default() += 1;
             *alive_by_region.entry(&voter.region).or_default() += usize::from(voter.spare);
         }
-        // Assume the worst case: the largest regions fail first.
-        let mut sizes: Vec<usize> = alive_by_region.into_values().collect();
-        sizes.sort_unstable_by(|a, b| b.cmp(a));
         let by_quorum = u32::try_from(alive.saturating_sub(majority)).unwrap_or(0);
         let few_copies = copies.filter(|copies| by_quorum > 0 && *copies <= by_quorum);
         let nodes = few_copies.map_or(by_quorum, |copies| copies.saturating_sub(1));
         let mut left = nodes as usize;
         let mut regions = 0;
-        for size in sizes {
+        for size in worst_case(alive_by_region) {
             if size == 0 || left < size {
                 break;
             }
@@ -130,7 +129,10 @@ impl Tolerance {
             few_copies,
             has_unreadable_mail: false,
             has_bad_links: voters.iter().any(|node| !node.broken_links.is_empty()),
-            placement_safe: all_by_region.values().all(|size| *size < majority),
+            placement_safe: worst_case(all_by_region)
+                .iter()
+                .all(|size| *size < majority),
+            lacks_regions: voters.iter().any(|node| node.region == UNKNOWN_REGION),
         }
     }
 
@@ -147,11 +149,30 @@ impl Tolerance {
             (0, _) if has_unfit => {
                 "has no spare node: if one more fails, no mail is accepted; bring a node back, or add one".to_owned()
             }
-            (0, _) => "has no spare node: if one fails, no mail is accepted; add a node".to_owned(),
+            (0, _) => "has no spare node: if one fails, no mail is accepted; a spare takes three nodes".to_owned(),
+            (_, 0) if self.lacks_regions => format!("can lose {nodes}"),
             (_, 0) => format!("can lose {nodes}, but no whole region"),
             (_, regions) => format!("can lose {nodes}, or {}", count(regions.into(), "region")),
         }
     }
+}
+
+/// The sizes of the regions, in the worst order of failure: the largest first. The nodes without a region may all be in
+/// the largest one.
+fn worst_case(mut by_region: BTreeMap<&str, usize>) -> Vec<usize> {
+    let unknown = by_region.remove(UNKNOWN_REGION).unwrap_or(0);
+    let mut sizes = Vec::from_iter(by_region.into_values().chain([0]));
+    sizes.sort_unstable_by(|a, b| b.cmp(a));
+    sizes[0] += unknown;
+    sizes
+}
+
+/// The names of the nodes whose files name no region, if there are any.
+#[must_use]
+pub fn without_region(nodes: &[report::NodeStatus]) -> Option<String> {
+    let unknown = nodes.iter().filter(|node| node.region == UNKNOWN_REGION);
+    let names = Vec::from_iter(unknown.map(|node| node.name.as_str()));
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// Whether too few voters have disk space for a quorum. Then every node answers 452.
@@ -181,10 +202,15 @@ pub(crate) fn health(quorum: bool, nodes: &[report::NodeStatus], tolerance: Tole
             "No quorum: no mail is accepted (senders keep it and try again), nothing acknowledged is lost. {cause}."
         ));
     }
-    let placement = if tolerance.placement_safe || nodes.len() < 3 {
-        ""
-    } else {
-        " One region has a majority of the voters: a commit may be on disk in that region only."
+    let placement = match without_region(nodes) {
+        _ if tolerance.placement_safe || nodes.len() < 3 => String::new(),
+        Some(names) => {
+            format!(" No region is set for {names}, so one failure may take several nodes.")
+        }
+        None => {
+            " One region has a majority of the voters: a commit may be on disk in that region only."
+                .to_owned()
+        }
     };
     let listed = |label: &str, names: &[&str]| match names {
         [] => String::new(),
@@ -307,7 +333,7 @@ mod tests {
         );
         assert_eq!(
             text(&three[..1]),
-            "Works. The cluster has no spare node: if one fails, no mail is accepted; add a node."
+            "Works. The cluster has no spare node: if one fails, no mail is accepted; a spare takes three nodes."
         );
         let mut closed = three.clone();
         (closed[2].name, closed[2].closed) = ("n3".into(), true);
@@ -400,6 +426,26 @@ mod tests {
     }
 
     #[test]
+    fn a_node_without_a_region_may_be_in_that_of_any_other() {
+        let may_fail = |regions: &[&str]| {
+            let nodes = Vec::from_iter(regions.iter().map(|region| node(region, true)));
+            let tolerance = Tolerance::of(&nodes, None);
+            (tolerance.nodes, tolerance.regions, tolerance.placement_safe)
+        };
+        assert_eq!(may_fail(&[UNKNOWN_REGION; 3]), (1, 0, false));
+        assert_eq!(may_fail(&["eu", "us", UNKNOWN_REGION]), (1, 0, false));
+        assert_eq!(
+            may_fail(&["a", "b", "c", "d", UNKNOWN_REGION]),
+            (2, 1, true)
+        );
+        let nodes = ["eu", "us", UNKNOWN_REGION].map(|region| node(region, true));
+        assert_eq!(
+            health(true, &nodes, Tolerance::of(&nodes, None)).to_string(),
+            "Healthy. The cluster can lose 1 node. No region is set for unknown, so one failure may take several nodes."
+        );
+    }
+
+    #[test]
     fn three_regions_tolerate_one_and_two_regions_none() {
         let tolerates = |nodes, regions, placement_safe| Tolerance {
             nodes,
@@ -408,6 +454,7 @@ mod tests {
             few_copies: None,
             has_unreadable_mail: false,
             has_bad_links: false,
+            lacks_regions: false,
         };
         let three = [node("eu", true), node("us", true), node("ap", true)];
         assert_eq!(Tolerance::of(&three, None), tolerates(1, 1, true));

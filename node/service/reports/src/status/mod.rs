@@ -34,7 +34,7 @@ use nodes::Consensus;
 use oldest_mail::{OldestMail, Queue};
 
 pub use copies::DAMAGED_COUNTED;
-pub use health::{Health, Verdict, is_joining, judge_for_older_node};
+pub use health::{Health, Verdict, is_joining, judge_for_older_node, without_region};
 
 /// Domains that are listed: those with the oldest mail.
 const DOMAINS_SHOWN: usize = 20;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use holdfast_context::Cluster;
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, Member};
+use holdfast_ledger::{KvError, KvRead, Member};
 use holdfast_mail::Domain;
 use holdfast_mail::checkup::{Finding, Preferences, Record, Zone, hosts_wanted, is_null};
 use holdfast_mail::routing::route::Exchanger;
@@ -31,6 +31,8 @@ pub struct Found {
 /// What a domain's zone should say.
 pub struct Advice {
     pub records: Vec<Record>,
+    /// Those of the records that the zone lacks, or may lack.
+    missing: Vec<Record>,
     /// The MX records that the customer must remove.
     pub in_the_way: Vec<Exchanger>,
     /// Whether the present MX records could be read.
@@ -41,6 +43,28 @@ pub struct Advice {
     pub text: String,
     /// The same for readers who have no command line.
     pub text_without_commands: String,
+    /// The comments that `text` begins with: what is in the way, or that the zone cannot be read.
+    notes: String,
+}
+
+impl Advice {
+    /// What is left to change in the zone, as lines of a zone file. Empty: nothing.
+    #[must_use]
+    pub fn changes(&self) -> String {
+        let records = self.missing.iter().map(|record| format!("{record}\n"));
+        [self.notes.clone()].into_iter().chain(records).collect()
+    }
+}
+
+/// Whether senders find only one node, although the cluster has more, and the domain's plan has more too.
+pub fn lacks_a_spare_host(view: &dyn KvRead, domain: &Domain) -> Result<bool, KvError> {
+    let zone = query::zone(view, domain)?.and_then(|record| record.zone);
+    let Some([only]) = zone.as_ref().map(|zone| &zone.nodes[..]) else {
+        return Ok(false);
+    };
+    let is_other = |member: &Member| !member.smtp_name.eq_ignore_ascii_case(only);
+    Ok(hosts_wanted(query::mx_hosts(view, domain)?) > 1
+        && query::members(view)?.iter().any(is_other))
 }
 
 /// The advice for the domain's zone, with this number of nodes. 0: the number in the plan.
@@ -98,6 +122,16 @@ pub fn advice<'a>(
             texts: texts.as_deref(),
         };
         let Preferences { primary, ours: at } = zone.preferences;
+        let is_missing = |record: &Record| {
+            let is_it = |mx: &Exchanger| ascii(&record.value).eq_ignore_ascii_case(&mx.host);
+            if ours.contains(&record.value) {
+                our_best != Some(at) || !named.iter().any(is_it)
+            } else {
+                // The zone may know the customer's server by another name.
+                others.is_empty()
+            }
+        };
+        let missing = zone.records().into_iter().filter(is_missing).collect();
         in_the_way.extend(named.into_iter().filter(|_| our_best != Some(at)));
         let outranks_us = |mx: &Exchanger| primary.is_none() && mx.preference <= at;
         in_the_way.extend(others.into_iter().filter(outranks_us));
@@ -120,11 +154,13 @@ pub fn advice<'a>(
         let text = |names_commands| format!("{notes}{}{tlsa}", zone.lines(names_commands));
         Ok(Advice {
             records: zone.records(),
+            missing,
             in_the_way,
             is_read: now.is_some(),
             is_first: primary.is_none(),
             text: text(true),
             text_without_commands: text(false),
+            notes,
         })
     })
 }

@@ -40,9 +40,11 @@ pub(super) async fn check(cluster: &Cluster, node: &Node, acme: Option<&Acme>) -
     let has_files = node.setup.as_ref().is_ok_and(|it| it.has_certificate_files);
     let host = ascii(&node.member.smtp_name);
     let fix = match acme {
-        _ if has_files => format!("on {name}, put a public certificate for {host} and its chain into smtp.tls_cert"),
+        _ if has_files => format!(
+            "on {name}, put a public certificate for {host} and its chain into smtp.tls_cert"
+        ),
         Some(_) => SHOW.to_owned(),
-        None => "holdfast cluster acme use --directory https://acme-v02.api.letsencrypt.org/directory --agree".to_owned(),
+        None => "holdfast cluster acme use --agree".to_owned(),
     };
     let presented = Presented {
         node: name,
