@@ -19,7 +19,7 @@ use crate::failure::{Exit, Failure};
 
 pub(crate) type Client = AdminClient<Channel>;
 
-const SOCKET_DEFAULT: &str = "/run/holdfast/admin.sock";
+pub(crate) const SOCKET_DEFAULT: &str = "/run/holdfast/admin.sock";
 const SOCKET_VARIABLE: &str = "HOLDFAST_SOCKET";
 /// The file of a node that was installed from the package. It can name another socket.
 pub(crate) const FILE_DEFAULT: &str = "/etc/holdfast/holdfast.toml";
@@ -52,6 +52,14 @@ fn remote_address(global: &Global) -> Option<String> {
             (!here).then(|| written.trim().to_owned())
         })
         .filter(|node| !node.is_empty())
+}
+
+/// Whether an option or a variable says which node to ask.
+pub(crate) fn names_a_node(global: &Global) -> bool {
+    let has_variable = [NODE_VARIABLE, SOCKET_VARIABLE]
+        .into_iter()
+        .any(|name| variable(name).is_some());
+    global.node.is_some() || global.socket.is_some() || has_variable
 }
 
 /// Returns the admin socket if opening it fails with EACCES or EPERM. Then it is unknown whether the node runs.
@@ -151,7 +159,7 @@ pub(crate) async fn at(socket: &Path) -> Result<Client, Failure> {
         return Err(match error.kind() {
             io::ErrorKind::NotFound => failure.fix(
                 "start the node: systemctl start holdfast; or name its socket with --socket, or its file with \
-                 --config",
+                 --config. On a new machine: holdfast setup MX-NAME",
             ),
             io::ErrorKind::PermissionDenied => {
                 failure.fix(
@@ -283,7 +291,9 @@ pub(crate) fn read_config(file: &Path) -> Result<Config, Failure> {
 /// What to do if a configuration file cannot be opened.
 pub(crate) fn fix_for_unreadable(file: &Path) -> Option<&'static str> {
     match std::fs::File::open(file).err()?.kind() {
-        io::ErrorKind::NotFound => Some("name the node's file with --config"),
+        io::ErrorKind::NotFound => {
+            Some("name the node's file with --config; on a new machine: holdfast setup MX-NAME")
+        }
         io::ErrorKind::PermissionDenied => Some("run this as root, or as the node's user"),
         _ => None,
     }

@@ -12,6 +12,7 @@
 //! | `messages/` | `mail …` |
 //! | `customers/` | `account`, `plan`, `usage`, `brand` |
 //! | `cluster/`, `node/`, `drill/` | `cluster` and `snapshot`; `node`, `serve` and `config`; `drill` |
+//! | `setup/` | `setup`: a new machine's file, its service, and its way into a cluster |
 //! | `access/` | `access`, `audit` |
 //! | `dev/`, `demo/` | the sandbox and its tour; `demo` |
 
@@ -32,6 +33,7 @@ mod failure;
 mod messages;
 mod node;
 mod output;
+mod setup;
 mod status;
 
 use std::process::ExitCode;
@@ -97,9 +99,10 @@ async fn run(cli: Cli) -> Result<Exit, Failure> {
 
 async fn dispatch(global: &Global, command: Command, output: Output) -> Result<Exit, Failure> {
     match command {
+        Command::Setup(asked) => setup::run(global, asked, output).await,
         Command::Serve(args) => serve::run(global, args).await,
         Command::Doctor(asked) => doctor::run(global, asked, output).await,
-        Command::Config(command) => config::run(command, output),
+        Command::Config(command) => config::run(global, command, output),
         Command::Status(asked) => status::run(global, asked, output).await,
         Command::Events(asked) => events::run(global, asked, output).await,
         Command::Top => top::run(&mut client::connect(global).await?).await,

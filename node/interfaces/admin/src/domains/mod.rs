@@ -128,7 +128,19 @@ fn pickup_acl_to_wire(pickup_acl: &PickupAcl) -> holdfast_proto::ledger::PickupA
 pub(super) async fn get(cluster: &Cluster, name: &str) -> Result<wire::Domain, Error> {
     let summary = report::summary(cluster, name).await?;
     // This can take long: during the grace after a shortened queue lifetime, it reads the domain's whole queue.
-    Ok(cluster.read_long(|view| to_wire(view, summary)).await?)
+    let read = cluster.read_long(|view| {
+        let name = summary.name.clone();
+        let mut domain = to_wire(view, summary)?;
+        if check::zone::lacks_a_spare_host(view, &name)? {
+            domain.says.push(format!(
+                "Its MX records name only one node: while that is down, no mail comes here. Add the others: holdfast \
+                 domain dns {}",
+                name.to_unicode()
+            ));
+        }
+        Ok(domain)
+    });
+    Ok(read.await?)
 }
 
 pub(super) async fn set(

@@ -3,6 +3,7 @@
 use holdfast_admin_proto as wire;
 use holdfast_mail::checkup::{Finding, Weight};
 use holdfast_operations::Error;
+use holdfast_operations::domains::check::zone::Advice;
 use holdfast_operations::domains::names;
 use holdfast_operations::domains::setup::restored;
 
@@ -16,6 +17,7 @@ pub(crate) async fn lines(
     let cluster = call.cluster()?;
     let record = names::current_record(&cluster, &request.name).await?;
     let advice = restored::advice(&cluster, &record, request.hosts).await?;
+    let changes = advice.as_ref().map(Advice::changes);
     let text = match advice {
         Some(advice) => advice.text,
         None => format!(
@@ -23,7 +25,7 @@ pub(crate) async fn lines(
             restored::WHY
         ),
     };
-    Ok(wire::DomainZoneReply { text })
+    Ok(wire::DomainZoneReply { text, changes })
 }
 
 pub(crate) async fn check(call: &Call, name: &str) -> Result<wire::DomainCheckReply, Error> {

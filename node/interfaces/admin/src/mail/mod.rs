@@ -5,6 +5,7 @@ pub(crate) mod message;
 
 use std::collections::BTreeSet;
 
+use futures::{StreamExt as _, stream};
 use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
@@ -210,9 +211,10 @@ pub(super) async fn deliver(
         }
     } else {
         let which = request.which.unwrap_or_default();
+        let filter = if request.all { wanted } else { required_filter };
         let wanted = Wanted {
             states: vec![State::Queued],
-            ..required_filter(&which)?
+            ..filter(&which)?
         };
         let mut walk = Walk::new(wanted, domain_filter(&cluster, &which.domain).await?);
         while let Some(page) = walk.next_in(&cluster, 1).await? {
@@ -222,37 +224,44 @@ pub(super) async fn deliver(
             }
         }
     }
-    let is_alone = domains.len() == 1;
+    let is_alone = domains.len() == 1 && !request.all;
     let mut reply = wire::DeliverReply::default();
+    let mut due = Vec::new();
     for domain in domains {
         // Skip a domain whose delivery is stopped. That is an error only if no other domain is selected.
         if let Some(stop) = cluster.may_leave(&domain)?.stop() {
             if is_alone {
                 return Err(stop.refusal().into());
             }
+            reply.paused += 1;
             continue;
         }
         reply.domains.push(domain.to_string());
         if request.dry_run {
             reply.messages += query::pending(&cluster.view(), &domain)?;
-            continue;
+        } else {
+            due.push(mail_action::deliver(&cluster, &call.person, domain));
         }
-        reply.messages += mail_action::deliver(&cluster, &call.person, domain).await?;
+    }
+    let mut begun = stream::iter(due).buffer_unordered(PAGE);
+    while let Some(messages) = begun.next().await {
+        reply.messages += messages?;
     }
     Ok(reply)
 }
 
-/// The domains in pages. The first page has the number of messages.
+/// The domains in pages. The first page has the numbers.
 pub(super) fn in_pages(reply: wire::DeliverReply) -> Vec<wire::DeliverReply> {
-    let mut messages = reply.messages;
+    let (mut messages, mut paused) = (reply.messages, reply.paused);
     let page = |domains| wire::DeliverReply {
         messages: std::mem::take(&mut messages),
+        paused: std::mem::take(&mut paused),
         domains,
     };
-    pages::paginate(reply.domains)
-        .into_iter()
-        .map(page)
-        .collect()
+    let mut pages = pages::paginate(reply.domains);
+    // The numbers need a page, also if no domain is left.
+    pages.resize(pages.len().max(1), Vec::new());
+    pages.into_iter().map(page).collect()
 }
 
 /// A trace in pages. The last page says what may be missing.

@@ -1,5 +1,6 @@
 //! The layout of the help: commands are grouped by task, `-h` shows the common options, and `--help` shows all.
 
+use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, Command, CommandFactory, FromArgMatches};
 
 use crate::cli::Cli;
@@ -14,7 +15,7 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
             ("Customers and bills", "account plan usage brand"),
             (
                 "Run the cluster",
-                "serve config cluster node snapshot drill access",
+                "setup serve config cluster node snapshot drill access",
             ),
             ("Try it on this machine", "dev demo"),
         ],
@@ -33,12 +34,12 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "holdfast domain",
         &[
-            ("Protect a domain", "add set dns setup check"),
-            ("Look", "list show outages"),
+            ("Every day", "list show add set check"),
+            ("Its DNS and its history", "dns outages"),
             ("Recipients", "recipients source verify-cache"),
             (
                 "The customer's server",
-                "pause restart-probation cancel-server-change route pickup-acl signing",
+                "setup pause restart-probation cancel-server-change route pickup-acl signing",
             ),
             ("Many domains", "apply export from-postfix"),
             (
@@ -50,8 +51,8 @@ const GROUPS: &[(&str, &[(&str, &str)])] = &[
     (
         "holdfast mail",
         &[
-            ("Find mail", "list show trace"),
-            ("Open mail", "deliver hold release delete undelete"),
+            ("Every day", "list show trace deliver"),
+            ("Stop mail", "hold release delete undelete"),
             ("Mail that the primary refused", "requeue bounce discard"),
             ("Finished mail", "redeliver dismiss purge"),
         ],
@@ -84,6 +85,7 @@ const SHORT_HELP: &[(&str, &str)] = &[
         "holdfast mail trace",
         "from to client message-id since until",
     ),
+    ("holdfast mail deliver", "all domain from to older dry-run"),
     (
         "holdfast mail redeliver",
         "domain from to bounced delivered missed since dry-run yes",
@@ -101,11 +103,48 @@ const SHORT_HELP: &[(&str, &str)] = &[
 /// The global options that `-h` shows.
 const SHORT_HELP_GLOBAL: &str = "config json";
 
+/// What administrators of other mail servers type from habit, and the commands that do it here.
+const HABITS: &[(&str, &str)] = &[
+    ("mailq", "holdfast mail list"),
+    ("flush", "holdfast mail deliver --all"),
+    (
+        "queue postqueue",
+        "holdfast mail list; to try all queued mail now: holdfast mail deliver --all",
+    ),
+    (
+        "postsuper",
+        "holdfast mail hold, release, delete or requeue",
+    ),
+    ("postcat", "holdfast mail show ID"),
+    (
+        "postconf",
+        "holdfast domain export; for this node: holdfast config check",
+    ),
+];
+
 /// Parses the command line. After printing help or a usage error, exits as clap does.
 pub(crate) fn parse() -> Cli {
     let mut command = with_help_layout(Cli::command(), "holdfast");
-    let parsed = Cli::from_arg_matches_mut(&mut command.get_matches_mut());
+    let matches = command.try_get_matches_from_mut(std::env::args_os());
+    let mut matches = matches.unwrap_or_else(|error| with_habit(error).exit());
+    let parsed = Cli::from_arg_matches_mut(&mut matches);
     parsed.unwrap_or_else(|error| error.format(&mut command).exit())
+}
+
+/// Replaces clap's guess at a similar word by the right command, if the unknown word is a habit.
+fn with_habit(mut error: clap::Error) -> clap::Error {
+    let Some(ContextValue::String(typed)) = error.get(ContextKind::InvalidSubcommand) else {
+        return error;
+    };
+    let habit = HABITS
+        .iter()
+        .find(|(words, _)| words.split(' ').any(|it| it == typed));
+    if let Some((_, right)) = habit {
+        error.remove(ContextKind::SuggestedSubcommand);
+        let tip = ContextValue::StyledStrs(vec![format!("type: {right}").into()]);
+        error.insert(ContextKind::Suggested, tip);
+    }
+    error
 }
 
 fn with_help_layout(command: Command, path: &str) -> Command {

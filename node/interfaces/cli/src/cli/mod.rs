@@ -12,6 +12,7 @@ use clap::{Args, CommandFactory, Parser, Subcommand, ValueEnum};
 
 use crate::access::Access;
 use crate::access::audit::Audit;
+use crate::client::{FILE_DEFAULT, names_a_node};
 use crate::cluster::Cluster;
 use crate::cluster::snapshot::Snapshot;
 use crate::customers::account::Account;
@@ -30,6 +31,7 @@ use crate::node::Node;
 use crate::node::config::Config;
 use crate::node::serve::Serve;
 use crate::output::Format;
+use crate::setup::Setup;
 use crate::status::Status;
 
 const EXIT_CODES: &str = "\
@@ -38,7 +40,7 @@ answered in time (the error says whether a change is still possible); 5 refused 
 70 (only `serve`) the node stopped to protect its data, and its log says why.";
 
 const FIRST_STEPS: &str = "\
-To see what Holdfast does: `holdfast dev --tour`. `holdfast COMMAND -h` has the usual options, and `--help` all.
+To see what Holdfast does: `holdfast dev --tour`. To begin: `holdfast setup MX-NAME`. `holdfast COMMAND -h` has the usual options, and `--help` all.
 
 If something is wrong: `holdfast status` shows the state of the cluster, `holdfast events` lists the problems and \
 their runbooks in /usr/share/doc/holdfast/runbooks, and `holdfast doctor` checks a machine or the cluster.";
@@ -77,7 +79,7 @@ pub(crate) struct Global {
         value_name = "FILE"
     )]
     pub(crate) identity: Option<PathBuf>,
-    /// Configuration file of the node to run or to ask
+    /// Configuration file of the node to run or to ask [default: /etc/holdfast/holdfast.toml]
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) config: Option<PathBuf>,
     /// If what the command adds or creates exists already, change nothing and succeed
@@ -104,14 +106,17 @@ enum FormatArg {
 }
 
 impl Global {
-    /// The file in `--config`. Without one, ends the process as clap does.
-    pub(crate) fn needed_config(&self, why: &str) -> &Path {
-        let Some(file) = &self.config else {
+    /// The file of this machine's node, for a command that works on that and on no other. If an option or a variable
+    /// names another node, the usual file would be the wrong one, and the process ends as clap does.
+    pub(crate) fn config_file(&self) -> &Path {
+        if self.config.is_none() && names_a_node(self) {
+            let why =
+                "this command works on a node's own machine, and needs its file: --config FILE";
             Cli::command()
                 .error(ErrorKind::MissingRequiredArgument, why)
                 .exit();
-        };
-        file
+        }
+        self.config.as_deref().unwrap_or(Path::new(FILE_DEFAULT))
     }
 
     pub(crate) fn format(&self) -> Format {
@@ -125,15 +130,18 @@ impl Global {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Run the node whose file --config names, until SIGTERM
+    /// Make this machine a node: write its file, start it, and create or join a cluster
+    ///
+    /// It overwrites no file and no data. After a failure, type it again.
+    Setup(Setup),
+    /// Run a node in this terminal, until SIGTERM
     Serve(Serve),
     /// Check configuration files
     #[command(subcommand)]
     Config(Config),
     /// Check this machine or the whole cluster, and print a fix for each problem
     ///
-    /// On a machine, it checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault). Without
-    /// --config, it reads /etc/holdfast/holdfast.toml.
+    /// On a machine, it checks clock, disk, ports, DNS, certificates and the other nodes (exit 3 on a fault).
     Doctor(Doctor),
     /// Show the state of the cluster and its mail
     Status(Status),
@@ -152,10 +160,10 @@ pub(crate) enum Command {
     #[command(subcommand)]
     Node(Node),
     /// Protect domains, and manage their settings, recipients and primaries
-    #[command(subcommand)]
+    #[command(subcommand, after_help = crate::domain::UNDO)]
     Domain(Domain),
     /// List mail, follow a message, and deliver, hold, delete or bounce mail
-    #[command(subcommand)]
+    #[command(subcommand, after_help = crate::messages::UNDO)]
     Mail(Mail),
     /// Have mailboxes and webhooks told of outages, and of mail at risk
     Notify(Notify),

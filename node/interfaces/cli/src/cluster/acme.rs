@@ -13,8 +13,9 @@ use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
 const USE: &str = r#"Example:
-  holdfast cluster acme use --directory https://acme-v02.api.letsencrypt.org/directory \
-      --contact mailto:ops@holdfast.example --agree"#;
+  holdfast cluster acme use --contact mailto:ops@holdfast.example --agree"#;
+
+const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 
 const NEW_KEY: &str = r#"Example:
   holdfast cluster acme new-key --after 7d"#;
@@ -26,8 +27,8 @@ pub(crate) enum Acme {
     /// command orders again at once
     #[command(after_help = USE)]
     Use {
-        /// The authority's directory, an https:// URL
-        #[arg(long, value_name = "URL")]
+        /// The authority's directory, an https:// URL. The default is Let's Encrypt
+        #[arg(long, value_name = "URL", default_value = LETS_ENCRYPT)]
         directory: String,
         /// A contact for the authority, such as mailto:ops@example.org; can be repeated
         #[arg(long = "contact", value_name = "URL")]
@@ -97,8 +98,8 @@ pub(crate) async fn run(
                     "The cluster orders a certificate for the names of all nodes at {directory}."
                 ))?;
                 eprintln!(
-                    "Each name must lead to a node that has [acme] listen on port 80 in its file. To see the progress: \
-                     holdfast cluster acme show"
+                    "Each name must lead to a node that answers on port 80: by acme.listen, or by holdfast-acme.socket. \
+                     To see the progress: holdfast cluster acme show"
                 );
             }
         }

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use holdfast_admin_proto::{
-    Empty, FinalizeRequest, InitRequest, InviteRequest, JoinRequest, LeaveRequest, Progress,
-    RotateCaRequest, StatusReply, TransferRequest,
+    Empty, FinalizeRequest, InitReply, InitRequest, InviteRequest, JoinRequest, LeaveRequest,
+    Progress, RotateCaRequest, StatusReply, TransferRequest,
 };
 use holdfast_mail::released;
 use serde_json::json;
@@ -184,11 +184,13 @@ async fn nodes_back(client: &mut Client, output: Output) -> Result<(), Failure> 
     output.result("cluster-nodes-back/v1", &value, text)
 }
 
+pub(crate) async fn found(client: &mut Client) -> Result<InitReply, Failure> {
+    let made = client::answer("no cluster was created", client.init(InitRequest {})).await;
+    made.map_err(|failure| failure.or_perhaps("the cluster may have been created"))
+}
+
 async fn init(client: &mut Client, output: Output) -> Result<(), Failure> {
-    let asked = client.init(InitRequest {});
-    let made = client::answer("no cluster was created", asked)
-        .await
-        .map_err(|failure| failure.or_perhaps("the cluster may have been created"))?;
+    let made = found(client).await?;
     let value = json!({"cluster_id": made.cluster_id, "node_id": made.node_id});
     let text = format!(
         "Cluster {} created. This node is its first member, with id {}.",
@@ -210,7 +212,8 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
     }
     output.line(&made.token)?;
     eprintln!(
-        "On the new node, type: holdfast cluster join TOKEN\nThe token works once, until {}. Keep it secret.",
+        "On the new machine, type: holdfast setup MX-NAME --join TOKEN\nIf its node runs already: holdfast cluster join \
+         TOKEN\nThe token works once, until {}. Keep it secret.",
         expires_at.unwrap_or_default()
     );
     if !made.notice.is_empty() {
@@ -219,14 +222,18 @@ async fn invite(client: &mut Client, ttl: Duration, output: Output) -> Result<()
     Ok(())
 }
 
-async fn join(client: &mut Client, token: String, output: Output) -> Result<(), Failure> {
-    let token = read_token(token)?;
+/// Lets the node join, and shows its progress. Returns its id.
+pub(crate) async fn redeem(client: &mut Client, token: String) -> Result<u64, Failure> {
     let begun = client.join(JoinRequest { token }).await;
-    let Progress { node_id, .. } = follow("this node did not join", begun, on_stderr)
-        .await
-        .map_err(|failure| {
-            failure.or_perhaps("this node may have joined, and does not take mail yet")
-        })?;
+    let joined = follow("this node did not join", begun, on_stderr).await;
+    let perhaps = "this node may have joined, and does not take mail yet";
+    Ok(joined
+        .map_err(|failure| failure.or_perhaps(perhaps))?
+        .node_id)
+}
+
+async fn join(client: &mut Client, token: String, output: Output) -> Result<(), Failure> {
+    let node_id = redeem(client, read_token(token)?).await?;
     let text = format!("This node has joined the cluster, with id {node_id}.");
     output.result("cluster-join/v1", &json!({"node_id": node_id}), &text)
 }
@@ -234,7 +241,7 @@ async fn join(client: &mut Client, token: String, output: Output) -> Result<(), 
 /// A token takes a few hundred bytes.
 const TOKEN_BYTES_MAX: u64 = 16 << 10;
 
-fn read_token(argument: String) -> Result<String, Failure> {
+pub(crate) fn read_token(argument: String) -> Result<String, Failure> {
     if argument != "-" {
         return Ok(argument);
     }

@@ -65,30 +65,36 @@ fn as_json(findings: &[ReadinessFinding]) -> Value {
     json!({"good": is_ready(findings), "findings": Vec::from_iter(each)})
 }
 
+/// Faults come first, then what was not tried, and last one line for all that is good. Findings with the same fix share it.
 fn as_text(findings: &[ReadinessFinding]) -> String {
+    let with = |verdict| findings.iter().filter(move |it| it.verdict() == verdict);
+    let left = Vec::from_iter(with(Verdict::Fault).chain(with(Verdict::NotTried)));
     let mut lines = Vec::new();
-    for finding in findings {
-        let verdict = word(finding.verdict()).replace('_', " ");
-        let (subject, found) = (plain(&finding.subject), plain(&finding.found));
-        lines.push(format!("{verdict:<9}  {subject:<11}  {found}"));
-        lines.extend(non_empty(&finding.fix).map(|fix| format!("           fix: {}", plain(fix))));
+    for alike in left.chunk_by(|a, b| (a.verdict, &a.fix) == (b.verdict, &b.fix)) {
+        lines.extend(alike.iter().map(|it| line(it)));
+        lines.extend(non_empty(&alike[0].fix).map(|fix| format!("           fix: {}", plain(fix))));
     }
+    // A good line about the domains can count some that are not protected.
+    let (domains, good): (Vec<_>, Vec<_>) =
+        with(Verdict::Good).partition(|it| it.subject == Subject::Domains.word());
+    let mut subjects = Vec::from_iter(good.iter().map(|it| plain(&it.subject)));
+    subjects.retain(|subject| left.iter().all(|it| it.subject != *subject));
+    subjects.dedup();
+    lines.extend(domains.into_iter().map(line));
+    lines.extend((!subjects.is_empty()).then(|| format!("good       {}", subjects.join(", "))));
     format!("{}\n\n{}", lines.join("\n"), summary(findings))
+}
+
+fn line(finding: &ReadinessFinding) -> String {
+    let verdict = word(finding.verdict()).replace('_', " ");
+    let (subject, found) = (plain(&finding.subject), plain(&finding.found));
+    format!("{verdict:<9}  {subject:<11}  {found}")
 }
 
 fn summary(findings: &[ReadinessFinding]) -> String {
     let count = |verdict: Verdict| findings.iter().filter(|it| it.verdict() == verdict).count();
     match (count(Verdict::Fault), count(Verdict::NotTried)) {
-        _ if is_ready(findings) => {
-            let domains = findings
-                .iter()
-                .find(|it| it.subject == Subject::Domains.word());
-            let domains = domains.map(|it| format!(" {}.", plain(&it.found)));
-            format!(
-                "Ready: all that the nodes can try is good.{}",
-                domains.unwrap_or_default()
-            )
-        }
+        _ if is_ready(findings) => "Ready: all that the nodes can try is good.".to_owned(),
         (0, untried) => format!("Not known to be ready: no fault, {untried} not tried."),
         (faults, untried) => {
             let faults = output::count(faults as u64, "fault");
@@ -107,6 +113,12 @@ mod tests {
             (Verdict::Good, "links", "n1 reaches n2", ""),
             (Verdict::NotTried, "port-25", "no server is known", ""),
             (Verdict::Fault, "backup", "there is none", "save one"),
+            (Verdict::Good, "ptr", "n1 has one", ""),
+            (Verdict::Fault, "ptr", "n2 has none", "ask the hoster"),
+            (Verdict::Fault, "ptr", "n3 has none", "ask the hoster"),
+            (Verdict::Good, "spf", "n1 passes", ""),
+            (Verdict::Good, "spf", "n2 passes", ""),
+            (Verdict::Good, "domains", "2 domains, 1 not protected", ""),
         ]
         .map(|(verdict, subject, found, fix)| ReadinessFinding {
             verdict: verdict.into(),
@@ -128,12 +140,16 @@ mod tests {
         assert_eq!(
             as_text(&findings),
             "\
-good       links        n1 reaches n2
-not tried  port-25      no server is known
 fault      backup       there is none
            fix: save one
+fault      ptr          n2 has none
+fault      ptr          n3 has none
+           fix: ask the hoster
+not tried  port-25      no server is known
+good       domains      2 domains, 1 not protected
+good       links, spf
 
-Not ready: 1 fault, 1 not tried."
+Not ready: 3 faults, 1 not tried."
         );
     }
 }

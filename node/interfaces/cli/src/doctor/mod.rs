@@ -25,19 +25,18 @@ use crate::node::config;
 use crate::output::{self, Output};
 use crate::{client, status};
 
+pub(crate) const WHAT_IS_LEFT: &str = "To see all that is left to do: holdfast doctor --cluster";
+
 const EXAMPLES: &str = r#"Examples:
   holdfast doctor
   holdfast doctor --cluster
   holdfast doctor --cluster --server mail.example.net"#;
 
-const NO_FILE: &str = "doctor needs the node's configuration file: holdfast doctor --config FILE. From another \
-                       machine: holdfast doctor --cluster";
-
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Doctor {
-    /// Try the whole cluster instead: links, spare nodes, outgoing port 25, DNS, certificate, portal, postmaster,
-    /// notices, quotas, backup and drill. It sends no mail (exit 3 on a fault, or if something could not be tried)
+    /// Try the whole cluster instead, and list what is left to do: links, spare nodes, outgoing port 25, DNS, certificate, portal, postmaster,
+    /// notices, domains, quotas, backup and drill. It sends no mail (exit 3 on a fault, or if something could not be tried)
     #[arg(long)]
     cluster: bool,
     /// The mail server at which each node tries its outgoing port 25 [default: customers' primaries]
@@ -100,24 +99,19 @@ pub(crate) async fn run(global: &Global, asked: Doctor, output: Output) -> Resul
     if asked.cluster {
         return cluster::run(global, asked.server, output).await;
     }
-    let global = with_usual_file(global);
-    let checks = examine(&global, global.needed_config(NO_FILE)).await;
+    if global.node.is_some() && global.config.is_none() {
+        let what = "`doctor` checks the machine that it runs on. From another machine: holdfast doctor --cluster";
+        return Err(Failure::new(what, "").exit(Exit::Usage));
+    }
+    // The node to ask is that of the file.
+    let mut global = global.clone();
+    global.config.get_or_insert(client::FILE_DEFAULT.into());
+    let checks = examine(&global, global.config_file()).await;
     let faulty = checks.iter().any(|check| check.verdict == Verdict::Fault);
     let lines = Vec::from_iter(checks.iter().map(line));
     output.result("doctor/v1", &as_json(&checks), &lines.join("\n"))?;
-    output.remark("To try the outgoing port 25 and the whole cluster: holdfast doctor --cluster");
+    output.remark(WHAT_IS_LEFT);
     Ok(Exit::of_check(!faulty))
-}
-
-/// Names the package's file if no option names a file or a remote node. The node to ask is then that of the file.
-fn with_usual_file(global: &Global) -> Global {
-    let mut global = global.clone();
-    let usual = Path::new(client::FILE_DEFAULT);
-    // A user who may not open the folder is told so by the first check.
-    if global.config.is_none() && global.node.is_none() && usual.try_exists().unwrap_or(true) {
-        global.config = Some(usual.to_owned());
-    }
-    global
 }
 
 fn as_json(checks: &[Check]) -> serde_json::Value {

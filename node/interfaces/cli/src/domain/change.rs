@@ -114,7 +114,11 @@ pub(super) async fn add(
         keep_private_addresses: false,
         route: Route::default(),
     };
-    set_and_print(client, &asked, Known::MustNot, "added", output).await
+    set_and_print(client, &asked, Known::MustNot, "added", output).await?;
+    if asked.dry_run || output.is_json() {
+        return Ok(());
+    }
+    super::dns::print_changes(client, &asked.name, output).await
 }
 
 pub(super) async fn modify(

@@ -4,6 +4,7 @@ use holdfast_admin_proto::DomainZoneRequest;
 use serde_json::json;
 
 use crate::client::{self, Client};
+use crate::doctor;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
 
@@ -22,6 +23,32 @@ pub(super) async fn zone(
     let records = Vec::from_iter(zone.text.lines().filter(|line| !line.starts_with(';')));
     let value = json!({"name": name, "records": records});
     output.result("domain-dns/v1", &value, zone.text.trim_end())
+}
+
+/// Prints what the zone of a new domain lacks, and the next step. The domain is added, so no error fails the command.
+pub(super) async fn print_changes(
+    client: &mut Client,
+    name: &str,
+    output: Output,
+) -> Result<(), Failure> {
+    let request = DomainZoneRequest {
+        name: name.to_owned(),
+        hosts: 0,
+    };
+    let zone = client::answer("", client.domain_zone(request)).await;
+    match zone.ok().and_then(|zone| zone.changes).as_deref() {
+        None => output.remark(&format!(
+            "Next, publish the records of: holdfast domain dns {name}"
+        )),
+        Some("") => output.remark(&format!(
+            "Its MX records name the nodes already. Next: holdfast domain check {name}"
+        )),
+        Some(changes) => {
+            output.line(format!("\nPublish this in its DNS zone:\n\n{changes}"))?;
+            output.remark(&format!("Then: holdfast domain check {name}"));
+        }
+    }
+    Ok(())
 }
 
 /// The name of a finding's severity (`Finding::weight`).
@@ -78,6 +105,9 @@ pub(super) async fn check(
                 silent.node, silent.why
             ))?;
         }
+    }
+    if is_good {
+        output.remark(doctor::WHAT_IS_LEFT);
     }
     Ok(Exit::of_check(is_good))
 }

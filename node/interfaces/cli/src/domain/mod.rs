@@ -211,6 +211,13 @@ pub(crate) enum Domain {
     Erase(erase::Erase),
 }
 
+pub(crate) const UNDO: &str = "\
+To undo:
+  add               remove
+  pause             pause --end
+  suspend, cancel   resume
+  remove, erase     nothing brings the mail back";
+
 const ADD: &str = r#"Examples:
   holdfast domain add example.org --primary mail.example.org:25
   holdfast domain add example.org --primary mx --lifetime 30d --quota 10GB --recipients verify"#;

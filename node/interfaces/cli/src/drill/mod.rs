@@ -4,6 +4,7 @@ mod page;
 
 use std::path::{Path, PathBuf};
 
+use clap::builder::ArgPredicate;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_admin_proto::{
     Drill as DrillRecord, DrillList, DrillRunRequest, DrillSchedule, Empty,
@@ -15,14 +16,16 @@ use serde_json::{Value, json};
 
 use crate::cli::{Global, values};
 use crate::client::{self, Client};
+use crate::doctor;
 use crate::failure::{Exit, Failure};
 use crate::output::{self, Output};
+use crate::status;
 
-const NO_DRILL: &str =
-    "No drill yet. To run one: holdfast drill run --kind leader-loss --duration 1m";
+const NO_DRILL: &str = "No drill yet. To run one: holdfast drill run";
 
 const RUN: &str = r#"Examples:
-  holdfast drill run --kind leader-loss --duration 1m --dry-run
+  holdfast drill run
+  holdfast drill run --kind node-loss --duration 10m --dry-run
   holdfast drill run --kind region-loss --region us --html report.html"#;
 
 const SCHEDULE_SET: &str = r#"Examples:
@@ -55,17 +58,21 @@ pub(crate) enum Drill {
 
 #[derive(Args, Debug)]
 pub(crate) struct DrillRun {
-    /// What fails
+    /// What fails [default: leader-loss; with fewer than three nodes, primary-outage]
     #[arg(long, value_enum)]
-    pub(crate) kind: DrillKind,
+    pub(crate) kind: Option<DrillKind>,
     /// The region that fails (region-loss, partition) [default: the smallest, not this node's]
     #[arg(long)]
     pub(crate) region: Option<String>,
     /// The node that fails (node-loss, disk-full, node-blocked): name or id [default: the cluster chooses]
     #[arg(long, value_name = "NODE")]
     pub(crate) target: Option<String>,
-    /// How long the failure lasts, at most 30m
-    #[arg(long, value_name = "TIME", value_parser = values::duration_ms, default_value = "5m")]
+    /// How long the failure lasts, at most 30m [default: 1m; with --kind, 5m]
+    #[arg(long, value_name = "TIME", value_parser = values::duration_ms, hide_default_value = true)]
+    #[arg(
+        default_value = "1m",
+        default_value_if("kind", ArgPredicate::IsPresent, "5m")
+    )]
     pub(crate) duration: u64,
     /// Canaries per second
     #[arg(long, value_name = "N", default_value_t = RATE)]
@@ -179,8 +186,13 @@ pub(crate) async fn run(global: &Global, command: Drill, output: Output) -> Resu
 
 async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<Exit, Failure> {
     let failed = "the drill was not started";
+    let kind = match asked.kind {
+        Some(kind) => kind,
+        None if status::ask(client).await?.nodes.len() < 3 => DrillKind::PrimaryOutage,
+        None => DrillKind::LeaderLoss,
+    };
     let request = DrillRunRequest {
-        kind: values::word(asked.kind),
+        kind: values::word(kind),
         region: asked.region.unwrap_or_default(),
         node: asked.target.unwrap_or_default(),
         duration_ms: asked.duration,
@@ -220,7 +232,11 @@ async fn begin(client: &mut Client, asked: DrillRun, output: Output) -> Result<E
         output.result("drill/v1", &as_json(&drill), text)?;
         return Ok(Exit::Done);
     }
-    show(&drill, asked.html.as_deref(), output)
+    let exit = show(&drill, asked.html.as_deref(), output)?;
+    if exit == Exit::Done {
+        output.remark(doctor::WHAT_IS_LEFT);
+    }
+    Ok(exit)
 }
 
 fn plan(drill: &DrillRecord, dry_run: bool) -> String {

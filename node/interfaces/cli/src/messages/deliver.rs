@@ -12,10 +12,13 @@ use crate::output::{self, Output};
 #[derive(Args, Debug)]
 pub(crate) struct WhichDomains {
     /// Ids from `mail list`
-    #[arg(value_name = "ID", required_unless_present = "filter")]
+    #[arg(value_name = "ID", required_unless_present_any = ["filter", "all"])]
     ids: Vec<String>,
     #[command(flatten)]
     pub(crate) filter: Filter,
+    /// All queued mail of all domains, but for those that are paused
+    #[arg(long, conflicts_with_all = ["filter", "ids"])]
+    all: bool,
     /// Only show the domains and the number of their messages
     #[arg(long)]
     dry_run: bool,
@@ -32,6 +35,7 @@ pub(super) async fn run(
         ids: which.ids,
         which: Some(wanted(&which.filter, now_ms)),
         dry_run: which.dry_run,
+        all: which.all,
         domain: String::new(),
     };
     let failed = "delivery was not started";
@@ -45,17 +49,27 @@ pub(super) async fn run(
     let mut reply = DeliverReply::default();
     while let Some(page) = pages.next(failed).await? {
         reply.messages += page.messages;
+        reply.paused += page.paused;
         reply.domains.extend(page.domains);
     }
     if output.is_json() {
         let value = json!({
             "domains": reply.domains,
             "messages": reply.messages,
+            "paused_domains": reply.paused,
             "dry_run": which.dry_run,
         });
         return output.json("mail-deliver/v1", &value);
     }
+    if reply.paused > 0 {
+        let paused = output::count(reply.paused, "paused domain");
+        output.line(format!(
+            "The mail of {paused} is left out. See: holdfast domain list --state paused"
+        ))?;
+    }
     let domains = match reply.domains.as_slice() {
+        [] if reply.paused > 0 => return Ok(()),
+        [] if which.all => return output.line("No mail is queued."),
         [] => {
             return output
                 .line("No such mail is queued. To try refused mail again: holdfast mail requeue");

@@ -34,8 +34,9 @@ const TRACE: &str = r#"Examples:
   holdfast mail trace 01J8ZQ4T6V0W8X2Y4Z6A8B0C2D
   holdfast mail trace --from ann@sender.example --to joe@ --since 2h"#;
 
-const DELIVER: &str = r#"Example:
-  holdfast mail deliver --domain example.org"#;
+const DELIVER: &str = r#"Examples:
+  holdfast mail deliver --domain example.org
+  holdfast mail deliver --all   # as postqueue -f"#;
 
 const BOUNCE: &str = r#"Example:
   holdfast mail bounce --domain example.org --dry-run"#;
@@ -47,6 +48,13 @@ const DELETE: &str = r#"Examples:
 const REDELIVER: &str = r#"Examples:
   holdfast mail redeliver --domain example.org --dry-run
   holdfast mail redeliver --domain example.org --delivered --since '2026-12-18 02:00'"#;
+
+pub(crate) const UNDO: &str = "\
+To undo:
+  hold              release
+  delete            undelete, within 24 hours
+  discard, bounce   redeliver, while the mail is kept; a sender that was notified stays notified
+  purge             nothing brings the mail back";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Mail {
@@ -70,7 +78,7 @@ pub(crate) enum Mail {
     Trace(TraceMail),
     /// Try delivery now, without waiting for the next attempt
     ///
-    /// For a domain, or for all domains that have such mail.
+    /// For a domain, or for all domains that have such mail. Mail on hold stays there.
     #[command(after_help = DELIVER)]
     #[command(alias = "flush")]
     Deliver(WhichDomains),
@@ -83,7 +91,7 @@ pub(crate) enum Mail {
     /// End refused mail, or with --queued other mail too, and notify its senders
     #[command(after_help = BOUNCE)]
     Bounce(WhichQueued),
-    /// Put mail on hold: it is neither delivered nor bounced until you release it
+    /// Put mail on hold: it is neither delivered nor bounced until `release`
     Hold(WhichOpen),
     /// Release mail on hold, so that it is delivered
     Release(WhichOpen),

@@ -5,24 +5,27 @@ use std::path::{Path, PathBuf};
 use clap::Subcommand;
 use holdfast_net::tls;
 
+use crate::cli::Global;
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
-const CHECK: &str = r#"Example:
-  holdfast config check /etc/holdfast/holdfast.toml"#;
+const CHECK: &str = r#"Examples:
+  holdfast config check
+  holdfast config check new.toml"#;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Config {
     /// Check a configuration file (exit 3 if it has a fault)
     #[command(after_help = CHECK)]
     Check {
-        /// The node's file
-        file: PathBuf,
+        /// The file [default: that of this machine's node]
+        file: Option<PathBuf>,
     },
 }
 
-pub(crate) fn run(command: Config, output: Output) -> Result<Exit, Failure> {
+pub(crate) fn run(global: &Global, command: Config, output: Output) -> Result<Exit, Failure> {
     let Config::Check { file } = command;
+    let file = file.unwrap_or_else(|| global.config_file().to_owned());
     let checked = holdfast_config::Config::read(&file);
     if output.is_json() {
         output.json(

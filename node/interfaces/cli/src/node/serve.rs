@@ -4,10 +4,12 @@ use clap::Args;
 use holdfast_node::ServeError;
 
 use crate::cli::Global;
+use crate::client;
 use crate::failure::{Exit, Failure};
 
-const EXAMPLE: &str = r#"Example:
-  holdfast serve --config /etc/holdfast/holdfast.toml"#;
+const EXAMPLE: &str = r#"Examples:
+  holdfast serve
+  holdfast serve --config n1.toml"#;
 
 #[derive(Args, Debug)]
 #[command(after_help = EXAMPLE)]
@@ -18,7 +20,7 @@ pub(crate) struct Serve {
 }
 
 pub(crate) async fn run(global: &Global, args: Serve) -> Result<Exit, Failure> {
-    let file = global.needed_config("serve needs the node's file: holdfast serve --config FILE");
+    let file = global.config_file();
     if args.die_with_parent {
         rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::TERM))
             .map_err(|error| Failure::new("the node was not started", error))?;
@@ -29,7 +31,7 @@ pub(crate) async fn run(global: &Global, args: Serve) -> Result<Exit, Failure> {
             .exit(Exit::Removed)
             .fix("stop its sockets too, or they start the node again: systemctl stop 'holdfast*.socket' holdfast.service")),
         Err(error) => {
-            let fix = error.fix();
+            let fix = client::fix_for_unreadable(file).map(str::to_owned).or(error.fix());
             let failure = Failure::new("the node stopped", error);
             Err(match fix {
                 Some(fix) => failure.fix(fix),

@@ -34,9 +34,7 @@ impl Data {
     /// The data of the node in `--config`. Refuses while the node runs, and if the node could not use the files
     /// that this user makes.
     pub(crate) fn of(global: &Global, failed: &str) -> Result<Self, Failure> {
-        let file = global.needed_config(
-            "this command needs the configuration file of a stopped node: --config FILE",
-        );
+        let file = global.config_file();
         let mut config = client::read_config(file)?;
         let socket = config.admin_socket();
         if UnixStream::connect(&socket).is_ok() {

@@ -6,6 +6,7 @@ use holdfast_admin_proto::{DomainStatus, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
 use holdfast_reports::faults::Gravity;
 use holdfast_reports::faults::node::{self, FETCHING};
+use holdfast_reports::status::without_region;
 
 use super::{Part, copies, leader};
 use crate::drill;
@@ -41,7 +42,7 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         None => format!("No leader is known (term {}).", status.term),
     });
     lines.push(format!("Cluster {}", status.cluster_id));
-    if !status.placement_safe && status.nodes.len() > 1 {
+    if !status.placement_safe && status.nodes.len() > 1 && without_region(&status.nodes).is_none() {
         let unsafe_ = "One region has a majority of the nodes: if it fails, the cluster stops.";
         lines.push(unsafe_.to_owned());
     }

@@ -123,7 +123,7 @@ fn a_certificate_is_ordered_shown_with_its_error_and_no_longer_ordered() {
     says(
         &ran,
         0,
-        "Each name must lead to a node that has [acme] listen on port 80",
+        "Each name must lead to a node that answers on port 80",
     );
     let begun = std::time::Instant::now();
     // No server listens there.

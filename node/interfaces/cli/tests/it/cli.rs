@@ -46,7 +46,7 @@ fn a_node_that_dies_before_its_answer_may_have_made_the_change() {
 #[test]
 fn wrong_usage_exits_with_2() {
     for arguments in [
-        &["serve"][..],
+        &["serve", "--socket", "of-another-node"][..],
         &["doctor", "--node", "a:1"],
         &["doctor", "--server", "mail.example"],
         &["domain", "add", "example.org"],
@@ -63,13 +63,12 @@ fn wrong_usage_exits_with_2() {
             "--directory",
             "https://ca.example",
         ],
-        &["cluster", "acme", "use", "--agree"],
+        &["cluster", "acme", "use"],
         &[
             "access", "grant", "ann", "--role", "root", "--out", "/tmp/x",
         ],
         &["status", "--node", "a:1", "--socket", "b"],
         &["node", "replace", "n1"],
-        &["drill", "run"],
         &["drill", "run", "--kind", "earthquake"],
         &["plan", "add", "basic"],
         &["plan", "add", "basic", "--price", "5"],

@@ -28,7 +28,7 @@ const CREATE: &[(&str, &str)] = &[
 ];
 
 /// These create something too, and have their own steps in the test.
-const CREATE_TOO: &str = "cluster join, domain apply";
+const CREATE_TOO: &str = "cluster join, domain apply, setup";
 
 /// These warn that the option has no effect.
 const NEW_EACH_TIME: &str = "cluster invite, cluster rotate-ca, cluster recover start, account password, drill run, snapshot restore";
@@ -99,6 +99,14 @@ fn a_second_run_succeeds_and_changes_nothing() {
     let audit = run(&node, "audit").stdout;
     assert!(run(&node, "domain apply DIR/domains.csv").status.success());
     assert_eq!(run(&node, "audit").stdout, audit);
+
+    let file = std::fs::read(&node.file).expect("its file");
+    says(
+        &run(&node, "setup localhost.example"),
+        0,
+        r#""wrote_file":false"#,
+    );
+    assert_eq!(std::fs::read(&node.file).expect("its file"), file);
 
     // A file with the name is not yet the thing.
     says(&run(&node, "snapshot save DIR/domains.csv"), 1, "exists");

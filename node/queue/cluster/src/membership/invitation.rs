@@ -208,6 +208,11 @@ pub fn redeem<'a>(
     })
 }
 
+/// The id of the cluster that has made a token.
+pub fn cluster_of(token: &str) -> Result<Vec<u8>, MembershipError> {
+    Ok(read_token(token)?.cluster_id.to_vec())
+}
+
 /// Extracts the token from pasted text. E-mail breaks long lines, quotes them, and puts them into brackets.
 fn read_token(text: &str) -> Result<wire::Token, MembershipError> {
     let is_of_a_token = |c: &char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');

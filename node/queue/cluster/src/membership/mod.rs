@@ -57,7 +57,7 @@ use crate::raft::types::VoterSets;
 pub use blocked::blocked;
 pub use health::{Behind, ENTRIES_BEHIND_MAX, Fitness, Unfit, fails_self_test};
 use invitation::TOKEN_PREFIX;
-pub use invitation::{invite, redeem};
+pub use invitation::{cluster_of, invite, redeem};
 pub use leadership::{hand_over, next_leader};
 pub use promotion::promote;
 pub use redundancy::{copies_min, may_spare, others_have_all};

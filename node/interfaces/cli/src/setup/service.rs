@@ -1,0 +1,100 @@
+//! Starts the node with systemd, or says how to start it without.
+
+use std::path::Path;
+use std::process::Command;
+
+use holdfast_node::permissions::User;
+
+use super::file::NodeFile;
+use super::shell_word;
+use crate::client::{self, Client, FILE_DEFAULT};
+use crate::failure::{Exit, Failure};
+use crate::output::Output;
+use crate::status;
+
+const UNITS: [&str; 2] = ["holdfast-smtp.socket", "holdfast.service"];
+
+/// Who starts the node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Service {
+    Systemd,
+    ByHand,
+}
+
+impl Service {
+    /// The units read only the usual file. The folder shows that systemd runs (sd_booted(3)).
+    pub(super) fn for_file(path: &Path) -> Self {
+        let has_units = path == Path::new(FILE_DEFAULT)
+            && Path::new("/run/systemd/system").is_dir()
+            && systemctl("cat").is_ok();
+        if has_units {
+            Self::Systemd
+        } else {
+            Self::ByHand
+        }
+    }
+
+    /// Connects to the node. `None`: it does not run, and must be started by hand.
+    pub(super) async fn start(
+        self,
+        file: &NodeFile,
+        output: Output,
+    ) -> Result<Option<Client>, Failure> {
+        let socket = file.config.admin_socket();
+        let mut running = client::at(&socket).await.ok();
+        if self == Self::ByHand {
+            return Ok(running);
+        }
+        // A node that waits for a cluster has no mail, and may have read another file than today's.
+        let is_waiting = match &mut running {
+            Some(node) => match status::ask(node).await {
+                Ok(status) => status.cluster_id.is_empty(),
+                Err(failure) => failure.is(Exit::Refused),
+            },
+            None => false,
+        };
+        let started = systemctl("enable")
+            .and_then(|()| systemctl(if is_waiting { "restart" } else { "start" }));
+        started.map_err(|why| {
+            Failure::new("the node was not started", why).fix(
+                "`holdfast doctor` names usual causes, such as another mail server on port 25, and `journalctl -u \
+                 holdfast` has the node's log. Then type this command again",
+            )
+        })?;
+        output.remark("The node runs, and starts at each boot (holdfast.service).");
+        client::at(&socket).await.map(Some)
+    }
+}
+
+fn systemctl(verb: &str) -> Result<(), String> {
+    let ran = Command::new("systemctl").arg(verb).args(UNITS).output();
+    let ran = ran.map_err(|error| format!("systemctl: {error}"))?;
+    if ran.status.success() {
+        return Ok(());
+    }
+    let said = String::from_utf8_lossy(&ran.stderr);
+    Err(format!(
+        "systemctl {verb}: {}",
+        said.lines().next().unwrap_or_default()
+    ))
+}
+
+/// The node must run as the owner of its data, and needs the right to listen on port 25.
+pub(super) fn line_to_start(file: &NodeFile) -> String {
+    let mut line = "holdfast serve".to_owned();
+    if file.path != Path::new(FILE_DEFAULT) {
+        line = format!(
+            "{line} --config {}",
+            shell_word(&file.path.to_string_lossy())
+        );
+    }
+    match User::owner_of(&file.config.data_dir)
+        .filter(|owner| *owner != User::me() && !owner.is_root())
+    {
+        Some(owner) => format!(
+            "setpriv --reuid {0} --regid {0} --clear-groups --inh-caps +net_bind_service --ambient-caps +net_bind_service {line}",
+            owner.name()
+        ),
+        None => line,
+    }
+}
