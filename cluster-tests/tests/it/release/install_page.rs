@@ -1,5 +1,5 @@
 //! Follows `ops/manual/install.md` on three new machines. The test types each line of "Set up a cluster" where the page
-//! says, and then finds the page's message in the queue.
+//! says, pastes the lines that the first machine prints, and publishes the records that `domain add` prints.
 
 use std::fs;
 use std::net::IpAddr;
@@ -9,71 +9,96 @@ use std::time::Duration;
 use holdfast_cluster_tests::harness::{
     Network, Server, have_address, in_its_own_world, wait_without_failing,
 };
-use holdfast_cluster_tests::story::{Zone, send};
+use holdfast_cluster_tests::story::{Mailbox, Zone, send};
 
 use super::package;
 
 /// The headings of the page, and the machines that each names.
-const PLACES: [(&str, &[usize]); 4] = [
+const PLACES: [(&str, &[usize]); 5] = [
     ("On each machine", &[0, 1, 2]),
     ("On the first machine", &[0]),
-    ("On the other two machines", &[1, 2]),
+    ("On the second machine", &[1]),
+    ("On the third machine", &[2]),
     ("On any machine", &[ANY]),
 ];
 pub(super) const ANY: usize = 2;
-
-/// What stands in the lines of the example file that say `change`: the node, its region and its name for customers. The
-/// example is the first machine's file.
-pub(super) const NAMES: [[&str; 3]; 3] = [
-    ["fra1", "eu", "mx1"],
-    ["nyc1", "us", "mx2"],
-    ["sin1", "ap", "mx3"],
-];
 
 /// What the test does in place of commands that need the Internet.
 type StandIn = fn(&Server, &str);
 const STAND_INS: [(&str, StandIn); 2] =
     [("apt install ", install_package), ("swaks ", send_message)];
 
-/// The name server, and the primary of example.org. No server listens at the primary.
+/// The name server, and the primary of example.org.
 const DNS: [u8; 4] = [192, 0, 2, 53];
 const PRIMARY: [u8; 4] = [192, 0, 2, 25];
 
 #[test]
 #[ignore = "needs systemd; needs root"]
-fn the_page_makes_a_cluster_that_queues_mail() {
+fn ten_commands_protect_a_domain_deliver_a_message_and_pass_a_drill() {
     in_its_own_world(|| {
         let _network = Network::new(3);
         let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
-        let _zone = publish(&servers);
-        follow(&servers);
+        let mut internet = Internet::around(&servers);
+        internet.primary.come_up();
+        let commands = follow(&servers, |records| internet.publish(records));
+        assert!(commands <= 10, "{commands} commands");
+
+        wait_until_it_says(&servers[ANY], "holdfast domain list", " protected");
+        assert_eq!(internet.primary.wait_for(1)[0].subject(), "test");
+        let status = enter(&servers[ANY], "holdfast status");
+        let honest = "Healthy. The cluster can lose 1 node. No region is set for mx1, mx2, mx3";
+        assert!(status.starts_with(honest), "{status}");
+        let logs: String = servers.iter().map(package::log).collect();
+        for what in ["accepted", "delivered"] {
+            let mut lines = logs
+                .lines()
+                .filter(|it| it.contains(&format!("mail: {what} ")));
+            let named = r#"from="<bob@sender.example>" to="<postmaster@example.org>""#;
+            assert!(lines.any(|it| it.contains(named)), "{what}:\n{logs}");
+        }
     });
 }
 
-pub(super) fn follow(servers: &[Server]) {
-    let lines = lines("install.md", "Set up a cluster");
-    let mut tokens: Vec<String> = Vec::new();
-    for (machines, line) in &lines {
-        for machine in *machines {
-            let server = &servers[*machine];
-            let typed = if line.contains("TOKEN") {
-                line.replace("TOKEN", &tokens.remove(0))
+/// Types the page, and returns the number of its commands. `publish` gets the records for the domain's zone.
+pub(super) fn follow(servers: &[Server], mut publish: impl FnMut(&str)) -> usize {
+    let mut to_paste = Vec::new();
+    let mut commands = 0;
+    for (machines, line) in lines("install.md", "Set up a cluster") {
+        for machine in machines {
+            commands += 1;
+            let typed = if let Some(start) = line.strip_suffix("TOKEN") {
+                let pasted: String = to_paste.remove(0);
+                assert!(pasted.starts_with(start), "{pasted}");
+                pasted
+            } else if line == "holdfast drill run" {
+                assert_no_warning(servers);
+                format!("{line} --duration 20s")
             } else {
                 line.clone()
             };
-            let said = enter(server, &typed);
-            if line == "holdfast cluster invite" {
-                tokens.push(said.trim().to_owned());
-            } else if line.starts_with("cp ") {
-                change_example(server, NAMES[*machine]);
+            let said = enter(&servers[*machine], &typed);
+            to_paste.extend(lines_to_paste(&said));
+            if let Some((_, records)) = said.split_once("in its DNS zone:\n") {
+                publish(records);
             }
         }
     }
+    commands
+}
 
-    wait_for_a_spare(&servers[ANY]);
-    // The page ends with the list of queued mail.
-    let (_, list) = lines.last().expect("lines");
-    wait_until_it_says(&servers[ANY], list, "postmaster@example.org");
+pub(super) fn lines_to_paste(said: &str) -> Vec<String> {
+    let lines = said.lines().map(str::trim);
+    Vec::from_iter(
+        lines
+            .filter(|it| it.starts_with("holdfast setup "))
+            .map(str::to_owned),
+    )
+}
+
+fn assert_no_warning(servers: &[Server]) {
+    for log in servers.iter().map(package::log) {
+        assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{log}");
+    }
 }
 
 pub(super) fn wait_for_a_spare(server: &Server) {
@@ -159,29 +184,40 @@ fn send_message(server: &Server, line: &str) {
     assert!(answer.text.contains(" of 3 nodes"), "{}", answer.text);
 }
 
-/// Changes only the lines that say `change`.
-fn change_example(server: &Server, [node, region, exchanger]: [&str; 3]) {
-    let file = package::FILE;
-    server.must(&format!(
-        "sed -i '/# change: /{{s/fra1/{node}/; s/\"eu\"/\"{region}\"/; s/mx1/{exchanger}/}}' {file}"
-    ));
+/// A name server that knows the machines, and the primary of example.org, which is down at first.
+pub(super) struct Internet {
+    pub(super) primary: Mailbox,
+    zone: Zone,
+    records: String,
 }
 
-/// Gives the machines a name server that knows their names.
-fn publish(servers: &[Server]) -> Zone {
-    have_address(DNS.into());
-    have_address(PRIMARY.into());
-    let mut records = format!("mail.example.org. A {}\n", IpAddr::from(PRIMARY));
-    for (server, [node, _, exchanger]) in servers.iter().zip(NAMES) {
-        for name in [node, exchanger] {
-            records += &format!("{name}.holdfast.example. A {}\n", server.address());
+impl Internet {
+    pub(super) fn around(servers: &[Server]) -> Self {
+        have_address(DNS.into());
+        have_address(PRIMARY.into());
+        let mut records = format!(
+            "example.org. MX 10 mail.example.org.\nmail.example.org. A {}\n",
+            IpAddr::from(PRIMARY)
+        );
+        for (number, server) in (1..).zip(servers) {
+            records += &format!("mx{number}.holdfast.example. A {}\n", server.address());
+            let dns = IpAddr::from(DNS);
+            server.must(&format!(
+                "rm -f /etc/resolv.conf; echo nameserver {dns} >/etc/resolv.conf"
+            ));
         }
-        let dns = IpAddr::from(DNS);
-        server.must(&format!(
-            "rm -f /etc/resolv.conf; echo nameserver {dns} >/etc/resolv.conf"
-        ));
+        let zone = Zone::at((DNS, 53).into(), Duration::ZERO);
+        zone.says(&records);
+        let primary = Mailbox::at((PRIMARY, 25).into());
+        Self {
+            primary,
+            zone,
+            records,
+        }
     }
-    let zone = Zone::at((DNS, 53).into(), Duration::from_secs(60));
-    zone.says(&records);
-    zone
+
+    pub(super) fn publish(&mut self, records: &str) {
+        self.records += records;
+        self.zone.says(&self.records);
+    }
 }

@@ -4,6 +4,7 @@ mod ansible;
 mod erasure;
 mod going_live;
 mod install_page;
+mod one_node;
 pub(crate) mod package;
 mod stored_data;
 pub(crate) mod upgrade;

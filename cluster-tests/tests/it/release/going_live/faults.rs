@@ -28,7 +28,7 @@ enum Cause {
 const FAULTS: [Fault; 10] = [
     Fault {
         subject: "port-25",
-        culprit: "nyc1",
+        culprit: "mx2",
         cause: Cause::Typed {
             plant: "iptables -A OUTPUT -p tcp --dport 25 -j REJECT --reject-with tcp-reset",
             mend: "iptables -F",
@@ -76,7 +76,7 @@ const FAULTS: [Fault; 10] = [
     },
     Fault {
         subject: "postmaster",
-        culprit: "nyc1",
+        culprit: "mx2",
         cause: Cause::Setting("s/postmaster@example.org/postmaster@unprotected.example/"),
     },
     Fault {
@@ -89,7 +89,7 @@ const FAULTS: [Fault; 10] = [
     },
     Fault {
         subject: "links",
-        culprit: "nyc1",
+        culprit: "mx2",
         cause: Cause::Typed {
             plant: "iptables -A OUTPUT -d 198.51.100.1 -p tcp --dport 7400 -j REJECT --reject-with tcp-reset",
             mend: "iptables -F",

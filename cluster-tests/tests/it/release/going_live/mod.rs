@@ -24,15 +24,25 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
     in_its_own_world(|| {
         note("install.md");
         let mut world = World::new();
-        install_page::follow(&world.servers);
         world.primary.start();
-        let undone = ["spf", "certificate", "notices", "quota", "backup", "drill"];
+        install_page::follow(&world.servers, |records| {
+            panic!("the zone has them: {records}")
+        });
+        let undone = [
+            "spare",
+            "spf",
+            "certificate",
+            "postmaster",
+            "notices",
+            "quota",
+            "backup",
+        ];
         faults::wait_until_named(&world, &undone, "");
         wait_for("remarks", || has_remarks(&world).then_some(()));
         the_receiver_refuses_mail_without_spf();
 
         let mut page = Page(install_page::lines("going-live.md", "The cluster"));
-        name_the_portal_and_open_the_metrics(&world);
+        change_the_files(&world);
         page.type_through(&world, "systemctl restart");
         wait_for_a_spare(world.any());
         let records = page.type_through(&world, "cluster dns");
@@ -43,8 +53,7 @@ fn two_pages_make_a_cluster_that_has_tried_everything_and_pages_when_it_is_gone(
         assert!(!said.contains("self-signed"), "{said}");
         page.type_through(&world, "notify test");
         the_links_of_the_notice_open_at_each_node(&world);
-        wait_for_a_spare(world.any());
-        page.type_through(&world, "drill run");
+        page.type_through(&world, "drill schedule");
         faults::wait_until_all_is_good(&world);
         page.type_through(&world, "doctor --cluster");
         wait_for("no remarks", || (!has_remarks(&world)).then_some(()));
@@ -94,8 +103,7 @@ impl Page {
 fn filled_in(world: &World, word: &str) -> String {
     match word {
         "CODE" => word_after(&world.mail_with("Your code: ").text(), "Your code: "),
-        "1m" => "20s".to_owned(),
-        _ if word.starts_with("https://") => world.acme_directory(),
+        "--agree" => format!("--agree --directory {}", world.acme_directory()),
         _ => word.to_owned(),
     }
 }
@@ -105,12 +113,12 @@ fn word_after(text: &str, label: &str) -> String {
     rest.split_whitespace().next().expect(text).to_owned()
 }
 
-fn name_the_portal_and_open_the_metrics(world: &World) {
+fn change_the_files(world: &World) {
     let file = package::FILE;
-    for server in &world.servers {
+    for (server, region) in world.servers.iter().zip(["eu", "us", "ap"]) {
         let address = server.address();
         server.must(&format!(
-            "printf '[portal]\\nurl = \"{PORTAL}\"\\n' >>{file}"
+            "printf 'region = \"{region}\"\\nsmtp.postmaster = \"postmaster@example.org\"\\nportal.url = \"{PORTAL}\"\\n' >>{file}"
         ));
         server.must(&format!("sed -i s/127.0.0.1:9400/{address}:9400/ {file}"));
     }

@@ -8,7 +8,7 @@ use holdfast_cluster_tests::harness::{DNS, Network, Server, have_address, wait_f
 use holdfast_cluster_tests::story::{Delivered, Pebble, Postfix, SignedZone, need_programs};
 use tempfile::NamedTempFile;
 
-use crate::release::install_page::{ANY, NAMES};
+use crate::release::install_page::ANY;
 use crate::release::package;
 
 /// The mailbox at the receiver.
@@ -124,8 +124,8 @@ impl Drop for World {
             let ran = self.any().run(&format!("holdfast {command}"));
             eprintln!("holdfast {command}:\n{}", package::said(&ran));
         }
-        for (server, [node, ..]) in self.servers.iter().zip(NAMES) {
-            eprintln!("the log of {node}:\n{}", package::log(server));
+        for (number, server) in (1..).zip(&self.servers) {
+            eprintln!("the log of mx{number}:\n{}", package::log(server));
         }
     }
 }
@@ -161,8 +161,9 @@ fn first_records(servers: &[Server]) -> String {
          holdfast.example. TXT provider\n\
          sender.example. A {RECEIVER}\n"
     );
-    for ((number, server), [node, _, exchanger]) in (1..).zip(servers).zip(NAMES) {
-        for name in [node, exchanger, "portal"] {
+    for (number, server) in (1..).zip(servers) {
+        let exchanger = format!("mx{number}");
+        for name in [&exchanger, "portal"] {
             records += &format!("{name}.holdfast.example. A {}\n", server.address());
         }
         records += &format!(

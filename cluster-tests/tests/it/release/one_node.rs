@@ -1,0 +1,123 @@
+//! An operator begins with one machine, makes the usual mistakes, upgrades it, and grows to three.
+
+use holdfast_cluster_tests::harness::{Network, Server, in_its_own_world};
+use holdfast_cluster_tests::story::send;
+
+use super::install_page::{Internet, enter, lines_to_paste, wait_until_it_says};
+use super::package::{self, FILE};
+
+const SETUP: &str = "holdfast setup mx1.holdfast.example --region eu";
+
+#[test]
+#[ignore = "needs systemd; needs root"]
+fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
+    in_its_own_world(|| {
+        let _network = Network::new(3);
+        let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
+        let mut internet = Internet::around(&servers);
+        servers.iter().for_each(package::install);
+        let first = &servers[0];
+        setup_is_repeated_after_each_mistake(first);
+
+        let said = enter(
+            first,
+            "holdfast domain add example.org --primary mail.example.org",
+        );
+        let (_, records) = said.split_once("in its DNS zone:\n").expect("a block");
+        assert_eq!(records.trim(), "example.org. MX 20 mx1.holdfast.example.");
+        internet.publish(records);
+        let queued = send(
+            (first.address(), 25).into(),
+            "bob@sender.example",
+            "ann@example.org",
+            "kept",
+        );
+        assert_eq!(queued.code, 250, "{queued:?}");
+        assert!(enter(first, "holdfast drill run --duration 3s").contains("primary-outage"));
+
+        // The steps of an upgrade, as the refusal of the drain names them.
+        let stop = "systemctl stop 'holdfast*.socket' holdfast.service";
+        fails(first, "holdfast node drain mx1", stop);
+        first.must(&format!("{stop} && systemctl start holdfast"));
+        wait_until_it_says(
+            first,
+            "holdfast cluster finalize-upgrade",
+            "Nothing to finalize",
+        );
+        internet.primary.come_up();
+        assert_eq!(internet.primary.wait_for(1)[0].subject(), "kept");
+
+        let lines = lines_to_paste(&enter(first, SETUP));
+        a_cluster_that_was_created_by_mistake_is_not_taken_for_a_join(&servers[1], &lines[0]);
+        for (server, line) in servers[1..].iter().zip(&lines) {
+            enter(server, line);
+            enter(server, line);
+        }
+        assert_eq!(lines_to_paste(&enter(first, SETUP)), [""; 0]);
+        a_zone_with_one_node_is_pointed_out(first, &mut internet);
+    });
+}
+
+fn fails(server: &Server, line: &str, words: &str) {
+    let ran = server.run(line);
+    let said = package::said(&ran);
+    assert!(
+        !ran.status.success() && said.contains(words),
+        "{line}\n{said}"
+    );
+}
+
+fn setup_is_repeated_after_each_mistake(server: &Server) {
+    fails(
+        server,
+        "holdfast setup mx1.holdfast.exmaple",
+        "A or AAAA record",
+    );
+    fails(
+        server,
+        &format!("{SETUP} --join holdfast1.torn"),
+        "a part of the token is missing",
+    );
+    server.must(&format!("test ! -e {FILE}"));
+
+    server.must("systemd-run --unit other-mta --socket-property ListenStream=25 sleep 1000");
+    fails(server, SETUP, "port 25");
+    server.must("systemctl stop other-mta.socket");
+    let file = server.must(&format!(
+        "echo 'history.keep = \"7d\"' >>{FILE}; cat {FILE}"
+    ));
+    fails(server, "holdfast setup mx2.holdfast.example", "smtp.name");
+    assert!(enter(server, SETUP).contains("no spare"));
+    assert_eq!(server.must(&format!("cat {FILE}")), file);
+
+    server.must(&format!("mv {FILE} /root/file"));
+    fails(server, SETUP, "has the data of a node");
+    server.must(&format!("mv /root/file {FILE}"));
+}
+
+fn a_cluster_that_was_created_by_mistake_is_not_taken_for_a_join(server: &Server, line: &str) {
+    enter(server, "holdfast setup mx2.holdfast.example");
+    fails(server, line, "empty its data_dir");
+    server.must("systemctl stop 'holdfast*.socket' holdfast.service && rm -r /var/lib/holdfast/*");
+}
+
+fn a_zone_with_one_node_is_pointed_out(server: &Server, internet: &mut Internet) {
+    let (show, doctor) = (
+        "holdfast domain show example.org",
+        "holdfast doctor --cluster",
+    );
+    let says = |line: &str, words: &str| package::said(&server.run(line)).contains(words);
+    enter(server, "holdfast domain check example.org");
+    let fault = "fault      domains      1 domain, 0 not protected, 1 with only one node in the MX records (example.org)";
+    wait_until_it_says(server, doctor, fault);
+    assert!(says(show, "only one node"));
+
+    enter(server, "holdfast plan add small --hosts 1");
+    enter(server, "holdfast domain set example.org --plan small");
+    assert!(!says(show, "only one node") && !says(doctor, "only one node"));
+    enter(server, "holdfast domain set example.org --plan none");
+
+    internet.publish("example.org. MX 20 mx2.holdfast.example.\n");
+    enter(server, "holdfast domain check example.org");
+    assert!(!says(show, "only one node"));
+}
