@@ -19,6 +19,6 @@ scrape_configs:
       - labels:
           cluster: main
         targets:                            # change: where each node has its metrics.listen
-          - fra1.holdfast.example:9400
-          - nyc1.holdfast.example:9400
-          - sin1.holdfast.example:9400
+          - mx1.holdfast.example:9400
+          - mx2.holdfast.example:9400
+          - mx3.holdfast.example:9400

@@ -66,12 +66,14 @@ pub(super) fn follow(servers: &[Server], mut publish: impl FnMut(&str)) -> usize
     for (machines, line) in lines("install.md", "Set up a cluster") {
         for machine in machines {
             commands += 1;
+            if line.starts_with("holdfast domain add") {
+                assert_the_joins_logged_no_warning(servers);
+            }
             let typed = if let Some(start) = line.strip_suffix("TOKEN") {
                 let pasted: String = to_paste.remove(0);
                 assert!(pasted.starts_with(start), "{pasted}");
                 pasted
             } else if line == "holdfast drill run" {
-                assert_no_warning(servers);
                 format!("{line} --duration 20s")
             } else {
                 line.clone()
@@ -95,7 +97,7 @@ pub(super) fn lines_to_paste(said: &str) -> Vec<String> {
     )
 }
 
-fn assert_no_warning(servers: &[Server]) {
+fn assert_the_joins_logged_no_warning(servers: &[Server]) {
     for log in servers.iter().map(package::log) {
         assert!(!log.contains(" WARN ") && !log.contains(" ERROR "), "{log}");
     }

@@ -112,7 +112,7 @@ fn a_zone_with_one_node_is_pointed_out(server: &Server, internet: &mut Internet)
     wait_until_it_says(server, doctor, fault);
     assert!(says(show, "only one node"));
 
-    enter(server, "holdfast plan add small --hosts 1");
+    enter(server, "holdfast plan add small --price '5 EUR' --hosts 1");
     enter(server, "holdfast domain set example.org --plan small");
     assert!(!says(show, "only one node") && !says(doctor, "only one node"));
     enter(server, "holdfast domain set example.org --plan none");

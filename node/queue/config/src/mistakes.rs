@@ -204,7 +204,10 @@ mod tests {
                 "line 2: unknown key `wan_profile`; move the line above the first",
             ),
             ("tls_key = \"k\"", "write `smtp.tls_key`"),
-            ("tls_key = \"k\"\n[smtp]", "move the line below [smtp]"),
+            (
+                "tls_key = \"k\"\n[smtp]\nname = \"mx\"",
+                "move the line below [smtp]",
+            ),
             (
                 "[metrics]\nsmtp.name = \"mx\"",
                 "move the line above the first [table]",
