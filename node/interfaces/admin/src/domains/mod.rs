@@ -165,18 +165,21 @@ pub(super) async fn set(
     let purge_warning = retired::find(&cluster, &request.name)?.map(|_| {
         "the name is added as a new customer's, which purges the finished mail of its cancelled owner".to_owned()
     });
-    let primary_warning = if request.look_up_primary {
-        check::primary_warning(&cluster, &change).await
-    } else {
-        None
-    };
+    let look_up = request
+        .look_up_primary
+        .then(|| check::primary_warning(&cluster, &change));
     let filter_warning = if change.policy.filter() == Filter::Off {
         None
     } else {
         readiness::filter_warning(&cluster).await
     };
+    // Both ask the DNS, so a silent name server costs its time once.
+    let (changed, primary_warning) =
+        tokio::join!(change::set(&cluster, &call.person, change), async {
+            look_up?.await
+        });
     let warnings = [purge_warning, primary_warning, filter_warning];
-    Ok(match change::set(&cluster, &call.person, change).await? {
+    Ok(match changed? {
         Changed::Order(order) => {
             to_wire(&cluster.view(), Summary::of_order(&cluster.view(), &order)?)?
         }

@@ -35,24 +35,22 @@ pub async fn leads_to_us(cluster: &Cluster, domain: &Domain, primary: Option<&Pr
 
 /// Warns if the change names a primary without an address that mail may go to. That is no error, because records can
 /// be added later. There is no warning if the DNS does not answer, or if the change is wrong anyway.
-pub fn primary_warning<'a>(
-    cluster: &'a Cluster,
-    change: &'a Change,
-) -> BoxFuture<'a, Option<String>> {
+pub fn primary_warning<'a>(cluster: &'a Cluster, change: &Change) -> BoxFuture<'a, Option<String>> {
+    let (name, private) = (change.name.clone(), change.route.private);
+    let primary = parse_primary(&change.primary).ok();
     Box::pin(async move {
-        let host = parse_primary(&change.primary).ok()?.host;
+        let host = primary?.host;
         if literal(&host).is_some() {
             return None;
         }
-        let domain = parse(cluster, &change.name).ok()?;
+        let domain = parse(cluster, &name).ok()?;
         let route = query::route(&cluster.view(), &domain).ok()?;
-        let allows_private = change.route.private.unwrap_or(route.private);
+        let allows_private = private.unwrap_or(route.private);
         let found = timeout(DNS_TIME_MAX, cluster.resolver().addresses(&host)).await;
         match found.ok()? {
             Err(error) if error.kind() == ErrorKind::NotFound => Some(format!(
-                "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {} \
-                 --primary HOST",
-                change.name
+                "{host} has no address in the DNS, so mail stays queued. If the name is wrong: holdfast domain set {name} \
+                 --primary HOST"
             )),
             Ok(addresses) if !allows_private && !addresses.iter().copied().any(is_public) => {
                 Some(format!(
