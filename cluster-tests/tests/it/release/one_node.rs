@@ -54,6 +54,11 @@ fn one_node_keeps_mail_through_a_restart_and_grows_to_three() {
             enter(server, line);
         }
         assert_eq!(lines_to_paste(&enter(first, SETUP)), [""; 0]);
+        fails(
+            first,
+            "holdfast doctor --cluster",
+            "no drill has rehearsed the failure of a node",
+        );
         a_zone_with_one_node_is_pointed_out(first, &mut internet);
     });
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use holdfast_context::Cluster;
 use holdfast_ledger::customers::notice::Target;
-use holdfast_ledger::members::drill::{self, DRILL_DOMAIN, DrillVerdict};
+use holdfast_ledger::members::drill::{self, DRILL_DOMAIN, DrillKind, DrillVerdict};
 use holdfast_ledger::members::{alarm, readiness};
 use holdfast_ledger::{Command, KvError, KvRead, level, query};
 use holdfast_mail::readable::{count_is, span};
@@ -180,6 +180,14 @@ fn last_drill(view: &dyn KvRead, now: Timestamp) -> Result<Finding, KvError> {
     let Some(&(kind, age)) = passed.first() else {
         return Ok(Drill.fault("", "no drill has passed", "holdfast drill run"));
     };
+    let outage = drill::kind_name(DrillKind::PrimaryOutage);
+    if passed.iter().all(|(it, _)| *it == outage) && query::members(view)?.len() >= 3 {
+        return Ok(Drill.fault(
+            "",
+            "no drill has rehearsed the failure of a node",
+            "holdfast drill run",
+        ));
+    }
     let found = format!("the last drill passed {} ago", span(age));
     Ok(if age > DRILL_AGE_MAX {
         Drill.fault("", found, run(kind))
@@ -193,7 +201,7 @@ mod tests {
     use holdfast_fixtures::ledger::TestState;
     use holdfast_ledger::PolicyChange;
     use holdfast_ledger::customers::notice::TargetKind;
-    use holdfast_ledger::members::drill::{DrillKind, DrillPlan, DrillReport};
+    use holdfast_ledger::members::drill::{DrillPlan, DrillReport};
     use holdfast_mail::MessageId;
 
     use super::*;
