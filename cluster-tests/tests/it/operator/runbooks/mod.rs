@@ -255,7 +255,7 @@ const PAGES: [Page; 37] = [
         begin: acts::kill_one,
         before: &[
             ("holdfast cluster leave", acts::rebuild_it),
-            ("holdfast cluster join", acts::nothing),
+            ("holdfast setup", acts::nothing),
             ("holdfast cluster invite", acts::lose_it_and_bring_another),
         ],
         end: acts::it_was_replaced,

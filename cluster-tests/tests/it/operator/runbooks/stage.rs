@@ -175,7 +175,7 @@ impl Stage {
             "holdfast config",
             "holdfast cluster recover",
         ];
-        if line.starts_with("holdfast cluster join") {
+        if line.starts_with("holdfast cluster join") || line.starts_with("holdfast setup") {
             return self.new.clone();
         }
         let is_of_it = of_the_machine.iter().any(|first| line.starts_with(first));
@@ -190,7 +190,16 @@ impl Stage {
     fn in_full(&self, page: &str, line: &str, at: &str) -> String {
         let is_word = |text: &str| text.len() > 1 && text.bytes().all(|b| b.is_ascii_uppercase());
         let config = self.sandbox.node(at).config.display().to_string();
+        let file = fs::read_to_string(&config).expect("the node's file");
+        let setting = |table: &str, key: &str| {
+            let (_, settings) = file.split_once(table).expect(table);
+            let value = settings.lines().find_map(|it| it.strip_prefix(key));
+            value.expect(key).trim_start_matches(" = ").to_owned()
+        };
         let words = line.split(' ').map(|word| match word {
+            "setup" => format!("setup --config {config}"),
+            "MX-NAME" => setting("[smtp]", "name"),
+            "REGION" => setting("", "region"),
             "/etc/holdfast/holdfast.toml" => config.clone(),
             // In the page, a drill takes a minute so that people can watch it. An election on a busy machine needs
             // only this long.

@@ -48,9 +48,10 @@ impl Missing {
                  more, remove {0} from {DISKS}",
                 point.display()
             ),
-            Self::Member { dir, .. } => format!(
+            Self::Member { dir, node } => format!(
                 "mount the disk of {}, and restart the node: systemctl restart holdfast. Only if that disk is lost for \
-                 good, join under another name: holdfast cluster join TOKEN",
+                 good, type on a member: holdfast cluster leave {node}, and holdfast cluster invite; then here: holdfast \
+                 cluster join TOKEN",
                 dir.display()
             ),
         }

@@ -115,6 +115,10 @@ const HABITS: &[(&str, &str)] = &[
         "postsuper",
         "holdfast mail hold, release, delete or requeue",
     ),
+    (
+        "log maillog",
+        "holdfast mail trace --to ADDRESS; for the node's log: journalctl -u holdfast",
+    ),
     ("postcat", "holdfast mail show ID"),
     (
         "postconf",

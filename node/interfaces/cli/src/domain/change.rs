@@ -179,7 +179,12 @@ pub(crate) async fn set(
     asked: &DomainChange,
     known: Known,
 ) -> Result<Shown, Failure> {
-    let failed = format!("{} was not set", asked.name);
+    let verb = if known == Known::MustNot {
+        "added"
+    } else {
+        "set"
+    };
+    let failed = format!("{} was not {verb}", asked.name);
     let domain = request(asked, known);
     if asked.route == Route::default() {
         return send(client, Some(domain), None, &failed).await;

@@ -69,7 +69,7 @@ pub(super) async fn run(
     }
     let domains = match reply.domains.as_slice() {
         [] if reply.paused > 0 => return Ok(()),
-        [] if which.all => return output.line("No mail is queued."),
+        [] if which.all => return output.line("No mail is queued. Mail on hold does not count."),
         [] => {
             return output
                 .line("No such mail is queued. To try refused mail again: holdfast mail requeue");

@@ -81,6 +81,9 @@ pub(crate) enum Mail {
     /// For a domain, or for all domains that have such mail. Mail on hold stays there.
     #[command(after_help = DELIVER)]
     #[command(alias = "flush")]
+    #[command(
+        override_usage = "holdfast mail deliver --all | --domain <DOMAIN> | <ID>... [OPTIONS]"
+    )]
     Deliver(WhichDomains),
     /// Try refused mail again, as if it had just arrived
     Requeue(WhichOpen),

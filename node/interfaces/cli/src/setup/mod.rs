@@ -131,12 +131,17 @@ async fn next_step(
     is_first: bool,
 ) -> Result<String, Failure> {
     const ADD: &str = "holdfast domain add DOMAIN --primary HOST";
+    if let Some((old, new)) = replacement(status) {
+        return Ok(format!(
+            "If this machine takes the place of {old}, type next: holdfast node replace {old} --with {new}"
+        ));
+    }
     let failed = "the domains were not listed";
     let mut domains = client::answer(failed, node.domain_pages(Empty {})).await?;
     let first = client::next(failed, &mut domains).await?;
     Ok(
         if status.nodes.len() < invitations::NODES_WANTED && !is_first {
-            "Next: set up the third machine.".to_owned()
+            "Next: set up the third machine. Until then, mail is accepted only while both nodes run.".to_owned()
         } else if first.is_some_and(|page| !page.domains.is_empty()) {
             doctor::WHAT_IS_LEFT.to_owned()
         } else if status.nodes.len() < invitations::NODES_WANTED {
@@ -145,6 +150,14 @@ async fn next_step(
             format!("Next, on any machine, protect a domain: {ADD}")
         },
     )
+}
+
+/// The names of a silent node that has this node's MX name, and of this node.
+fn replacement(status: &StatusReply) -> Option<(&str, &str)> {
+    let new = status.nodes.iter().find(|it| it.id == status.node_id)?;
+    let mut others = status.nodes.iter().filter(|it| it.id != new.id);
+    let old = others.find(|it| it.smtp_name == new.smtp_name && !it.reachable)?;
+    Some((&old.name, &new.name))
 }
 
 /// A word for a line that a shell reads.

@@ -6,7 +6,7 @@ use std::process::Command;
 use holdfast_node::permissions::User;
 
 use super::file::NodeFile;
-use super::shell_word;
+use super::{FAILED, shell_word};
 use crate::client::{self, Client, FILE_DEFAULT};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
@@ -42,9 +42,6 @@ impl Service {
     ) -> Result<Option<Client>, Failure> {
         let socket = file.config.admin_socket();
         let mut running = client::at(&socket).await.ok();
-        if self == Self::ByHand {
-            return Ok(running);
-        }
         // A node that waits for a cluster has no mail, and may have read another file than today's.
         let is_waiting = match &mut running {
             Some(node) => match status::ask(node).await {
@@ -53,6 +50,20 @@ impl Service {
             },
             None => false,
         };
+        if self == Self::ByHand {
+            if is_waiting && is_newer(&file.path, &socket) {
+                let why = format!(
+                    "the node was started before {} was last changed",
+                    file.path.display()
+                );
+                let fix = format!(
+                    "stop the node, and start it again: {}. Then type this command again",
+                    line_to_start(file)
+                );
+                return Err(Failure::new(FAILED, why).exit(Exit::Refused).fix(fix));
+            }
+            return Ok(running);
+        }
         let started = systemctl("enable")
             .and_then(|()| systemctl(if is_waiting { "restart" } else { "start" }));
         started.map_err(|why| {
@@ -64,6 +75,12 @@ impl Service {
         output.remark("The node runs, and starts at each boot (holdfast.service).");
         client::at(&socket).await.map(Some)
     }
+}
+
+/// A node makes its socket anew at each start.
+fn is_newer(file: &Path, socket: &Path) -> bool {
+    let changed = |path: &Path| path.metadata().and_then(|it| it.modified()).ok();
+    changed(file) > changed(socket)
 }
 
 fn systemctl(verb: &str) -> Result<(), String> {

@@ -18,8 +18,9 @@ pub(super) fn print(status: &StatusReply, output: Output, part: Part) -> Result<
     if status.cluster_id.is_empty() {
         output.line(&status.health)?;
         eprintln!(
-            "If the node was a member before, its disk is not mounted: mount the disk, and restart the node. If the \
-             node is new, create a cluster (holdfast cluster init), or join one (holdfast cluster join TOKEN)."
+            "If the node was a member before, its disk is not mounted: mount the disk, and restart the node. If that \
+             disk is lost, see: holdfast doctor. If the node is new, create a cluster (holdfast cluster init), or join one \
+             (holdfast cluster join TOKEN)."
         );
         return Ok(());
     }

@@ -104,17 +104,22 @@ impl Alone {
             metrics,
             admin,
         };
+        alone.wait_until_it_answers();
+        alone
+    }
+
+    pub(crate) fn wait_until_it_answers(&mut self) {
         for _ in 0..1200 {
             std::thread::sleep(std::time::Duration::from_millis(50));
             // Exit code 3, because the node has no cluster.
-            if alone.run(&["status"]).status.code() == Some(3) {
-                return alone;
+            if self.run(&["status"]).status.code() == Some(3) {
+                return;
             }
-            if alone.node.try_wait().expect("a process").is_some() {
+            if self.node.try_wait().expect("a process").is_some() {
                 break;
             }
         }
-        panic!("the node does not answer:\n{}", alone.log())
+        panic!("the node does not answer:\n{}", self.log())
     }
 
     pub(crate) fn log(&self) -> String {

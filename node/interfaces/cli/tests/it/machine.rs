@@ -18,6 +18,24 @@ address = "fra1.holdfast.example:7400"
 "#;
 
 #[test]
+fn setup_founds_no_cluster_with_a_node_that_runs_with_an_older_file() {
+    let dns = format!("[dns]\nservers = \"{}\"\n", no_names());
+    let mut node = Alone::begin("setup", &dns);
+    let file = std::fs::read_to_string(&node.file).expect("its file");
+    std::fs::write(&node.file, file.replace("localhost.", "mx1.")).expect("written");
+    let setup = ["setup", "mx1.example"];
+    says(&node.run(&setup), 5, "stop the node, and start it again");
+
+    node.kill();
+    node.node = serve(&node.file, &node.socket, "smtp");
+    node.wait_until_it_answers();
+    says(&node.run(&setup), 0, "holdfast setup mx3.example");
+    // A member may reload its file.
+    std::fs::write(&node.file, file.replace("localhost.", "mx1.")).expect("written");
+    says(&node.run(&setup), 0, "holdfast setup mx3.example");
+}
+
+#[test]
 fn a_good_file_passes_the_check_and_a_bad_one_is_named_with_its_line() {
     let folder = folder("check");
     let file = folder.join("good.toml");
