@@ -30,7 +30,7 @@ pub(super) struct Inputs {
     /// Where the other nodes connect to it [default: its MX name, port 7400]
     #[arg(long, value_name = "HOST[:PORT]")]
     address: Option<String>,
-    /// Who gets mail to <postmaster>, in a domain that the cluster will protect
+    /// Who gets mail to `<postmaster>`, in a domain that the cluster will protect
     #[arg(long, value_name = "ADDRESS")]
     postmaster: Option<String>,
 }
