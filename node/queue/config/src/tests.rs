@@ -320,7 +320,7 @@ fn the_manual_says_which_changes_need_no_restart() {
             limits = { connections_max = 7, connections_per_client_max = 6, message_bytes_max = 70000, disk_free_min_bytes = 5 }
             courier = { connections_max = 3, mailbox_per_minute = 5, relay_via = "c.example:25", relay_tls = "Required", relay_user = "u", relay_password_file = "r" }
             filters = { rspamd = "127.0.0.1", rspamd_password_file = "p", rspamd_seconds_max = 3, blocklists = ["d.example"] }
-            log = { format = "json", level = "trace" }
+            log = { format = "json", level = "trace", addresses = true }
         "#;
     let new = parse(other).unwrap();
     let all = difference(&old, &new);
