@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use crate::row;
+
 /// A row could not be read, or is damaged. This is never a refusal. The replica must discard what the batch wrote
 /// and stop, because its state is unknown.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -12,6 +14,33 @@ pub struct KvError(pub String);
 /// Key and value.
 pub type Row = (Vec<u8>, Vec<u8>);
 
+/// The first rows of a range.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Part {
+    pub rows: Vec<Row>,
+    /// If not, more rows may follow.
+    pub is_all: bool,
+}
+
+impl Part {
+    /// Takes up to `limit` rows, and ends after [`BATCH_OCTETS`].
+    pub fn collect(
+        mut range: impl Iterator<Item = Result<Row, KvError>>,
+        limit: usize,
+    ) -> Result<Self, KvError> {
+        let (mut rows, mut bytes) = (Vec::new(), 0);
+        while rows.len() < limit && bytes < BATCH_OCTETS {
+            let Some((key, value)) = range.next().transpose()? else {
+                return Ok(Self { rows, is_all: true });
+            };
+            bytes += value.len();
+            rows.push((key, value));
+        }
+        let is_all = false;
+        Ok(Self { rows, is_all })
+    }
+}
+
 /// Rows at one moment.
 pub trait KvRead {
     fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError>;
@@ -19,6 +48,14 @@ pub trait KvRead {
     /// The rows whose key begins with `prefix`, in key order, up to `limit`. They start at the full key `from`
     /// (included), or at the first one if `from` is empty.
     fn scan(&self, prefix: &[u8], from: &[u8], limit: usize) -> Result<Vec<Row>, KvError>;
+
+    /// The first rows from `from` (included) to `before`, however large they are: see [`Part::collect`]. A large store
+    /// overrides this default, which reads a few rows at a time.
+    fn scan_part(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Part, KvError> {
+        let rows = row::stream(self, Vec::new(), from.to_vec(), limit);
+        let is_past = |row: &Result<Row, _>| row.as_ref().is_ok_and(|(key, _)| key[..] >= *before);
+        Part::collect(rows.take_while(|row| !is_past(row)), limit)
+    }
 
     /// The keys from `from` (included) to `before`, the last one first, up to `limit`. A large store overrides this
     /// default, which reads all rows of the range.
@@ -82,6 +119,13 @@ impl KvRead for Metered<'_> {
         let octets: usize = rows.iter().map(|(_, value)| value.len()).sum();
         self.octets.update(|all| all + octets);
         Ok(rows)
+    }
+
+    fn scan_part(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Part, KvError> {
+        let part = self.kv.scan_part(from, before, limit)?;
+        let octets: usize = part.rows.iter().map(|(_, value)| value.len()).sum();
+        self.octets.update(|all| all + octets);
+        Ok(part)
     }
 
     fn last_keys(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, KvError> {

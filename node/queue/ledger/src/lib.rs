@@ -58,6 +58,7 @@ pub mod level;
 pub mod mail;
 pub mod members;
 pub mod query;
+mod read_ahead;
 mod reply;
 mod row;
 mod tables;
@@ -88,7 +89,7 @@ pub use customers::usage::{Amount, Bill, Month, PlanDays, USAGE_MONTHS, Usage};
 pub use customers::zone::{Zone, ZoneCheck, ZoneRecord};
 pub use customers::{account, allowance, colleague, inbox, issuer, notice, server_change, signing};
 pub use effect::Effect;
-pub use kv::{BATCH_OCTETS, Kv, KvError, KvRead, MemoryKv, Metered, Row};
+pub use kv::{BATCH_OCTETS, Kv, KvError, KvRead, MemoryKv, Metered, Part, Row};
 pub use mail::accept::fingerprints::MESSAGES_A_ROW;
 pub use mail::accept::origin::Origin;
 pub use mail::accept::quota::FREE_ENVELOPE_BYTES;
@@ -123,6 +124,7 @@ pub use members::access::{
     GRANTS_MAX, OPERATOR_TOKENS_MAX, OperatorToken, PERSON_NAME_OCTETS_MAX, Role, is_person_name,
 };
 pub use members::{acme, drill, restore_cluster};
+pub use read_ahead::ReadAhead;
 pub use reply::{Refusal, Replies, Reply};
 pub use wire::Undecodable;
 

@@ -25,7 +25,7 @@ pub(crate) fn list<T>(
 
 /// Like [`KvRead::scan`], for rows that can be large: only a few are in memory at a time. An error is the last item.
 pub(crate) fn stream(
-    kv: &dyn KvRead,
+    kv: &(impl KvRead + ?Sized),
     prefix: Vec<u8>,
     mut from: Vec<u8>,
     mut limit: usize,

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use holdfast_ledger::{Kv, KvError, KvRead, Row};
+use holdfast_ledger::{Kv, KvError, KvRead, Part, Row};
 use rocksdb::{Direction, IteratorMode, PrefixRange, ReadOptions, SnapshotWithThreadMode};
 use self_cell::self_cell;
 
@@ -164,17 +164,7 @@ impl View {
 
     fn page(&self, from: &[u8]) -> Result<Vec<Row>, KvError> {
         const ROWS_MAX: usize = 512;
-        let mut page = Vec::new();
-        let mut octets = 0;
-        for row in self.stored(&[], from)?.take(ROWS_MAX) {
-            let (key, value) = row?;
-            octets += value.len();
-            page.push((key, value));
-            if octets >= holdfast_ledger::BATCH_OCTETS {
-                break;
-            }
-        }
-        Ok(page)
+        Ok(Part::collect(self.stored(&[], from)?, ROWS_MAX)?.rows)
     }
 }
 
@@ -199,6 +189,27 @@ impl KvRead for View {
             ([table], []) => self.0.cache.head(self.0.version, *table, limit, read),
             _ => read(),
         }
+    }
+
+    fn scan_part(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Part, KvError> {
+        let mut options = ReadOptions::default();
+        let [start, end] = [from, before].map(|key| row_key(self.0.generation, key));
+        options.set_iterate_range(start..end);
+        // Each row is read once. The blocks that mail needs stay in the cache.
+        options.fill_cache(false);
+        let snapshot = self.0.frozen.borrow_dependent();
+        let mut rows = snapshot.raw_iterator_cf_opt(&self.family()?, options);
+        Cost::UncachedScans.add_key(from);
+        rows.seek_to_first();
+        let next = || {
+            let Some((key, value)) = rows.item() else {
+                return rows.status().map_err(kv_error).err().map(Err);
+            };
+            let row = (key[1..].to_vec(), value.to_vec());
+            rows.next();
+            Some(Ok(row))
+        };
+        Part::collect(std::iter::from_fn(next), limit)
     }
 
     fn last_keys(&self, from: &[u8], before: &[u8], limit: usize) -> Result<Vec<Vec<u8>>, KvError> {

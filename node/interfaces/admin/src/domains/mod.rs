@@ -14,7 +14,9 @@ use holdfast_admin_proto as wire;
 use holdfast_cluster::now;
 use holdfast_context::Cluster;
 use holdfast_ledger::Filter;
-use holdfast_ledger::{Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, Route, query};
+use holdfast_ledger::{
+    Command, KvError, KvRead, NETWORKS_MAX, PickupAcl, Probation, ReadAhead, Route, query,
+};
 use holdfast_mail::{Domain, Network};
 use holdfast_operations::accounts::issuer;
 use holdfast_operations::domains::change::{self, Change, Changed};
@@ -40,17 +42,32 @@ pub(super) fn state_to_wire(domain: &Domain, state: &DomainState) -> wire::Domai
         fix: problem.kind.fix(domain, Audience::Operator),
     });
     wire::DomainState {
+        problems: problems.collect(),
+        ..brief_state_to_wire(state)
+    }
+}
+
+fn brief_state_to_wire(state: &DomainState) -> wire::DomainState {
+    wire::DomainState {
         word: state.word().to_owned(),
         colour: state.colour().word().to_owned(),
-        problems: problems.collect(),
+        problems: Vec::new(),
     }
 }
 
 fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError> {
-    let mut domain = wire::Domain {
+    Ok(wire::Domain {
         says: report::sentences(view, &summary)?,
-        name: summary.name.own_name().to_string(),
         state: Some(state_to_wire(&summary.name, &summary.state)),
+        ..brief_to_wire(view, summary)?
+    })
+}
+
+/// Leaves out the sentences, which are most of the work and of the bytes.
+fn brief_to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError> {
+    let mut domain = wire::Domain {
+        name: summary.name.own_name().to_string(),
+        state: Some(brief_state_to_wire(&summary.state)),
         primary: summary.primary,
         reference: summary.reference,
         plan: summary.plan,
@@ -85,6 +102,7 @@ fn to_wire(view: &dyn KvRead, summary: Summary) -> Result<wire::Domain, KvError>
             .map(shortened_to_wire),
         lost_names: query::loss(view, name)?.map_or(0, |loss| loss.names),
         queued_messages: Some(query::pending(view, name)?),
+        has_recipients: Some(!query::recipients(view, name, None, 1)?.is_empty()),
         quota_used_messages: used.messages,
         quota_used_bytes: used.bytes,
         refused_messages: query::refused(view, name, REFUSED_MAX)?.len() as u64,
@@ -319,7 +337,7 @@ pub(super) async fn erase(
 }
 
 pub(super) fn list(call: &Call) -> Result<wire::DomainList, Error> {
-    let domains = pages::whole(reader(call.cluster()?, Listing::default()))?;
+    let domains = pages::whole(reader(call.cluster()?, Listing::default(), to_wire))?;
     Ok(wire::DomainList { domains })
 }
 
@@ -330,7 +348,7 @@ pub(super) fn in_pages(
 ) -> Result<ResultStream<wire::DomainList>, Error> {
     let cluster = call.cluster()?;
     let has_orders = filter.is_some();
-    let wire::DomainFilter { state, plan } = filter.unwrap_or_default();
+    let wire::DomainFilter { state, plan, brief } = filter.unwrap_or_default();
     let listing = Listing {
         reference: None,
         state,
@@ -340,18 +358,21 @@ pub(super) fn in_pages(
     };
     listing.check(&cluster.view())?;
     let page = |domains| wire::DomainList { domains };
-    Ok(pages::send(reader(cluster, listing), page))
+    let row = if brief { brief_to_wire } else { to_wire };
+    Ok(pages::send(reader(cluster, listing, row), page))
 }
 
 fn reader(
     cluster: Cluster,
     mut listing: Listing,
+    row: fn(&dyn KvRead, Summary) -> Result<wire::Domain, KvError>,
 ) -> impl FnMut() -> Result<Vec<wire::Domain>, Error> {
     move || {
         // Each page has its own view, so that a slow reader keeps no old state alive.
         let view = cluster.view();
+        let view = ReadAhead::new(&view);
         let page = listing.next(&view, &cluster.service())?.into_iter();
-        page.map(|summary| Ok(to_wire(&view, summary)?)).collect()
+        page.map(|summary| Ok(row(&view, summary)?)).collect()
     }
 }
 

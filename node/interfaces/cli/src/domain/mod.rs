@@ -44,7 +44,7 @@ pub(crate) use file::count_domains;
 pub(crate) use file::csv::record;
 use recipients::verify_cache::VerifyCache;
 use setup::Setup;
-use show::{as_json, or_none, pages};
+use show::{ProvenDomains, as_json, or_none};
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum Domain {
@@ -319,7 +319,13 @@ async fn dispatch(global: &Global, command: Domain, output: Output) -> Result<Ex
                 .to_ascii_lowercase()
                 .replace("gray", "grey");
             let plan = plan.map(|plan| if plan == "none" { String::new() } else { plan });
-            show::list(&connect().await?, DomainFilter { state, plan }, output).await?;
+            let brief = !output.is_json();
+            show::list(
+                &connect().await?,
+                DomainFilter { state, plan, brief },
+                output,
+            )
+            .await?;
         }
         Domain::Outages { name } => outages::run(&mut connect().await?, name, output).await?,
         Domain::Show { name } => show::one(&mut connect().await?, name, output).await?,

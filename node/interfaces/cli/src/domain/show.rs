@@ -55,7 +55,52 @@ pub(super) async fn list(
     output: Output,
 ) -> Result<(), Failure> {
     let failed = "the domains were not listed";
-    let is_all = filter == DomainFilter::default();
+    let is_all = is_all(&filter);
+    let mut pages = search(client, filter, failed).await?;
+    let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
+    while let Some(page) = pages.next(failed).await? {
+        for domain in &page.domains {
+            list.add(|| as_json(domain), row(domain))?;
+        }
+    }
+    list.end(if is_all {
+        "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
+    } else {
+        "No domain fits."
+    })
+}
+
+/// All domains in pages, without their sentences. Those that are only ordered are left out.
+pub(super) struct ProvenDomains(client::Pages<DomainList>);
+
+impl ProvenDomains {
+    pub(super) async fn ask(client: &Client, failed: &str) -> Result<Self, Failure> {
+        let filter = DomainFilter {
+            brief: true,
+            ..DomainFilter::default()
+        };
+        search(client, filter, failed).await.map(Self)
+    }
+
+    pub(super) async fn next(&mut self, failed: &str) -> Result<Option<Vec<Shown>>, Failure> {
+        let mut page = self.0.next(failed).await?.map(|page| page.domains);
+        if let Some(domains) = &mut page {
+            domains.retain(|domain| domain.proof.is_none());
+        }
+        Ok(page)
+    }
+}
+
+fn is_all(filter: &DomainFilter) -> bool {
+    filter.state.is_empty() && filter.plan.is_none()
+}
+
+async fn search(
+    client: &Client,
+    filter: DomainFilter,
+    failed: &str,
+) -> Result<client::Pages<DomainList>, Failure> {
+    let is_all = is_all(&filter);
     let mut client = client.clone();
     let mut older = client.clone();
     let searched = async {
@@ -75,33 +120,7 @@ pub(super) async fn list(
             ))
         }
     };
-    let mut pages = client::pages(failed, searched, whole).await?;
-    let mut list = output.list("domain/v1", &COLUMNS, &NUMBERS);
-    while let Some(page) = pages.next(failed).await? {
-        for domain in &page.domains {
-            list.add(|| as_json(domain), row(domain))?;
-        }
-    }
-    list.end(if is_all {
-        "No domain yet. Add one: holdfast domain add NAME --primary HOST:PORT"
-    } else {
-        "No domain fits."
-    })
-}
-
-/// Lists all domains in pages. Domains that are only ordered, and not yet proven, are left out.
-pub(super) async fn pages(
-    client: &Client,
-    failed: &str,
-) -> Result<client::Pages<DomainList>, Failure> {
-    let mut client = client.clone();
-    let mut older = client.clone();
-    client::pages(
-        failed,
-        client.domain_pages(Empty {}),
-        older.domains(Empty {}),
-    )
-    .await
+    client::pages(failed, searched, whole).await
 }
 
 fn row(domain: &Shown) -> [String; 7] {

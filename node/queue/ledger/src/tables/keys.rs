@@ -289,6 +289,15 @@ pub(crate) fn of_domain(table: &[u8], domain: &Domain) -> Vec<u8> {
     [table, domain.as_str().as_bytes(), &[DOMAIN_END]].concat()
 }
 
+/// The smallest key after all that begin with `prefix`. That must not end with the byte 255.
+pub(crate) fn after_prefix(prefix: &[u8]) -> Vec<u8> {
+    let mut key = prefix.to_vec();
+    if let Some(last) = key.last_mut() {
+        *last = last.saturating_add(1);
+    }
+    key
+}
+
 /// The smallest key after `key`, where the next page of a scan begins.
 pub(crate) fn after(mut key: Vec<u8>) -> Vec<u8> {
     key.push(0);

@@ -34,6 +34,9 @@ fn each_view_reads_the_rows_of_its_moment_whatever_other_views_have_read() {
         assert!(view.get(&key) == copy.get(&key), "step {step}");
         let head = |kv: &dyn KvRead| kv.scan(&key[..1], &[], usize::from(size % 8));
         assert!(head(view) == head(copy), "step {step}");
+        let before = [key[0] + which % 2, 6];
+        let part = |kv: &dyn KvRead| kv.scan_part(&key, &before, usize::from(size % 8));
+        assert!(part(view) == part(copy), "step {step}");
     }
 }
 

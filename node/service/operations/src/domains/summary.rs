@@ -151,7 +151,8 @@ impl Listing {
         Ok(())
     }
 
-    /// Reads the next page. It is empty at the end. This can take long.
+    /// Reads the next page. It is empty at the end. This can take long, and is much quicker with a
+    /// [`holdfast_ledger::ReadAhead`].
     pub fn next(&mut self, view: &dyn KvRead, service: &Service) -> Result<Vec<Summary>, KvError> {
         let mut states = States::new(view, service, now().max(query::now(view)?));
         let mut found = BTreeMap::new();

@@ -135,7 +135,7 @@ fn is_wanted(Listed { state, mail }: &Listed, wanted: &Wanted) -> bool {
             wanted.ended_after.is_none_or(|after| to.at >= after)
                 && wanted.ended_before.is_none_or(|before| to.at < before)
                 && (!wanted.only_missed || to.is_missed())
-                && (wanted.reply.is_empty() || super::has_part(&to.reply, &wanted.reply))
+                && super::has(&to.reply, &wanted.reply)
         })
-        && wanted.fits_message(from, mail.received_at, mail.len, &recipients, &wanted.reply)
+        && wanted.fits_envelope(from, mail.received_at, mail.len, &recipients)
 }

@@ -1,5 +1,6 @@
 //! Lists mail, page by page: open mail here, finished mail in `finished.rs`. `rejected.rs` finds mail that is in no list.
 
+mod candidates;
 pub mod finished;
 pub mod rejected;
 mod tally;
@@ -228,6 +229,10 @@ fn on_hold(row: &QueueEntry) -> State {
     }
 }
 
+fn has(text: &str, part: &str) -> bool {
+    part.is_empty() || has_part(text, part)
+}
+
 impl Wanted {
     #[must_use]
     pub fn has_finished_states(&self) -> bool {
@@ -242,23 +247,23 @@ impl Wanted {
     fn fits(&self, envelope: &Envelope, recipients: &[String], reply: &str) -> bool {
         let from = envelope.reverse_path.as_str();
         let at = envelope.received_at;
-        self.fits_message(from, at, envelope.body.len, recipients, reply)
+        has(reply, &self.reply) && self.fits_envelope(from, at, envelope.body.len, recipients)
     }
 
-    fn fits_message(
-        &self,
-        from: &str,
-        at: Timestamp,
-        len: u64,
-        recipients: &[String],
-        reply: &str,
-    ) -> bool {
-        let has = |text: &str, part: &str| part.is_empty() || has_part(text, part);
+    fn has_envelope_condition(&self) -> bool {
+        [&self.from, &self.to, &self.text]
+            .iter()
+            .any(|part| !part.is_empty())
+            || self.received_before.or(self.received_after).is_some()
+            || self.larger_than > 0
+            || self.smaller_than.is_some()
+    }
+
+    fn fits_envelope(&self, from: &str, at: Timestamp, len: u64, recipients: &[String]) -> bool {
         let to = |part: &str| recipients.iter().any(|address| has(address, part));
         has(from, &self.from)
             && to(&self.to)
             && (has(from, &self.text) || to(&self.text))
-            && has(reply, &self.reply)
             && self.received_before.is_none_or(|before| at < before)
             && self.received_after.is_none_or(|after| at >= after)
             && len >= self.larger_than

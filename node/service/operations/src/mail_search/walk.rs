@@ -9,6 +9,7 @@ use holdfast_ledger::{KvError, KvRead, Metered, Seq};
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{Domain, Envelope, MessageId};
 
+use super::candidates::{Candidates, Progress, Scan};
 use super::{LOOKED_AT_MAX, Listed, State, Wanted, finished, page, places};
 
 const PAGE: usize = 256;
@@ -37,12 +38,17 @@ pub struct Walk {
     wanted: Wanted,
     only: Option<Domain>,
     cursor: Cursor,
+    /// `None`: all open mail is compared with the search.
+    candidates: Option<Candidates>,
     /// The messages that were compared with the search so far.
     searched: u64,
 }
 
 #[derive(Clone, Debug)]
 enum Cursor {
+    Start,
+    /// In the scan that finds the candidates.
+    Scanning(Scan),
     /// In this domain's open mail, after this message.
     In(Domain, Option<Seq>),
     /// At the next domain.
@@ -60,15 +66,16 @@ enum Cursor {
 impl Walk {
     #[must_use]
     pub fn new(wanted: Wanted, only: Option<Domain>) -> Self {
-        let cursor = match &only {
-            _ if !wanted.has_open_states() => Cursor::FinishedAfter(None),
-            Some(domain) => Cursor::In(domain.clone(), None),
-            None => Cursor::After(None),
+        let cursor = if wanted.has_open_states() {
+            Cursor::Start
+        } else {
+            Cursor::FinishedAfter(None)
         };
         Self {
             wanted,
             only,
             cursor,
+            candidates: None,
             searched: 0,
         }
     }
@@ -102,6 +109,13 @@ impl Walk {
     pub fn skip_domain(&mut self) {
         if let Cursor::In(domain, Some(_)) = &self.cursor {
             self.cursor = self.cursor_after(domain.clone());
+        }
+    }
+
+    fn first_domain(&self) -> Cursor {
+        match &self.only {
+            Some(domain) => Cursor::In(domain.clone(), None),
+            None => Cursor::After(None),
         }
     }
 
@@ -145,8 +159,22 @@ impl Walk {
     /// The next page, with at most `limit` messages. It may be empty. `None`: there are no more pages.
     pub fn next(&mut self, view: &dyn KvRead, limit: usize) -> Result<Option<Vec<Found>>, KvError> {
         match std::mem::replace(&mut self.cursor, Cursor::End) {
+            Cursor::Start => {
+                self.cursor = if Scan::pays(view, &self.wanted, self.only.as_ref())? {
+                    Cursor::Scanning(Scan::default())
+                } else {
+                    self.first_domain()
+                };
+                self.next(view, limit)
+            }
+            Cursor::Scanning(scan) => self.scan(view, scan).map(|()| Some(Vec::new())),
             Cursor::In(domain, after) => {
-                let found = page(view, &domain, &self.wanted, after, limit)?;
+                let found = match &self.candidates {
+                    Some(candidates) => {
+                        candidates.page(view, &domain, &self.wanted, after, limit)?
+                    }
+                    None => page(view, &domain, &self.wanted, after, limit)?,
+                };
                 self.searched += found.looked_at as u64;
                 self.cursor = match found.next {
                     Some(seq) => Cursor::In(domain.clone(), Some(seq)),
@@ -159,7 +187,10 @@ impl Walk {
                 Ok(Some(found.mail.into_iter().map(of).collect()))
             }
             Cursor::After(domain) => {
-                let next = query::domains_with_mail(view, domain.as_ref(), 1)?.pop();
+                let next = match &self.candidates {
+                    Some(candidates) => candidates.domain_after(domain),
+                    None => query::domains_with_mail(view, domain.as_ref(), 1)?.pop(),
+                };
                 self.cursor = match next {
                     Some(domain) => Cursor::In(domain, None),
                     None => Cursor::Notifications(None),
@@ -188,6 +219,18 @@ impl Walk {
             }
             Cursor::End => Ok(None),
         }
+    }
+
+    fn scan(&mut self, view: &dyn KvRead, scan: Scan) -> Result<(), KvError> {
+        let progress;
+        (progress, self.searched) = scan.step(view, &self.wanted, self.only.as_ref())?;
+        self.cursor = self.first_domain();
+        match progress {
+            Progress::Running(scan) => self.cursor = Cursor::Scanning(scan),
+            Progress::Done(candidates) => self.candidates = Some(candidates),
+            Progress::GivenUp => {}
+        }
+        Ok(())
     }
 
     fn finished(
@@ -300,7 +343,9 @@ impl Walk {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_fixtures::ledger::{Counting, TestState};
+    use holdfast_fixtures::ledger::{Counting, TestState, envelope};
+    use holdfast_ledger::{Command, Disposal};
+    use holdfast_mail::{Address, Recipient};
 
     use super::*;
 
@@ -352,8 +397,61 @@ mod tests {
                     .windows(2)
                     .all(|it| it[1] - it[0] < 2 * LOOKED_AT_MAX as u64)
             );
-            // Its row in the queue, its envelope, and a little for each page.
-            assert!((view.rows.get() as u64) < 2 * MESSAGES + MESSAGES / 10);
+            // Its envelope, and a little for each part.
+            assert!((view.rows.get() as u64) < MESSAGES + MESSAGES / 10);
+        }
+    }
+
+    #[test]
+    fn a_search_finds_the_same_mail_in_the_same_order_with_and_without_candidates() {
+        let mut state = TestState::at_level(holdfast_ledger::level::NEWEST);
+        let names = ["b.example", "a.example", "a.example.org"];
+        names.into_iter().for_each(|name| state.add(name));
+        for number in 0..3 * LOOKED_AT_MAX {
+            let id = MessageId::new(state.now, number as u128 + 1);
+            let mut envelope = envelope(id, &format!("user{number}@{}", names[number % 3]));
+            let other = Address::parse(&format!("copy{number}@b.example"), false).unwrap();
+            envelope.recipients.push(Recipient::new(other));
+            state.accept_envelope(envelope);
+            if number % 5 == 0 {
+                state.enter(Command::Dispose {
+                    domain: Domain::parse("b.example").unwrap(),
+                    how: Disposal::Hold,
+                    messages: vec![id],
+                    queued: false,
+                    by: String::new(),
+                    states: Vec::new(),
+                });
+            }
+        }
+        let all = |mut walk: Walk| {
+            let mut rows = Vec::new();
+            while let Some(page) = walk.next_part(&state.kv, 7).unwrap() {
+                assert!(page.len() <= 7);
+                rows.extend(page.iter().map(|found| format!("{found:?}")));
+            }
+            (rows, walk.candidates.is_some())
+        };
+        for (to, states, only, has_candidates) in [
+            ("user55", vec![], None, true),
+            ("USER55", vec![State::OnHold], None, true),
+            ("copy55", vec![State::Queued], Some("b.example"), true),
+            ("user55", vec![], Some("b.example"), true),
+            ("user1", vec![State::OnHold], None, false),
+        ] {
+            let wanted = Wanted {
+                to: to.to_owned(),
+                states,
+                ..Wanted::default()
+            };
+            let walk = Walk::new(wanted, only.map(|name| Domain::parse(name).unwrap()));
+            let cursor = walk.first_domain();
+            let (expected, _) = all(Walk {
+                cursor,
+                ..walk.clone()
+            });
+            assert!(expected.len() > 7, "{to}");
+            assert!(all(walk) == (expected, has_candidates), "{to}");
         }
     }
 }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use holdfast_ledger::members::drill::DRILL_DOMAIN;
-use holdfast_ledger::{KvError, KvRead, query};
+use holdfast_ledger::{KvError, KvRead, ReadAhead, query};
 use holdfast_mail::{Domain, Timestamp};
 
 use super::News;
@@ -102,6 +102,7 @@ impl Survey {
     ) -> Result<Self, KvError> {
         let began = Instant::now();
         let mut survey = Self::default();
+        let view = &ReadAhead::new(view);
         let mut states = States::new(view, service, now);
         for record in domains::all(view) {
             let domain = record?.name;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_ledger::query::{self, DomainRecord};
-use holdfast_ledger::{KvError, KvRead, State};
+use holdfast_ledger::{KvError, KvRead, ReadAhead, State};
 use holdfast_mail::Timestamp;
 use holdfast_operations::domains;
 use holdfast_operations::domains::setup::node_addresses;
@@ -45,6 +45,7 @@ impl Domain {
         at: Timestamp,
     ) -> Result<BTreeMap<String, Self>, KvError> {
         let mut all = BTreeMap::new();
+        let view = &ReadAhead::new(view);
         let mut states = States::new(view, service, at);
         for record in domains::all(view) {
             let record = record?;

@@ -16,7 +16,7 @@ use crate::domain::file::csv::record;
 use crate::domain::file::entry::keys;
 use crate::domain::pickup_acl;
 use crate::domain::route::typed;
-use crate::domain::{flags, pages, recipients, route};
+use crate::domain::{ProvenDomains, flags, recipients, route};
 use crate::failure::{Exit, Failure};
 use crate::output::Output;
 
@@ -36,51 +36,61 @@ pub(crate) struct Export {
 /// The values of one domain, by key.
 pub(crate) type Keys = BTreeMap<String, Value>;
 
+const FAILED: &str = "the domains are not known";
+
 pub(crate) async fn run(client: &Client, asked: &Export, output: Output) -> Result<(), Failure> {
-    let failed = "the domains are not known";
     let mut table = Vec::new();
-    let domains = domains(client, &asked.names, failed).await?;
-    let mut read = Concurrent::new(domains.into_iter().map(|shown| {
-        let mut client = client.clone();
-        async move {
-            require_own_settings(&shown, failed)?;
-            if shown.proof.is_some() {
-                let why = format!(
-                    "{} is only ordered, and a file would add it without its proof",
-                    shown.name
-                );
-                return Err(Failure::new(failed, why).exit(Exit::Refused));
+    let mut export = async |domains: Vec<Shown>| -> Result<(), Failure> {
+        let mut read = Concurrent::new(domains.into_iter().map(|it| read_keys(client.clone(), it)));
+        while let Some(keys) = read.next().await.transpose()? {
+            if asked.csv {
+                table.push(keys)
+            } else {
+                print_keys(&keys, output)?
             }
-            let left_out = [
-                (shown.source.is_some(), "its source of recipients"),
-                (shown.suspended_since_ms != 0, "its suspension"),
-                (shown.paused_until_ms != 0, "its pause of delivery"),
-            ];
-            for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
-                eprintln!(
-                    "{}: The file does not have {what}.",
-                    to_unicode(&shown.name)
-                );
-            }
-            let listed = recipients::listed(&mut client, &shown.name, failed).await?;
-            if shown.lost_names > 0 {
-                let says = loss_sentence(shown.lost_names);
-                eprintln!(
-                    "{}: {says} The file does not have the lost names.",
-                    to_unicode(&shown.name)
-                );
-            }
-            Ok(keys_of(&shown, listed))
         }
-    }));
-    while let Some(keys) = read.next().await.transpose()? {
-        if asked.csv {
-            table.push(keys)
-        } else {
-            print_keys(&keys, output)?
+        Ok(())
+    };
+    if asked.names.is_empty() {
+        // The node reads the next pages meanwhile.
+        let mut pages = ProvenDomains::ask(client, FAILED).await?;
+        while let Some(page) = pages.next(FAILED).await? {
+            export(page).await?;
         }
+    } else {
+        export(named(client, &asked.names).await?).await?;
     }
     output.lines(&as_csv(&table))
+}
+
+/// Also says on standard error what a file cannot have.
+async fn read_keys(mut client: Client, shown: Shown) -> Result<Keys, Failure> {
+    require_own_settings(&shown, FAILED)?;
+    if shown.proof.is_some() {
+        let why = format!(
+            "{} is only ordered, and a file would add it without its proof",
+            shown.name
+        );
+        return Err(Failure::new(FAILED, why).exit(Exit::Refused));
+    }
+    let name = to_unicode(&shown.name);
+    let left_out = [
+        (shown.source.is_some(), "its source of recipients"),
+        (shown.suspended_since_ms != 0, "its suspension"),
+        (shown.paused_until_ms != 0, "its pause of delivery"),
+    ];
+    for (_, what) in left_out.into_iter().filter(|(has, _)| *has) {
+        eprintln!("{name}: The file does not have {what}.");
+    }
+    let listed = match shown.has_recipients {
+        Some(false) => Vec::new(),
+        _ => recipients::listed(&mut client, &shown.name, FAILED).await?,
+    };
+    if shown.lost_names > 0 {
+        let says = loss_sentence(shown.lost_names);
+        eprintln!("{name}: {says} The file does not have the lost names.");
+    }
+    Ok(keys_of(&shown, listed))
 }
 
 /// Prints one domain of a file.
@@ -98,20 +108,13 @@ pub(crate) fn print_keys(keys: &Keys, output: Output) -> Result<(), Failure> {
     output.json("domain-export/v1", &value.collect())
 }
 
-/// The domains of these names, or all.
-async fn domains(client: &Client, names: &[String], failed: &str) -> Result<Vec<Shown>, Failure> {
+async fn named(client: &Client, names: &[String]) -> Result<Vec<Shown>, Failure> {
     let mut domains = Vec::new();
     for name in names {
         let asked = client::by_name(name);
         let mut client = client.clone();
-        let domain = client::answer(failed, client.domain_get(asked)).await;
+        let domain = client::answer(FAILED, client.domain_get(asked)).await;
         domains.push(domain.map_err(|failure| failure.of("domain", name))?);
-    }
-    if names.is_empty() {
-        let mut pages = pages(client, failed).await?;
-        while let Some(page) = pages.next(failed).await? {
-            domains.extend(page.domains);
-        }
     }
     Ok(domains)
 }

@@ -15,7 +15,7 @@ use holdfast_operations::domains::state::quota::Limit;
 use serde_json::{Value, json};
 
 use super::file::entry::Entry;
-use super::{file, pages, recipients, shortened};
+use super::{ProvenDomains, file, recipients, shortened};
 use crate::cli::Global;
 use crate::client::{self, Client};
 use crate::failure::{Exit, Failure};
@@ -134,9 +134,9 @@ fn read(file: &Path) -> Result<Vec<Entry>, Failure> {
 async fn existing_domains(client: &Client) -> Result<BTreeMap<Domain, Shown>, Failure> {
     let failed = "nothing was changed";
     let mut known = BTreeMap::new();
-    let mut pages = pages(client, failed).await?;
+    let mut pages = ProvenDomains::ask(client, failed).await?;
     while let Some(page) = pages.next(failed).await? {
-        for shown in page.domains {
+        for shown in page {
             require_own_settings(&shown, failed)?;
             let name = Domain::parse(&shown.name);
             known.insert(name.map_err(|error| Failure::new(failed, error))?, shown);

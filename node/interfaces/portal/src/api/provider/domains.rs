@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Path, State};
-use holdfast_ledger::{Refusal, query};
+use holdfast_ledger::{ReadAhead, Refusal, query};
 use holdfast_mail::checkup::TxtRecord;
 use holdfast_operations::accounts::operator_token::{DOMAINS, ERASE, READ};
 use holdfast_operations::domains::change::{self, Change};
@@ -240,6 +240,7 @@ pub(super) async fn list(
     };
     listing.check(&portal.cluster.view())?;
     let found = portal.cluster.read_long(move |view| {
+        let view = &ReadAhead::new(view);
         let mut found = Vec::new();
         while found.len() <= limit
             && let page = listing.next(view, &service)?

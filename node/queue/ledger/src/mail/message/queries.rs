@@ -43,6 +43,70 @@ pub fn envelope_texts(
     }))
 }
 
+/// What a search of all open mail compares.
+pub struct EnvelopeHead {
+    pub id: MessageId,
+    pub reverse_path: String,
+    pub recipients: Vec<String>,
+    pub len: u64,
+    pub received_at: Timestamp,
+}
+
+/// Some fields of a `MessageRow`, its `Envelope` and a `Recipient`. Decoding them skips the others.
+#[derive(prost::Message)]
+struct HeadOfRow {
+    #[prost(message, required, tag = "2")]
+    envelope: HeadOfEnvelope,
+    #[prost(bool, tag = "4")]
+    finished: bool,
+}
+
+#[derive(prost::Message)]
+struct HeadOfEnvelope {
+    #[prost(string, tag = "2")]
+    reverse_path: String,
+    #[prost(message, repeated, tag = "3")]
+    recipients: Vec<HeadOfRecipient>,
+    #[prost(uint64, tag = "4")]
+    body_len: u64,
+    #[prost(uint64, tag = "6")]
+    received_at_ms: u64,
+}
+
+#[derive(prost::Message)]
+struct HeadOfRecipient {
+    #[prost(string, tag = "1")]
+    address: String,
+}
+
+/// The open ones among the next messages, by id, and the id after which more may follow. It reads up to `limit`
+/// messages, and fewer if they are large.
+pub fn envelope_heads(
+    kv: &dyn KvRead,
+    after: Option<MessageId>,
+    limit: usize,
+) -> Result<(Vec<EnvelopeHead>, Option<MessageId>), KvError> {
+    let first = || tables::MESSAGES.to_vec();
+    let from = after.map_or_else(first, |id| tables::after(tables::message(id)));
+    let part = kv.scan_part(&from, &tables::after_prefix(tables::MESSAGES), limit)?;
+    let mut heads = Vec::with_capacity(part.rows.len());
+    for (key, value) in &part.rows {
+        let HeadOfRow { envelope, finished } = row::decode(key, value)?;
+        if !finished {
+            let recipients = envelope.recipients.into_iter();
+            heads.push(EnvelopeHead {
+                id: tables::id_of(key)?,
+                reverse_path: envelope.reverse_path,
+                recipients: recipients.map(|to| to.address).collect(),
+                len: envelope.body_len,
+                received_at: Timestamp(envelope.received_at_ms),
+            });
+        }
+    }
+    let last = part.rows.last().filter(|_| !part.is_all);
+    Ok((heads, last.map(|(key, _)| tables::id_of(key)).transpose()?))
+}
+
 /// The stored size of a message's envelope. A command that changes the message reads about this much.
 pub fn envelope_octets(kv: &dyn KvRead, message: MessageId) -> Result<usize, KvError> {
     Ok(kv

@@ -1,0 +1,135 @@
+//! Narrows a search of much open mail down to a few positions.
+//!
+//! The queues are sorted by domain, and the envelopes by time. So a walk through the queues looks up each envelope
+//! alone, which costs ten times as much as reading it in a scan of all envelopes. A search therefore begins with such a
+//! scan. If many envelopes fit, the scan is given up, because the walk then fills its pages soon.
+
+use std::collections::BTreeSet;
+use std::ops::Bound::{Excluded, Included, Unbounded};
+
+use holdfast_ledger::query::{self, EnvelopeHead};
+use holdfast_ledger::{KvError, KvRead, Metered, Seq};
+use holdfast_mail::{Domain, MessageId};
+
+use super::{LOOKED_AT_MAX, Page, State, Wanted, at};
+
+/// The scan is given up after so many envelopes that fit.
+const FITTING_MAX: usize = 1000;
+
+/// The scan reads all envelopes of the cluster. That pays if the search is about one in so many of them.
+const SHARE_MIN: u64 = 8;
+
+/// A scan of all envelopes, which goes on in parts.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Scan {
+    after: Option<MessageId>,
+    fitting: usize,
+    candidates: Candidates,
+    looked_at: u64,
+}
+
+pub(super) enum Progress {
+    Running(Scan),
+    Done(Candidates),
+    GivenUp,
+}
+
+/// The only positions at which open mail can fit the search.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Candidates(BTreeSet<(Domain, Seq)>);
+
+impl Scan {
+    pub(super) fn pays(
+        view: &dyn KvRead,
+        wanted: &Wanted,
+        only: Option<&Domain>,
+    ) -> Result<bool, KvError> {
+        if !wanted.has_envelope_condition() {
+            return Ok(false);
+        }
+        let open = query::total(view)?.messages;
+        let searched = only.map_or(Ok(open), |it| Ok(query::counts(view, it)?.messages))?;
+        let finished = query::finished_total(view)?;
+        let finished: u64 = (State::FINISHED.iter().map(|it| it.messages(&finished))).sum();
+        Ok(searched > LOOKED_AT_MAX as u64 && searched * SHARE_MIN >= open + finished)
+    }
+
+    /// Reads the next part. Returns how many envelopes of open mail the scan has read so far too.
+    pub(super) fn step(
+        mut self,
+        view: &dyn KvRead,
+        wanted: &Wanted,
+        only: Option<&Domain>,
+    ) -> Result<(Progress, u64), KvError> {
+        let (heads, next) = query::envelope_heads(view, self.after, LOOKED_AT_MAX)?;
+        self.looked_at += heads.len() as u64;
+        for head in heads.iter().filter(|head| fits(wanted, head)) {
+            self.fitting += 1;
+            if self.fitting > FITTING_MAX {
+                return Ok((Progress::GivenUp, 0));
+            }
+            let Some((seq, envelope)) = query::message(view, head.id)? else {
+                continue;
+            };
+            let domains = envelope.domains().into_iter();
+            let domains = domains.filter(|domain| only.is_none_or(|only| only == domain));
+            (self.candidates.0).extend(domains.map(|domain| (domain, seq)));
+        }
+        let looked_at = self.looked_at;
+        self.after = next;
+        Ok(match next {
+            Some(_) => (Progress::Running(self), looked_at),
+            None => (Progress::Done(self.candidates), looked_at),
+        })
+    }
+}
+
+fn fits(wanted: &Wanted, head: &EnvelopeHead) -> bool {
+    wanted.fits_envelope(
+        &head.reverse_path,
+        head.received_at,
+        head.len,
+        &head.recipients,
+    )
+}
+
+impl Candidates {
+    pub(super) fn domain_after(&self, domain: Option<Domain>) -> Option<Domain> {
+        let start = domain.map_or(Unbounded, |domain| Excluded((domain, Seq(u64::MAX))));
+        let next = self.0.range((start, Unbounded)).next();
+        next.map(|(domain, _)| domain.clone())
+    }
+
+    /// Does what [`super::page`] does, and reads only the candidates.
+    pub(super) fn page(
+        &self,
+        view: &dyn KvRead,
+        domain: &Domain,
+        wanted: &Wanted,
+        mut after: Option<Seq>,
+        limit: usize,
+    ) -> Result<Page, KvError> {
+        let states = match &wanted.states[..] {
+            [] => &State::OPEN,
+            states => states,
+        };
+        let position = |seq| (domain.clone(), seq);
+        let start = after.map_or(Included(position(Seq(0))), |it| Excluded(position(it)));
+        let mut found = Page::default();
+        let batch = Metered::new(view);
+        for (_, seq) in self.0.range((start, Included(position(Seq(u64::MAX))))) {
+            if found.mail.len() >= limit || batch.is_full() {
+                found.next = after;
+                break;
+            }
+            after = Some(*seq);
+            for mail in at(&batch, domain, states, *seq)? {
+                let recipients = Vec::from_iter(mail.recipients());
+                if wanted.fits(&mail.envelope, &recipients, &mail.row.last_reply) {
+                    found.mail.push(mail);
+                }
+            }
+        }
+        Ok(found)
+    }
+}
