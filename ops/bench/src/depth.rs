@@ -12,7 +12,7 @@ use crate::holdfast::Sandbox;
 use crate::load::Sink;
 use crate::mix::REAL_MIX;
 use crate::report::{Better, HOLDFAST, Report};
-use crate::senders::in_parallel;
+use crate::senders::{in_parallel, joined};
 use crate::session::Session;
 use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, machine, rate};
 
@@ -20,14 +20,14 @@ use crate::{Options, SESSION_MESSAGES_MAX, SESSIONS, Server, machine, rate};
 const FAILURES_MAX: usize = 10 * SESSIONS;
 
 #[derive(clap::Args)]
-#[command(next_help_heading = "Options of `depth`")]
+#[command(next_help_heading = "Options of `depth` and `search`")]
 pub(crate) struct Sizes {
     /// Queued messages. The first is at least twice the sample, and each next one twice the one before.
     #[arg(long, value_delimiter = ',', default_values_t = [100_000, 1_000_000])]
-    depths: Vec<usize>,
+    pub(crate) depths: Vec<usize>,
     /// Domains that the mail is spread over. Each number gets a cluster of its own.
     #[arg(long, value_delimiter = ',', default_values_t = [1, 10_000])]
-    domains: Vec<usize>,
+    pub(crate) domains: Vec<usize>,
     /// Messages from which a rate is measured.
     #[arg(long, default_value_t = 20_000)]
     sample: usize,
@@ -45,8 +45,8 @@ struct Cost {
 }
 
 /// A cluster whose domains have a primary that is down.
-struct Outage {
-    sandbox: Sandbox,
+pub(crate) struct Outage {
+    pub(crate) sandbox: Sandbox,
     is_mixed: bool,
     /// The first domains, which get mail.
     domains: usize,
@@ -72,16 +72,23 @@ pub(crate) fn measure(all: &Options, scratch: &Path, to: &mut Report) -> io::Res
         return Err(io::Error::other("the sizes do not fit: see --help"));
     }
     for &domains in domains {
+        let begin = || {
+            Outage::begin(
+                Sandbox::start(&all.holdfast, scratch, &[])?,
+                &all.depth,
+                domains,
+            )
+        };
         // The primary comes back for so many domains that they have twice the sample.
         let returning = |depth: usize| (2 * sample * domains).div_ceil(depth);
         let mut empty_deliveries = Vec::new();
         for &depth in depths {
-            let mut empty = Outage::begin(all, scratch, domains)?;
+            let mut empty = begin()?;
             empty.domains = returning(depth);
             empty.send(2 * sample)?;
             empty_deliveries.push(empty.deliver(empty.domains, *sample)?);
         }
-        let mut outage = Outage::begin(all, scratch, domains)?;
+        let mut outage = begin()?;
         // With many domains, the first sample has the first attempt of each.
         let (first, second) = (outage.accept(*sample)?, outage.accept(*sample)?);
         let is_faster = first.per_second > second.per_second;
@@ -114,9 +121,7 @@ fn commands(sandbox: &Sandbox, rounds: usize, figures: &mut Figures<'_>) -> io::
             sandbox.ask(&["mail", "list", "--domain", &first])
         })?;
     }
-    figures.time("search without a match", || {
-        sandbox.ask(&["mail", "list", "--from", "nobody"])
-    })
+    Ok(())
 }
 
 fn domain(number: usize) -> String {
@@ -124,10 +129,10 @@ fn domain(number: usize) -> String {
 }
 
 impl Outage {
-    fn begin(options: &Options, scratch: &Path, domains: usize) -> io::Result<Self> {
+    pub(crate) fn begin(sandbox: Sandbox, sizes: &Sizes, domains: usize) -> io::Result<Self> {
         let outage = Self {
-            sandbox: Sandbox::start(&options.holdfast, scratch, &[])?,
-            is_mixed: options.depth.mixed,
+            sandbox,
+            is_mixed: sizes.mixed,
             domains,
             sent: AtomicUsize::new(0),
         };
@@ -173,7 +178,7 @@ impl Outage {
     }
 
     /// Sends messages to the domains in turn, each to a mailbox of its own.
-    fn send(&self, messages: usize) -> io::Result<()> {
+    pub(crate) fn send(&self, messages: usize) -> io::Result<()> {
         let end = self.sent.load(Ordering::Relaxed) + messages;
         let failures = AtomicUsize::new(0);
         let sender = |node: SocketAddr| {
@@ -213,11 +218,6 @@ impl Outage {
         }
         Ok(())
     }
-}
-
-fn joined(thread: thread::ScopedJoinHandle<'_, io::Result<()>>) -> io::Result<()> {
-    let ended = thread.join();
-    ended.map_err(|_| io::Error::other("a thread failed"))?
 }
 
 impl Cost {

@@ -1,5 +1,7 @@
-//! Three Holdfast nodes, as `holdfast dev` starts them.
+//! Holdfast nodes: on this machine, as `holdfast dev` starts them, or far apart.
 
+use std::collections::BTreeSet;
+use std::ffi::OsStr;
 use std::fs;
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -12,6 +14,7 @@ use rustix::process::Signal;
 use crate::child::{
     Guard, cpu_time, free_ports, memory_mb, run, signal_to, wait_for, wait_for_greeting,
 };
+use crate::network::{Machine, Network, RoundTrips};
 use crate::{DOMAIN, Server};
 
 /// A line for each message, as Postfix writes.
@@ -21,9 +24,10 @@ pub(crate) struct Sandbox {
     binary: PathBuf,
     primary: SocketAddr,
     nodes: Vec<Node>,
-    /// The nodes that were restarted; before the sandbox, so that they stop first.
-    restarted: Vec<Guard>,
-    _sandbox: Guard,
+    /// The nodes that the benchmark has started itself; before the rest, so that they stop first.
+    started: Vec<Guard>,
+    _dev: Option<Guard>,
+    network: Option<Network>,
     dir: tempfile::TempDir,
 }
 
@@ -45,13 +49,29 @@ struct Node {
 }
 
 impl Sandbox {
-    /// Starts the nodes. `options` are further ones for `holdfast dev`.
+    /// Starts three nodes. `options` are further ones for `holdfast dev`.
     pub(crate) fn start(binary: &Path, scratch: &Path, options: &[&str]) -> io::Result<Self> {
+        Self::start_nodes(binary, scratch, 3, options)
+    }
+
+    pub(crate) fn start_nodes(
+        binary: &Path,
+        scratch: &Path,
+        count: u16,
+        options: &[&str],
+    ) -> io::Result<Self> {
         let dir = tempfile::tempdir_in(scratch)?;
         let primary = SocketAddr::from(([127, 0, 0, 1], free_ports(1)?));
         let mut sandbox = Command::new(binary)
-            .args(["dev", "--json", "--nodes", "3", "--domain", DOMAIN])
-            .args(["--smtp-port", &free_ports(3)?.to_string()])
+            .args([
+                "dev",
+                "--json",
+                "--nodes",
+                &count.to_string(),
+                "--domain",
+                DOMAIN,
+            ])
+            .args(["--smtp-port", &free_ports(count)?.to_string()])
             .args(["--primary", &primary.to_string()])
             .arg("--dir")
             .arg(dir.path().join("dev"))
@@ -81,16 +101,63 @@ impl Sandbox {
                 })
             })
             .collect::<Option<Vec<_>>>()
-            .filter(|nodes| nodes.len() == 3)
+            .filter(|nodes| nodes.len() == usize::from(count))
             .ok_or_else(|| io::Error::other(format!("holdfast dev said {first}")))?;
         Ok(Self {
             binary: binary.to_owned(),
             primary,
             nodes,
-            restarted: Vec::new(),
-            _sandbox: sandbox,
+            started: Vec::new(),
+            _dev: Some(sandbox),
+            network: None,
             dir,
         })
+    }
+
+    /// Starts a node at each site. The first one creates the cluster, and so leads.
+    pub(crate) fn start_far_apart(
+        binary: &Path,
+        scratch: &Path,
+        round_trips: RoundTrips,
+    ) -> io::Result<Self> {
+        let dir = tempfile::tempdir_in(scratch)?;
+        let network = Network::start(round_trips)?;
+        let machines = network.machines.iter().zip(1..);
+        let nodes = machines.map(|(machine, number)| Node::configure(dir.path(), number, machine));
+        let mut sandbox = Self {
+            binary: binary.to_owned(),
+            primary: SocketAddr::from((network.machines[0].gateway, 2525)),
+            nodes: nodes.collect::<io::Result<_>>()?,
+            started: Vec::new(),
+            _dev: None,
+            network: Some(network),
+            dir,
+        };
+        for node in 0..sandbox.nodes.len() {
+            sandbox.serve(node)?;
+            let waits = || {
+                Ok(sandbox.nodes[node]
+                    .page("/readyz")
+                    .is_ok_and(|page| page.contains("no cluster")))
+            };
+            wait_for("a new node", waits)?;
+            if node == 0 {
+                sandbox.ask(&["cluster", "init"])?;
+                continue;
+            }
+            let invitation = run(&mut sandbox.command(0, &["cluster", "invite", "--json"]))?;
+            let invitation: serde_json::Value = serde_json::from_slice(&invitation)?;
+            let token = invitation["token"].as_str().unwrap_or_default();
+            run(&mut sandbox.command(node, &["cluster", "join", token]))?;
+        }
+        sandbox.ask(&[
+            "domain",
+            "add",
+            DOMAIN,
+            "--primary",
+            &sandbox.primary.to_string(),
+        ])?;
+        Ok(sandbox)
     }
 
     /// The CPU time that the nodes have used together.
@@ -127,14 +194,24 @@ impl Sandbox {
         )?)
     }
 
-    /// Whether the first node is the leader.
-    pub(crate) fn first_leads(&self) -> io::Result<bool> {
-        Ok(self.status()?["nodes"][0]["role"] == "leader")
+    /// The number of the node that leads.
+    pub(crate) fn leader(&self) -> io::Result<usize> {
+        let status = self.status()?;
+        let leads = |node: &usize| status["nodes"][*node]["role"] == "leader";
+        let leader = (0..self.nodes.len()).find(leads);
+        leader.ok_or_else(|| io::Error::other("no node leads"))
+    }
+
+    /// The last entry that a node has applied; 0 if it does not answer.
+    pub(crate) fn applied(&self, node: usize) -> io::Result<u64> {
+        Ok(serde_json::from_value(
+            self.status()?["nodes"][node]["applied"].take(),
+        )?)
     }
 
     /// `status` also answers if it fails because a node is behind.
     fn status(&self) -> io::Result<serde_json::Value> {
-        let mut status = self.command(&["status", "--json"]);
+        let mut status = self.command(0, &["status", "--json"]);
         let status = status.stderr(Stdio::inherit()).output()?;
         Ok(serde_json::from_slice(&status.stdout)?)
     }
@@ -143,37 +220,45 @@ impl Sandbox {
         self.nodes[node].pid
     }
 
-    /// Where a node listens for the others.
-    pub(crate) fn cluster_listener(&self, node: usize) -> SocketAddr {
-        self.nodes[node].cluster
+    /// From now on the node's line drops so many of 100 packets. Nodes on one machine have no such line.
+    pub(crate) fn set_loss(&self, node: usize, percent: f64) {
+        if let Some(network) = &self.network {
+            network.set_loss(node, percent);
+        }
     }
 
-    /// Restarts a node with the timers for distant nodes, and has the others call it at `address`. `started` gets its
-    /// new process id.
-    pub(crate) fn move_behind(
-        &mut self,
-        node: usize,
-        address: SocketAddr,
-        started: impl FnOnce(u32),
-    ) -> io::Result<()> {
-        let Node {
-            config, cluster, ..
-        } = &self.nodes[node];
-        let text = fs::read_to_string(config)?
-            .replace(
-                &format!("\naddress = \"{cluster}\""),
-                &format!("\naddress = \"{address}\""),
-            )
-            .replace("wan_profile = \"lan\"", "wan_profile = \"global\"");
-        fs::write(config, text)?;
-        self.stop(node)?;
-        // 0.3.0 forgets the round trips to the old address only when a probe fails. It probes every five seconds.
-        std::thread::sleep(Duration::from_secs(6));
-        started(self.serve(node)?);
-        self.nodes[node].wait_for_log("the cluster has this node's new cluster.address")
+    /// The algorithms of the connections to the first node's cluster port, as the kernel names them.
+    pub(crate) fn congestion_control(&self) -> io::Result<String> {
+        let port = format!(":{}", self.nodes[0].cluster.port());
+        let mut ss = self.command_at(1, "ss");
+        let listed = run(ss.args(["-tinH", "state", "established", "dport", "=", &port]))?;
+        let listed = String::from_utf8_lossy(&listed);
+        // The details of a connection are on a line of their own.
+        let details = listed.lines().filter(|line| line.starts_with('\t'));
+        let names = BTreeSet::from_iter(details.filter_map(|line| line.split_whitespace().next()));
+        Ok(Vec::from_iter(names).join(", "))
     }
 
-    fn stop(&self, node: usize) -> io::Result<()> {
+    /// Restarts all nodes with this binary, which then runs the commands too.
+    pub(crate) fn change_binary(&mut self, binary: &Path) -> io::Result<()> {
+        self.binary = binary.to_owned();
+        for node in 0..self.nodes.len() {
+            self.stop(node)?;
+            self.serve(node)?;
+            self.nodes[node].wait_until_ready()?;
+        }
+        Ok(())
+    }
+
+    /// A command on the machine of a node.
+    fn command_at(&self, node: usize, program: impl AsRef<OsStr>) -> Command {
+        match &self.network {
+            Some(network) => network.machines[node].command(program),
+            None => Command::new(program),
+        }
+    }
+
+    pub(crate) fn stop(&self, node: usize) -> io::Result<()> {
         let pid = self.pid(node);
         signal_to(pid, Signal::TERM)?;
         // The sandbox does not reap it at once: a zombie has no memory.
@@ -182,32 +267,38 @@ impl Sandbox {
         })
     }
 
-    fn serve(&mut self, node: usize) -> io::Result<u32> {
+    pub(crate) fn serve(&mut self, node: usize) -> io::Result<()> {
+        let mut command = self.command_at(node, &self.binary);
         let node = &mut self.nodes[node];
-        let process = Command::new(&self.binary)
+        let process = command
             .arg("serve")
             .arg("--config")
             .arg(&node.config)
             .env("HOLDFAST_LOG", LOG)
             .stdin(Stdio::null())
-            .stderr(fs::File::options().append(true).open(&node.log)?)
+            .stderr(
+                fs::File::options()
+                    .create(true)
+                    .append(true)
+                    .open(&node.log)?,
+            )
             .spawn()?;
         node.pid = process.id();
-        self.restarted.push(Guard(process));
-        Ok(node.pid)
+        self.started.push(Guard(process));
+        Ok(())
     }
 
     /// Runs a command at the first node.
     pub(crate) fn ask(&self, arguments: &[&str]) -> io::Result<()> {
-        run(&mut self.command(arguments)).map(drop)
+        run(&mut self.command(0, arguments)).map(drop)
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
+    fn command(&self, node: usize, arguments: &[&str]) -> Command {
         let mut command = Command::new(&self.binary);
         command
             .args(arguments)
             .arg("--config")
-            .arg(&self.nodes[0].config);
+            .arg(&self.nodes[node].config);
         command
     }
 
@@ -247,12 +338,8 @@ impl Sandbox {
 
     /// The sum of these lines, over all nodes.
     fn sum_of_metrics(&self, counts: fn(&str) -> bool) -> io::Result<f64> {
-        let mut metrics = String::new();
-        for node in &self.nodes {
-            let mut stream = TcpStream::connect(node.metrics)?;
-            stream.write_all(b"GET /metrics HTTP/1.0\r\n\r\n")?;
-            stream.read_to_string(&mut metrics)?;
-        }
+        let pages = self.nodes.iter().map(|node| node.page("/metrics"));
+        let metrics = pages.collect::<io::Result<String>>()?;
         let lines = metrics.lines().filter(|line| counts(line));
         Ok(lines
             .filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok())
@@ -261,6 +348,54 @@ impl Sandbox {
 }
 
 impl Node {
+    /// Writes the file of a node that does not run yet. Its limits are those of `holdfast dev`.
+    fn configure(dir: &Path, number: usize, machine: &Machine) -> io::Result<Self> {
+        let node = Self {
+            pid: 0,
+            cluster: (machine.far, 7400).into(),
+            smtp: (machine.near, 25).into(),
+            metrics: (machine.near, 9400).into(),
+            config: dir.join(format!("n{number}.toml")),
+            log: dir.join(format!("n{number}.log")),
+        };
+        let Self {
+            cluster,
+            smtp,
+            metrics,
+            ..
+        } = node;
+        let text = format!(
+            r#"data_dir = "n{number}"
+name = "n{number}"
+region = "site{number}"
+smtp.listen = ["{smtp}"]
+smtp.name = "mx{number}.holdfast.example"
+smtp.public_address = "{smtp}"
+cluster.listen = "{cluster}"
+cluster.address = "{cluster}"
+metrics.listen = "{metrics}"
+limits.connections_per_client_max = 1000
+limits.disk_free_min_bytes = 67108864
+"#
+        );
+        fs::write(&node.config, text)?;
+        Ok(node)
+    }
+
+    /// The answer of the port for metrics, with its head.
+    fn page(&self, path: &str) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.metrics)?;
+        stream.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes())?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page)?;
+        Ok(page)
+    }
+
+    fn wait_until_ready(&self) -> io::Result<()> {
+        let is_ok = |page: String| page.split(' ').nth(1) == Some("200");
+        wait_for("a ready node", || Ok(self.page("/readyz").is_ok_and(is_ok)))
+    }
+
     fn wait_for_log(&self, text: &str) -> io::Result<()> {
         wait_for(text, || Ok(fs::read_to_string(&self.log)?.contains(text)))
     }
@@ -272,7 +407,7 @@ impl Server for Sandbox {
     }
 
     fn follower(&self) -> io::Result<SocketAddr> {
-        Ok(self.nodes[usize::from(self.first_leads()?)].smtp)
+        Ok(self.nodes[usize::from(self.leader()? == 0)].smtp)
     }
 
     fn primary(&self) -> SocketAddr {
@@ -293,7 +428,7 @@ impl Server for Sandbox {
             cpu: self.cpu_time()?,
             flushes: self
                 .sum_of_metrics(|line| line.starts_with("holdfast_disk_flush_seconds_count"))?,
-            entries: serde_json::from_value(self.status()?["nodes"][0]["applied"].take())?,
+            entries: self.applied(0)? as f64,
         }))
     }
 

@@ -7,12 +7,14 @@ mod child;
 mod counts;
 mod depth;
 mod holdfast;
+mod lists;
 mod load;
+mod loss;
 mod machine;
 mod mix;
+mod network;
 mod postfix;
 mod regions;
-mod relay;
 mod report;
 mod senders;
 mod session;
@@ -62,6 +64,9 @@ struct Options {
     /// Draws the ratios of the rates into this SVG file.
     #[arg(long, value_name = "FILE")]
     chart: Option<PathBuf>,
+    /// The domains in `lists`.
+    #[arg(long, default_value_t = 100_000)]
+    listed_domains: u32,
     #[command(flatten)]
     depth: depth::Sizes,
 }
@@ -92,6 +97,12 @@ enum Step {
     Regions,
     /// The mix on three continents: the wait for the 250 at each node.
     RegionsMix,
+    /// Sites that are 100 ms apart, of which one loses packets: the wait for each size of the mix, and catching up.
+    Loss,
+    /// `domain list` and `domain export` with many domains.
+    Lists,
+    /// Searches in the deepest queue of `depth`.
+    Search,
     /// What a release must keep, in short: the mix, the CPU for 10 KiB, and the longest waits for 1 MB.
     Targets,
     /// System calls, allocations, rows and log entries for a message. It needs binaries with symbols.
@@ -185,6 +196,9 @@ fn measure(options: &Options) -> io::Result<Report> {
             Step::RegionsMix => {
                 regions::measure(options, scratch.path(), regions::mix, &mut report)?
             }
+            Step::Loss => loss::measure(options, scratch.path(), &mut report)?,
+            Step::Lists => lists::domains(options, scratch.path(), &mut report)?,
+            Step::Search => lists::search(options, scratch.path(), &mut report)?,
             Step::Counts => counts::measure(options, scratch.path(), &mut report)?,
             Step::Queued20k => queued(options, 20_000, scratch.path(), &mut report)?,
             Step::Queued200k => queued(options, 200_000, scratch.path(), &mut report)?,

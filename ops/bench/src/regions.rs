@@ -2,27 +2,25 @@
 
 use std::io;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
-use crate::child::wait_for;
 use crate::holdfast::Sandbox;
 use crate::mix::REAL_MIX;
+use crate::network::RoundTrips;
 use crate::report::{Better, Report};
 use crate::senders::{Senders, in_parallel, timed};
 use crate::side_by_side::Turn;
-use crate::{Options, Server, drain, machine, rate, relay};
+use crate::{Options, Server, drain, machine, rate};
 
 const REGIONS: [&str; 3] = ["eu", "us", "ap"];
 
-/// Between the nodes, milliseconds. The first one is the best leader.
-const ROUND_TRIPS: [[u64; 3]; 3] = [[0, 82, 162], [82, 0, 240], [162, 240, 0]];
+/// The first node is the best leader.
+const ROUND_TRIPS: RoundTrips = [[0, 82, 162], [82, 0, 240], [162, 240, 0]];
 
 /// At each node.
 const SESSIONS: usize = 12;
 
-/// The clusters live through all rounds, because each needs more than a minute to choose its leader.
+/// The clusters live through all rounds.
 pub(crate) fn measure(
     options: &Options,
     scratch: &Path,
@@ -31,19 +29,19 @@ pub(crate) fn measure(
 ) -> io::Result<()> {
     let mut clusters = Vec::new();
     for (name, binary) in options.binaries() {
-        clusters.push((name, spread(Sandbox::start(binary, scratch, &[])?)?));
+        let sandbox = Sandbox::start_far_apart(binary, scratch, ROUND_TRIPS)?;
+        clusters.push((name, sandbox));
     }
-    eprintln!("waiting until each cluster has chosen the nearest leader");
-    for (_, sandbox) in &clusters {
-        wait_for("the nearest leader", || sandbox.first_leads())?;
-    }
+    // New nodes open their connections, and warm them up.
+    std::thread::sleep(Duration::from_secs(10));
     for round in 1..=options.rounds {
         eprintln!("round {round} of {}", options.rounds);
         clusters.rotate_left(1);
         for (name, sandbox) in &mut clusters {
             machine::wait_until_quiet()?;
             turn(name, sandbox, options.messages, to)?;
-            if !sandbox.first_leads()? {
+            to.note(name, "between sites", sandbox.congestion_control()?);
+            if sandbox.leader()? != 0 {
                 return Err(io::Error::other("the leader has changed"));
             }
         }
@@ -112,20 +110,4 @@ fn send_in_each_region(
         }
     }
     Ok(())
-}
-
-/// Puts a relay before each node. The first node is restarted last, so another one leads.
-fn spread(mut sandbox: Sandbox) -> io::Result<Sandbox> {
-    let pids = Arc::new([0, 1, 2].map(|node| AtomicU32::new(sandbox.pid(node))));
-    for node in (0..REGIONS.len()).rev() {
-        let callers = pids.clone();
-        let relay = relay::start(sandbox.cluster_listener(node), move |socket| {
-            let is_caller = |pid: &AtomicU32| relay::is_of(pid.load(Ordering::Relaxed), socket);
-            // A caller that has gone sends nothing more.
-            let caller = callers.iter().position(is_caller).unwrap_or(node);
-            Duration::from_millis(ROUND_TRIPS[caller][node]) / 2
-        })?;
-        sandbox.move_behind(node, relay, |pid| pids[node].store(pid, Ordering::Relaxed))?;
-    }
-    Ok(sandbox)
 }

@@ -1,6 +1,6 @@
 //! The figures of both, and their ratios.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) const HOLDFAST: &str = "holdfast";
 pub(crate) const BEFORE: &str = "before";
@@ -16,6 +16,7 @@ pub(crate) enum Better {
 #[derive(Default)]
 pub(crate) struct Report {
     rows: Vec<Row>,
+    notes: BTreeSet<String>,
 }
 
 struct Row {
@@ -93,7 +94,12 @@ impl Report {
             .push(figure);
     }
 
-    /// A table in Markdown.
+    /// Records which congestion control a version has had between its nodes.
+    pub(crate) fn note(&mut self, of: &str, place: &str, algorithm: String) {
+        self.notes.insert(format!("TCP {place}, {of}: {algorithm}"));
+    }
+
+    /// A table in Markdown, and the notes.
     pub(crate) fn table(&self) -> String {
         let mut columns = vec![
             self.column("median (range)", |row| row.what.clone()),
@@ -109,7 +115,8 @@ impl Report {
             let cells: Vec<_> = columns.iter().map(|column| column[at].as_str()).collect();
             format!("| {} |", cells.join(" | "))
         };
-        let lines: Vec<_> = (0..columns[0].len()).map(line).collect();
+        let mut lines: Vec<_> = (0..columns[0].len()).map(line).collect();
+        lines.extend(self.notes.iter().map(|note| format!("\n{note}")));
         lines.join("\n")
     }
 
@@ -143,7 +150,8 @@ impl Report {
                 })
             })
             .collect();
-        serde_json::json!({"schema": "holdfast.bench/v1", "figures": rows}).to_string()
+        serde_json::json!({"schema": "holdfast.bench/v1", "figures": rows, "notes": self.notes})
+            .to_string()
     }
 }
 

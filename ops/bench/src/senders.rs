@@ -30,6 +30,11 @@ pub(crate) struct Senders<'a> {
 pub(crate) struct Waits(Vec<Duration>);
 
 impl Waits {
+    pub(crate) fn new(mut waits: Vec<Duration>) -> Self {
+        waits.sort_unstable();
+        Self(waits)
+    }
+
     /// The wait that so many of a hundred do not exceed, milliseconds.
     pub(crate) fn percentile(&self, percent: usize) -> f64 {
         let wait = self.0.get(self.0.len() * percent / 100);
@@ -57,9 +62,7 @@ impl Senders<'_> {
         let next = &AtomicUsize::new(0);
         let sessions =
             (0..self.sessions).map(|at| move || self.one_session(next, at, to[at % to.len()]));
-        let mut waits = in_parallel(sessions)?.concat();
-        waits.sort_unstable();
-        Ok(Waits(waits))
+        Ok(Waits::new(in_parallel(sessions)?.concat()))
     }
 
     /// Each session sends the same number of messages. `next` counts the contents that all have taken, so that the
@@ -116,10 +119,13 @@ pub(crate) fn in_parallel<T: Send>(
 ) -> io::Result<Vec<T>> {
     thread::scope(|scope| {
         let threads: Vec<_> = jobs.map(|job| scope.spawn(job)).collect();
-        let ended = threads.into_iter().map(|thread| thread.join());
-        let results = ended.map(|ended| ended.map_err(|_| io::Error::other("a session failed"))?);
-        results.collect()
+        threads.into_iter().map(joined).collect()
     })
+}
+
+pub(crate) fn joined<T>(thread: thread::ScopedJoinHandle<'_, io::Result<T>>) -> io::Result<T> {
+    let ended = thread.join();
+    ended.map_err(|_| io::Error::other("a thread failed"))?
 }
 
 /// How long `work` takes.

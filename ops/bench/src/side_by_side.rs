@@ -37,7 +37,11 @@ pub(crate) fn measure(
         order.rotate_left(1);
         for &(name, binary) in &order {
             let mut server: Box<dyn Server> = match binary {
-                Some(binary) => Box::new(Sandbox::start(binary, scratch, &[])?),
+                Some(binary) => {
+                    let sandbox = Sandbox::start(binary, scratch, &[])?;
+                    to.note(name, "on one machine", sandbox.congestion_control()?);
+                    Box::new(sandbox)
+                }
                 None => Box::new(postfix::Instance::start(scratch)?),
             };
             machine::wait_until_quiet()?;
