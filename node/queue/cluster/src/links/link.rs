@@ -54,9 +54,14 @@ impl Link {
     }
 
     /// `is_stalled`: entries do not commit. Only then is it a fault that entries or small bodies wait on a busy link.
-    pub(super) fn lack(&self, is_stalled: bool) -> Option<Lack> {
+    ///
+    /// `loses_large_answers`: the other node cannot send large packets to this one. One large answer then stops its
+    /// connection for good, so a late connection is not just busy.
+    pub(super) fn lack(&self, is_stalled: bool, loses_large_answers: bool) -> Option<Lack> {
         let loses_large = PADDED.iter().all(|purpose| self.is_late(*purpose));
-        let keeps_failing = |it: &Unanswered| it.waited >= LATE && it.failures > FAILURES_MAX;
+        let keeps_failing = |it: &Unanswered| {
+            it.waited >= LATE && (it.failures > FAILURES_MAX || loses_large_answers)
+        };
         if !loses_large && !self.0.values().any(keeps_failing) {
             let is_slow = self.is_late(Purpose::Log) || self.is_late(Purpose::Mail);
             return (is_stalled && is_slow).then_some(Lack::Speed);
@@ -108,16 +113,16 @@ mod tests {
             ("late late late late late", Some(Lack::Answers)),
             ("refused just-refused good good good", Some(Lack::Answers)),
         ] {
-            assert_eq!(link(words).lack(false), lack, "{words}");
+            assert_eq!(link(words).lack(false, false), lack, "{words}");
         }
     }
 
     #[test]
     fn a_link_is_blamed_for_a_stall_only_if_entries_or_small_bodies_wait_on_it() {
         assert_eq!(
-            link("good late good good good").lack(true),
+            link("good late good good good").lack(true, false),
             Some(Lack::Speed)
         );
-        assert_eq!(link("good good good late good").lack(true), None);
+        assert_eq!(link("good good good late good").lack(true, false), None);
     }
 }

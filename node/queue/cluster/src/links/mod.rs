@@ -39,7 +39,7 @@ impl Replica {
         wire::LinkRow {
             node: self.me().id.0,
             process: self.0.peers.process,
-            broken: self.0.links.broken(self.is_stalled()),
+            broken: self.0.links.broken(self.me().id.0, self.is_stalled()),
             keeps_leader: self.0.placement.keeps_leader(),
             flush_seconds: self.0.flush_times.recent().as_secs(),
             ..wire::LinkRow::default()

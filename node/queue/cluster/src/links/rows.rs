@@ -36,6 +36,11 @@ impl Peer {
         (came.elapsed() < ROW_TTL).then_some(row)
     }
 
+    fn loses_large_packets_to(&self, node: u64) -> bool {
+        let mut links = self.fresh_row().into_iter().flat_map(|row| &row.broken);
+        links.any(|link| link.to == node && link.lack() == wire::Lack::LargePackets)
+    }
+
     /// `is_first_hand`: the node has sent its row itself. A third node may still pass on a row from before that node's
     /// restart.
     fn hear(&mut self, row: wire::LinkRow, is_first_hand: bool) {
@@ -70,11 +75,11 @@ impl Rows {
         self.with_link(leader, |link| link.is_late(Purpose::Log)) == Some(true)
     }
 
-    pub(crate) fn broken(&self, is_stalled: bool) -> Vec<wire::BrokenLink> {
+    pub(crate) fn broken(&self, me: u64, is_stalled: bool) -> Vec<wire::BrokenLink> {
         let broken = |(to, peer): (&u64, &Peer)| {
             Some(wire::BrokenLink {
                 to: *to,
-                lack: peer.link.lack(is_stalled)?.into(),
+                lack: (peer.link.lack(is_stalled, peer.loses_large_packets_to(me)))?.into(),
                 process: peer.row.as_ref().map_or(0, |(row, _)| row.process),
             })
         };
@@ -152,9 +157,9 @@ mod tests {
             rows.with_link(2, |link| link.waited(purpose, Duration::from_secs(60)));
         }
         rows.hear(2, of_n2(7, 41));
-        assert_eq!(rows.broken(false).len(), 1);
+        assert_eq!(rows.broken(1, false).len(), 1);
         rows.hear(2, of_n2(8, 0));
         rows.hear(3, of_n2(7, 42));
-        assert_eq!((rows.broken(false), rows.heard()), (vec![], of_n2(8, 0)));
+        assert_eq!((rows.broken(1, false), rows.heard()), (vec![], of_n2(8, 0)));
     }
 }

@@ -9,10 +9,12 @@
 use std::collections::BTreeSet;
 
 use futures::FutureExt;
+use holdfast_cluster_proto::PullRequest;
 use holdfast_mail::NodeId;
 use holdfast_system::simulated::mix;
 
 use crate::membership::{Fitness, hand_over};
+use crate::rpc::peers::Purpose;
 use crate::simulation::Simulation;
 use crate::simulation::quiet::undelivered;
 use crate::simulation::template::{Template, template, template_of};
@@ -266,10 +268,39 @@ fn a_link_that_is_only_busy_is_not_broken() {
     simulation.switch.slow(leader, far, 250);
     simulation.on(leader, 0, |it| undelivered(it, 3_000_000));
     let is_broken = simulation.until(20_000, |it| {
-        !it.replica(leader).unwrap().0.links.broken(false).is_empty()
+        let replica = it.replica(leader).unwrap();
+        !replica.0.links.broken(replica.me().id.0, false).is_empty()
     });
     simulation.ends_well();
     assert!(!is_broken);
+}
+
+/// Small mail would still pass, but the answers to large bodies wait behind the lost packet.
+#[test]
+fn a_leader_whose_large_messages_stand_behind_a_lost_answer_says_that_it_accepts_no_mail() {
+    let template = template();
+    let mut simulation = Simulation::quiet(&template, 2);
+    let [leader, other, third] = simulation.roles(&template);
+    let message = simulation.on(leader, 5_000, |it| undelivered(it, 5_000));
+    let body = message.flatten().unwrap().id.to_bytes().to_vec().into();
+    simulation.crash(third, 3_600_000, false);
+    simulation.switch.pass_only_small(other, leader);
+    let says_no = |it: &Simulation| !it.replica(leader).unwrap().commits();
+    assert!(!simulation.until(12_000, says_no));
+
+    let other = template.identities[other].node_id.0;
+    simulation.on(leader, 0, move |it| async move {
+        let request = PullRequest {
+            envelope: it.0.peers.envelope(other),
+            body,
+            index: u64::MAX,
+            ..PullRequest::default()
+        };
+        let mut client = it.0.peers.bodies(other, Purpose::Bulk).unwrap();
+        client.pull(request).await.is_ok()
+    });
+    assert!(simulation.until(15_000, says_no));
+    simulation.ends_well();
 }
 
 #[test]
