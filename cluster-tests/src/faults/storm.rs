@@ -322,7 +322,7 @@ impl Sea {
                 let links = inward().flat_map(|(from, to)| [(from, to), (to, from)]);
                 filtered(
                     links.collect(),
-                    random.pick(&[Filter::TUNNEL, Filter::SMALL_PACKETS]),
+                    random.pick(&[Filter::TUNNEL, Filter::SMALL_PACKETS, Filter::Loses(5)]),
                 )
             }
             Kind::SetBack => {

@@ -167,6 +167,13 @@ impl Server {
             .expect("nsenter runs")
     }
 
+    /// Sets the default congestion control of the machine's network namespace, which has inherited that of its host.
+    pub fn use_reno(&self) {
+        let line = "echo reno >/proc/sys/net/ipv4/tcp_congestion_control";
+        let target = self.first.to_string();
+        crate::harness::world::must("nsenter", &["--target", &target, "--net", "sh", "-c", line]);
+    }
+
     /// Runs a line that must succeed. Returns its output.
     pub fn must(&self, line: &str) -> String {
         let ran = self.run(line);

@@ -12,6 +12,8 @@ pub enum Filter {
     Refuses,
     /// Packets above this many bytes vanish, and no ICMP says so.
     DropsAbove(u16),
+    /// So many of 100 packets vanish, by chance.
+    Loses(u8),
 }
 
 impl Filter {
@@ -25,6 +27,7 @@ impl Filter {
         match self {
             Self::Refuses => Fault::LinkRefused,
             Self::DropsAbove(_) => Fault::SmallPackets,
+            Self::Loses(_) => Fault::BadLines,
         }
     }
 
@@ -51,6 +54,13 @@ impl Filter {
                 run(&command);
                 // The answers that a relay carries have both addresses only when they arrive.
                 run_at(to, &command);
+            }
+            Self::Loses(percent) => {
+                let share = f64::from(percent) / 100.0;
+                let rule = format!("-m statistic --mode random --probability {share} -j DROP");
+                run(&format!(
+                    "iptables -w -t raw {change} PREROUTING {between} {rule}"
+                ));
             }
         }
     }

@@ -25,6 +25,7 @@ fn bad_links_are_named_and_a_majority_that_can_talk_accepts_mail() {
         run.primaries_behave(Behaviour::Reliable);
         run.primaries_come_up();
         for scene in [
+            a_loss_of_packets_is_shown_and_is_no_fault,
             a_tunnel_does_no_harm,
             the_followers_are_separated,
             the_leader_and_a_follower_are_separated,
@@ -40,6 +41,20 @@ fn bad_links_are_named_and_a_majority_that_can_talk_accepts_mail() {
         run.drain();
         run.judge(&[ALWAYS_TRIED, &["replicas disagree"]].concat());
     });
+}
+
+fn a_loss_of_packets_is_shown_and_is_no_fault(
+    run: &mut Run,
+    nodes @ [leader, one, other]: [&str; 3],
+) {
+    let links = links(run, &[(leader, one)]);
+    run.filter(&links, Filter::Loses(10));
+    let link = format!("% from {leader} to {one}");
+    run.sandbox
+        .wait_until_it_says(other, "status", &["Packet loss: ", &link]);
+    accept_mail(run, &nodes);
+    run.sandbox.wait_until_healthy();
+    run.end_filter(&links, Filter::Loses(10));
 }
 
 fn a_tunnel_does_no_harm(run: &mut Run, nodes @ [leader, one, other]: [&str; 3]) {

@@ -40,7 +40,9 @@ fn ten_commands_protect_a_domain_deliver_a_message_and_pass_a_drill() {
         let servers: Vec<_> = (1..=3).map(Server::boot_in_network).collect();
         let mut internet = Internet::around(&servers);
         internet.primary.come_up();
+        servers[ANY].use_reno();
         let commands = follow(&servers, |records| internet.publish(records));
+        assert_the_node_uses_bbr_if_it_is_offered(&servers[ANY]);
         assert!(commands <= 10, "{commands} commands");
 
         wait_until_it_says(&servers[ANY], "holdfast domain list", " protected");
@@ -95,6 +97,22 @@ pub(super) fn lines_to_paste(said: &str) -> Vec<String> {
             .filter(|it| it.starts_with("holdfast setup "))
             .map(str::to_owned),
     )
+}
+
+/// The service's sandbox must allow that, and the machine's default must stay.
+fn assert_the_node_uses_bbr_if_it_is_offered(server: &Server) {
+    let offered = fs::read_to_string("/proc/sys/net/ipv4/tcp_allowed_congestion_control");
+    let is_offered = offered.is_ok_and(|names| names.contains("bbr"));
+    for end in ["sport", "dport"] {
+        let sockets = enter(server, &format!("ss -tinH state established {end} = :7400"));
+        let has = |algorithm| sockets.contains(algorithm);
+        assert!(
+            has("bbr") == is_offered && has("reno") != is_offered,
+            "{sockets}"
+        );
+    }
+    let default = enter(server, "cat /proc/sys/net/ipv4/tcp_congestion_control");
+    assert_eq!(default.trim(), "reno");
 }
 
 fn assert_the_joins_logged_no_warning(servers: &[Server]) {

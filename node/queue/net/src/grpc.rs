@@ -25,11 +25,12 @@ use tokio_rustls::{TlsConnector, server};
 use tonic::transport::server::Connected;
 use tonic::transport::{Channel, Endpoint, Uri};
 
+use crate::between_nodes::{Counted, Statistics, small_packets, use_bbr};
 use crate::handshake_limits::FailedHandshakes;
 use crate::listen::{DELAY_WHEN_EXHAUSTED, Listener};
 use crate::node_finder::NodeFinder;
 use crate::tls::{ClusterClient, ClusterServer};
-use crate::{authority, small_packets, tls};
+use crate::{authority, tls};
 
 /// A client that does not complete its handshake in this time is disconnected.
 const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(10);
@@ -50,9 +51,10 @@ const CONNECT_TIME_MAX: Duration = Duration::from_secs(5);
 const KEEPALIVE_EVERY: Duration = Duration::from_secs(10);
 const KEEPALIVE_TIME_MAX: Duration = Duration::from_secs(20);
 
-/// Flow-control windows, bytes. A gigabit link with a round trip of 100 ms has 12 MB in transit.
-const STREAM_WINDOW: u32 = 4 << 20;
-const CONNECTION_WINDOW: u32 = 16 << 20;
+/// Flow-control windows of both ends, bytes. A stream's window is renewed when a third of it is used. The rest is as
+/// much as Linux lets a socket have in transit, 4 MiB.
+pub const STREAM_WINDOW: u32 = 6 << 20;
+pub const CONNECTION_WINDOW: u32 = 16 << 20;
 
 /// The other end of a connection.
 #[derive(Clone, Debug)]
@@ -253,6 +255,7 @@ fn incoming(
             if admits.is_banned(address) {
                 continue;
             }
+            use_bbr(&stream);
             let tls = tls.clone();
             let ready = ready.clone();
             let admits = admits.clone();
@@ -304,6 +307,18 @@ fn incoming(
 /// `name` must be in the node's certificate.
 #[must_use]
 pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeFinder) -> Channel {
+    counted_channel(address, name, client, finder, Statistics::default())
+}
+
+/// Like [`channel`], and keeps statistics of its connections.
+#[must_use]
+pub fn counted_channel(
+    address: &str,
+    name: &str,
+    client: &ClusterClient,
+    finder: &NodeFinder,
+    statistics: Statistics,
+) -> Channel {
     let target = address.to_owned();
     let name = ServerName::try_from(name.to_owned()).map_err(|e| e.to_string());
     let client = client.clone();
@@ -312,12 +327,19 @@ pub fn channel(address: &str, name: &str, client: &ClusterClient, finder: &NodeF
         let target = target.clone();
         let name = name.clone();
         let finder = finder.clone();
+        let statistics = statistics.clone();
         let connector = TlsConnector::from(client.config());
         async move {
             let name = name.map_err(io::Error::other)?;
             let stream = small_packets::connect(&finder.find(&target).await?).await?;
             stream.set_nodelay(true)?;
-            Ok::<_, io::Error>(TokioIo::new(connector.connect(name, stream).await?))
+            let has_bbr = use_bbr(&stream);
+            let stream = Counted::new(stream, statistics.clone());
+            let stream = connector.connect(name, stream).await?;
+            if has_bbr {
+                statistics.note_new_bbr_connection();
+            }
+            Ok::<_, io::Error>(TokioIo::new(stream))
         }
     });
     // The address in the URI is not used. The connector has the real one.

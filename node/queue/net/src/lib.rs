@@ -4,6 +4,7 @@
 //! | question | file |
 //! |---|---|
 //! | How do nodes find, authenticate and call each other? | `node_finder.rs`, `authority.rs`, `tls/`, `grpc.rs` |
+//! | How is TCP set up for long lines, and how is their loss counted? | `between_nodes/` |
 //! | How are clients limited? | `connection_limits.rs`, `rate_limit.rs`, `handshake_limits.rs`, `sign_in_limits.rs` |
 //! | Who is the client behind a load balancer? | `accept.rs` |
 //! | Which name server is asked, and whose answer counts for DANE? | `dns/servers.rs` |
@@ -11,6 +12,7 @@
 
 pub mod accept;
 pub mod authority;
+pub mod between_nodes;
 pub mod connect;
 pub mod connection_limits;
 pub mod dns;
@@ -26,6 +28,5 @@ pub mod rate_limit;
 pub mod sign_in_limits;
 #[cfg(any(test, feature = "simulation"))]
 pub mod simulated;
-mod small_packets;
 pub mod socket_activation;
 pub mod tls;

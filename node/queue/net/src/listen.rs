@@ -14,6 +14,8 @@ use rustix::io::Errno;
 use socket2::{Domain, Protocol, SockRef, Socket, Type};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::between_nodes::small_packets;
+
 /// Connections that the kernel queues while the node is busy. After an outage, about as many senders connect within
 /// a second.
 const BACKLOG: i32 = 1024;
@@ -67,7 +69,7 @@ impl Listener {
     }
 
     pub(crate) fn keep_packets_small(&self) {
-        self.sockets.iter().for_each(crate::small_packets::limit);
+        self.sockets.iter().for_each(small_packets::limit);
     }
 
     pub(crate) fn is_proxy(&self, peer: IpAddr) -> bool {

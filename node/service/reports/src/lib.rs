@@ -32,6 +32,12 @@ pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
+/// A loss of packets in words: `2.5 %`.
+#[must_use]
+pub fn percent(loss: &PacketLoss) -> String {
+    format!("{:.1} %", f64::from(loss.per_million) / 10_000.0)
+}
+
 /// The name of a member. A node that was removed has only its id.
 #[must_use]
 pub fn name_of(members: &[Member], node: NodeId) -> String {

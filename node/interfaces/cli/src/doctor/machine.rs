@@ -1,4 +1,4 @@
-//! Checks clock synchronization, disk space, fsync latency, and the file permissions of the node's user.
+//! Checks clock synchronization, disk space, fsync latency, congestion control, and the file permissions of the node's user.
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -102,6 +102,23 @@ fn judge_clock(kernel: Option<&str>, chrony: Option<&str>) -> Check {
             fix,
         ),
     }
+}
+
+/// Whether a process without privileges may use BBR. In a container, older kernels do not tell.
+pub(super) fn congestion_control() -> Option<Check> {
+    let allowed = std::fs::read_to_string("/proc/sys/net/ipv4/tcp_allowed_congestion_control");
+    Some(judge_congestion_control(&allowed.ok()?))
+}
+
+fn judge_congestion_control(allowed: &str) -> Check {
+    if allowed.split_whitespace().any(|name| name == "bbr") {
+        return Check::ok("tcp", "connections between nodes can use BBR");
+    }
+    Check::warn(
+        "tcp",
+        "the kernel does not offer BBR: between distant nodes, large messages are slower, and much slower if packets are lost",
+        "type `modprobe tcp_bbr`, and restart the node; if you have set net.ipv4.tcp_allowed_congestion_control, add bbr to it",
+    )
 }
 
 /// The data directory, or the nearest existing folder above it.
@@ -240,6 +257,13 @@ mod tests {
         let measured = measure_flushes(&std::env::temp_dir()).unwrap();
         assert_eq!(measured.len(), WRITES);
         assert!(measured.is_sorted());
+    }
+
+    #[test]
+    fn a_kernel_without_bbr_gets_a_warning_and_is_no_fault() {
+        let verdict = |allowed| judge_congestion_control(allowed).verdict;
+        assert_eq!(verdict("reno bbr cubic\n"), Verdict::Ok);
+        assert_eq!(verdict("reno cubic\n"), Verdict::Warn);
     }
 
     #[test]

@@ -161,6 +161,7 @@ async fn examine(global: &Global, file: &Path) -> Vec<Check> {
     checks.extend(machine::rights(&config, file));
     checks.push(machine::clock());
     checks.extend(machine::disk(&config));
+    checks.extend(machine::congestion_control());
     let is_rehearsal = matches!(&answer, Some(Ok(status)) if status.rehearsal);
     checks.extend(network::ports(&config, running, is_rehearsal));
     let is_cut_off = is_member

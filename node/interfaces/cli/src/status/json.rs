@@ -68,6 +68,10 @@ pub(super) fn as_json(status: &StatusReply) -> serde_json::Value {
                 "since": output::rfc3339(at.since_ms),
             })).collect::<Vec<_>>(),
             "rtt_micros": node.rtt_micros,
+            "packet_loss": node.packet_loss.iter().map(|loss| json!({
+                "to": loss.to,
+                "per_million": loss.per_million,
+            })).collect::<Vec<_>>(),
             "disk_free_bytes": node.disk_free_bytes,
             "disk_total_bytes": node.disk_total_bytes,
             "bodies_missing": node.bodies_missing,

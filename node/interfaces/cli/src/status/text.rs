@@ -6,6 +6,7 @@ use holdfast_admin_proto::{DomainStatus, NodeStatus, StatusReply};
 use holdfast_mail::address::to_unicode;
 use holdfast_reports::faults::Gravity;
 use holdfast_reports::faults::node::{self, FETCHING};
+use holdfast_reports::percent;
 use holdfast_reports::status::without_region;
 
 use super::{Part, copies, leader};
@@ -65,6 +66,9 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
             lines.extend(output::wrapped(&text, columns));
         }
     }
+    if let Some(says) = packet_loss(status) {
+        lines.extend(output::wrapped(&says, columns));
+    }
     for drill in &status.drills {
         lines.push(format!(
             "Drill {}{}{}: {} {} ago.",
@@ -114,6 +118,26 @@ fn screen(status: &StatusReply, part: Part, columns: usize) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// The links that lose at least 1 % of their packets, if there are any.
+fn packet_loss(status: &StatusReply) -> Option<String> {
+    let mut links = Vec::new();
+    for node in &status.nodes {
+        for loss in node
+            .packet_loss
+            .iter()
+            .filter(|it| it.per_million >= 10_000)
+        {
+            links.push(format!(
+                "{} from {} to {}",
+                percent(loss),
+                node.name,
+                loss.to
+            ));
+        }
+    }
+    (!links.is_empty()).then(|| format!("Packet loss: {}.", links.join(", ")))
 }
 
 /// A sentence with the number of unprotected domains, and one with that of unproven orders, if there are any.

@@ -4,6 +4,7 @@
 //! | file | |
 //! |---|---|
 //! | `probe.rs` | probes each connection to each other member |
+//! | `warm_up.rs` | opens the windows of a new connection with growing probes |
 //! | `link.rs` | diagnoses one link from its unanswered probes |
 //! | `rows.rs` | each node's results are its *row*; the probes carry the rows to all nodes |
 //! | `table.rs` | all rows together: which nodes *talk*, that is, reach each other in both directions |
@@ -12,6 +13,7 @@ mod link;
 pub(crate) mod probe;
 mod rows;
 mod table;
+mod warm_up;
 
 use std::time::Duration;
 

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use holdfast_cluster_proto::{self as wire, Lack};
 use holdfast_mail::NodeId;
@@ -17,6 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::link::{Link, PADDED};
 use super::table::words;
+use super::warm_up;
 use crate::Replica;
 use crate::membership::name_of;
 use crate::rpc::peers::Purpose;
@@ -28,7 +28,7 @@ const SMALL_EVERY: Duration = Duration::from_secs(1);
 const LARGE_EVERY: Duration = Duration::from_secs(4);
 
 /// The padding is longer than a TCP segment between nodes, so the probe fills a packet of the largest size.
-static PADDING: [u8; 1500] = [0; 1500];
+const PADDING_BYTES: usize = 1500;
 
 /// Waiting is counted in these steps.
 const STEP: Duration = Duration::from_millis(500);
@@ -60,7 +60,11 @@ pub(crate) async fn run(replica: Replica) {
 async fn probe_link(replica: Replica, node: u64) {
     let purposes = [Purpose::Pulse].into_iter().chain(PADDED);
     let connections = purposes.map(|purpose| probe_connection(&replica, node, purpose));
-    futures::join!(join_all(connections), log_changes(&replica, node));
+    futures::join!(
+        join_all(connections),
+        log_changes(&replica, node),
+        warm_up::run(&replica, node)
+    );
 }
 
 async fn probe_connection(replica: &Replica, node: u64, purpose: Purpose) {
@@ -142,6 +146,17 @@ pub(crate) async fn send(
     purpose: Purpose,
     limit: Duration,
 ) -> Result<u32, String> {
+    send_padded(replica, node, purpose, PADDING_BYTES, limit).await
+}
+
+/// Like [`send`], with so many bytes of padding. The connection for heartbeats gets none.
+pub(super) async fn send_padded(
+    replica: &Replica,
+    node: u64,
+    purpose: Purpose,
+    padding_bytes: usize,
+    limit: Duration,
+) -> Result<u32, String> {
     let mut probe = wire::Probe {
         address: replica.me().cluster_address.clone(),
         ..wire::Probe::default()
@@ -149,7 +164,7 @@ pub(crate) async fn send(
     if purpose == Purpose::Pulse {
         probe.rows = all_rows(replica);
     } else {
-        probe.padding = Bytes::from_static(&PADDING);
+        probe.padding = vec![0; padding_bytes].into();
     }
     let request = wire::MemberStatusRequest {
         probe: Some(probe),

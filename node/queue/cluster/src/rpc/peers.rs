@@ -8,6 +8,8 @@ use holdfast_cluster_proto as wire;
 use holdfast_cluster_proto::bodies_client::BodiesClient;
 use holdfast_cluster_proto::members_client::MembersClient;
 use holdfast_cluster_proto::raft_client::RaftClient;
+use holdfast_net::between_nodes::{Segments, Statistics};
+use holdfast_net::grpc::counted_channel;
 use holdfast_net::node_finder::NodeFinder;
 use holdfast_net::tls::ClusterClient;
 use parking_lot::Mutex;
@@ -42,10 +44,19 @@ pub(crate) enum Purpose {
     Probe,
 }
 
+/// With fewer segments, one lost packet would look like a bad line. A quiet link sends so many in about a minute.
+const SEGMENTS_MIN: u64 = 100;
+
+struct Connection {
+    address: String,
+    channel: Channel,
+    statistics: Statistics,
+}
+
 pub(crate) struct Peers {
     identity: Arc<Identity>,
     client: ClusterClient,
-    channels: Mutex<HashMap<(u64, Purpose), (String, Channel)>>,
+    channels: Mutex<HashMap<(u64, Purpose), Connection>>,
     /// The runtime of consensus. The connections run there, whichever task uses one first.
     runtime: Handle,
     /// A random number that distinguishes this process from others with the same identity. It is never 0.
@@ -73,19 +84,48 @@ impl Peers {
     pub(crate) fn channel(&self, node: u64, purpose: Purpose) -> Option<Channel> {
         let address = self.addresses.of(node)?;
         let mut channels = self.channels.lock();
-        if let Some((known, channel)) = channels.get(&(node, purpose))
-            && *known == address
+        if let Some(known) = channels.get(&(node, purpose))
+            && known.address == address
         {
-            return Some(channel.clone());
+            return Some(known.channel.clone());
         }
         let name = holdfast_net::authority::node_name(
             holdfast_mail::NodeId(node),
             self.identity.cluster_id,
         );
         let _entered = self.runtime.enter();
-        let channel = holdfast_net::grpc::channel(&address, &name, &self.client, &self.finder);
-        channels.insert((node, purpose), (address, channel.clone()));
+        let statistics = Statistics::default();
+        let channel = counted_channel(
+            &address,
+            &name,
+            &self.client,
+            &self.finder,
+            statistics.clone(),
+        );
+        let connection = Connection {
+            address,
+            channel: channel.clone(),
+            statistics,
+        };
+        channels.insert((node, purpose), connection);
         Some(channel)
+    }
+
+    pub(crate) fn statistics(&self, node: u64, purpose: Purpose) -> Statistics {
+        let channels = self.channels.lock();
+        let connection = channels.get(&(node, purpose));
+        connection
+            .map(|it| it.statistics.clone())
+            .unwrap_or_default()
+    }
+
+    /// Of a million packets to `node`, how many the kernel has lately sent again. Only the connections without mail
+    /// count, because a large transfer loses packets on any line when it finds the line's speed.
+    pub(crate) fn lost_per_million(&self, node: u64) -> Option<u32> {
+        let segments = |purpose| self.statistics(node, purpose).segments();
+        let Segments { sent, sent_again } = segments(Purpose::Pulse) + segments(Purpose::Probe);
+        let lost = (sent >= SEGMENTS_MIN).then(|| sent_again.min(sent) * 1_000_000 / sent)?;
+        lost.try_into().ok()
     }
 
     /// Makes new connections from now on, because this node's credentials have changed. Requests on the old

@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use holdfast_cluster_proto::bodies_server::BodiesServer;
 use holdfast_cluster_proto::members_server::{MembersServer, SERVICE_NAME};
 use holdfast_cluster_proto::raft_server::RaftServer;
+use holdfast_net::grpc::{CONNECTION_WINDOW, STREAM_WINDOW};
 use tonic::body::Body;
 use tonic::codegen::http;
 use tonic::server::NamedService;
@@ -23,8 +24,8 @@ const STREAMS_MAX: u32 = 4096;
 
 pub(crate) fn router(service: Service) -> tonic::transport::server::Router {
     tonic::transport::Server::builder()
-        .initial_stream_window_size(4 << 20)
-        .initial_connection_window_size(16 << 20)
+        .initial_stream_window_size(STREAM_WINDOW)
+        .initial_connection_window_size(CONNECTION_WINDOW)
         .http2_keepalive_interval(Some(Duration::from_secs(10)))
         .http2_keepalive_timeout(Some(Duration::from_secs(20)))
         .max_concurrent_streams(STREAMS_MAX)

@@ -62,7 +62,7 @@ impl Replica {
             served: self.0.phase.served.load(Ordering::Relaxed),
             certificate_ends_ms: self.certificate_ends().0,
             certificate_late: self.0.credentials.is_late(),
-            round_trips: self.0.placement.round_trips(),
+            round_trips: (self.0.placement).round_trips(|node| self.0.peers.lost_per_million(node)),
             keeps_leader: self.0.placement.keeps_leader(),
             wan_profile: self.0.profile.word().into(),
             ..wire::MemberStatus::default()

@@ -78,6 +78,7 @@ pub(crate) fn statuses(
                 node.accepted = tally.accepted;
                 node.delivered = tally.delivered;
                 node.held = tally.held;
+                node.packet_loss = packet_loss(status, reports);
                 node.disk_low = status.disk_low;
                 node.closed = status.closed;
                 node.cut_off = status.cut_off;
@@ -144,6 +145,22 @@ fn broken_link(link: &BrokenLink) -> report::BrokenLink {
         text: link.to_string(),
         fix: link.fix(),
     }
+}
+
+fn packet_loss(
+    status: &holdfast_cluster_proto::MemberStatus,
+    reports: &[NodeReport],
+) -> Vec<report::PacketLoss> {
+    let to = |other: &NodeReport| {
+        let mut links = status.round_trips.iter();
+        Some(report::PacketLoss {
+            per_million: links
+                .find(|it| it.node == other.member.id.0)?
+                .lost_per_million?,
+            to: other.member.name.clone(),
+        })
+    };
+    reports.iter().filter_map(to).collect()
 }
 
 fn blocked_at(block: &holdfast_cluster_proto::Blocked) -> report::BlockedAt {

@@ -1,6 +1,6 @@
 //! The state of the link between each two nodes, in both directions together.
 
-use holdfast_reports::{BrokenLink, NodeStatus};
+use holdfast_reports::{BrokenLink, NodeStatus, percent};
 
 use super::watch::RoundTrips;
 use crate::console::page::sentence;
@@ -12,6 +12,8 @@ pub(super) struct Link {
     pub(super) names: String,
     /// The round trip, or why there is none.
     pub(super) summary: String,
+    /// The share of lost packets in the worse direction, if the link works and that is measured.
+    pub(super) loss: Option<String>,
     /// For each broken direction: what is wrong, and what to do.
     pub(super) faults: Vec<String>,
 }
@@ -41,9 +43,11 @@ impl Link {
         let [one, other] = pair;
         let mut faults = Vec::new();
         let mut measured = Vec::new();
+        let mut losses = Vec::new();
         for (from, to) in [(one, other), (other, one)] {
             let broken = from.broken_links.iter().filter(|link| link.to == to.name);
             faults.extend(broken.map(fault));
+            losses.extend(from.packet_loss.iter().filter(|loss| loss.to == to.name));
             measured.extend(round_trips.get(&(from.id, to.id)).copied());
         }
         let (state, summary) = match measured.into_iter().min() {
@@ -52,7 +56,9 @@ impl Link {
             None => (LinkState::Unknown, "Not measured".to_owned()),
             Some(micros) => (LinkState::Working, milliseconds(micros)),
         };
+        let loss = losses.into_iter().max_by_key(|loss| loss.per_million);
         Self {
+            loss: loss.filter(|_| state == LinkState::Working).map(percent),
             ends,
             state,
             names: format!("{} and {}", one.name, other.name),
@@ -81,6 +87,8 @@ fn milliseconds(micros: u64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_reports::PacketLoss;
+
     use super::super::tests::healthy;
     use super::*;
 
@@ -94,6 +102,10 @@ mod tests {
             fix: "allow TCP".to_owned(),
             ..BrokenLink::default()
         });
+        for (from, to, per_million) in [(0, "n2", 4_000), (1, "n1", 21_000), (1, "n3", 90_000)] {
+            let to = to.to_owned();
+            nodes[from].packet_loss.push(PacketLoss { to, per_million });
+        }
         let measured = RoundTrips::from([((2, 1), 42_900), ((2, 3), 400), ((1, 4), 400)]);
         let links = between(&nodes, &measured);
         let shown = links
@@ -109,5 +121,7 @@ mod tests {
         ];
         assert_eq!(Vec::from_iter(shown), expected);
         assert_eq!(links[0].faults, ["n3 cannot reach n2. Allow TCP."]);
+        let losses = links.iter().filter_map(|link| link.loss.as_deref());
+        assert_eq!(Vec::from_iter(losses), ["2.1 %"]);
     }
 }

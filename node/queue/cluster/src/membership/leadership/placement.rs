@@ -3,6 +3,8 @@
 //! A message waits for the round trip between its node and the leader, and for that between the leader and the last
 //! node of its nearest quorum. Each node measures its round trips, and the leader compares the mean wait of all nodes
 //! for each possible leader. It hands over only if all voters answer, and the gain is clear for a whole minute.
+//!
+//! A lost packet costs a message one more round trip, so a link that loses packets counts as longer.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -24,6 +26,13 @@ const BETTER_FOR_MIN: Duration = Duration::from_secs(60);
 /// A transfer must shorten the wait by at least `GAIN_MIN`, and by at least one part in `GAIN_PARTS`.
 const GAIN_MIN: Duration = Duration::from_millis(10);
 const GAIN_PARTS: u32 = 10;
+
+/// A gain that comes from the loss of packets must be one part in so many. Loss is measured less exactly than distance,
+/// and the leader must not wander among sites whose lines are equally bad.
+const GAIN_PARTS_BY_LOSS: u32 = 4;
+
+/// A link counts as twice as long if it loses so many packets of a million. A message of 60 kB then loses one.
+const DOUBLING_LOSS: u64 = 20_000;
 
 /// How long an operator's choice stands, and how long a node waits before it hands over for a gain again.
 const COOLDOWN: Duration = Duration::from_secs(3600);
@@ -66,11 +75,20 @@ impl Placement {
         self.round_trips.lock().remove(&node);
     }
 
-    pub(crate) fn round_trips(&self) -> Vec<wire::RoundTrip> {
+    pub(crate) fn round_trip(&self, node: u64) -> Option<Duration> {
+        let all = self.round_trips.lock();
+        all.get(&node)?.times.iter().min().copied()
+    }
+
+    /// `loss` tells how many of a million packets to a node are lost.
+    pub(crate) fn round_trips(&self, loss: impl Fn(u64) -> Option<u32>) -> Vec<wire::RoundTrip> {
         let shortest = |(node, samples): (&u64, &Samples)| {
             let micros = samples.times.iter().min()?.as_micros().try_into().ok()?;
-            let node = *node;
-            Some(wire::RoundTrip { node, micros })
+            Some(wire::RoundTrip {
+                node: *node,
+                micros,
+                lost_per_million: loss(*node),
+            })
         };
         self.round_trips
             .lock()
@@ -96,6 +114,8 @@ struct BetterLeader {
     node: NodeId,
     wait_now: Duration,
     wait_then: Duration,
+    /// If not, the gain comes from the loss of packets.
+    is_nearer: bool,
 }
 
 pub(crate) async fn run(replica: Replica) {
@@ -119,15 +139,20 @@ pub(crate) async fn run(replica: Replica) {
         let name = name_of(&replica, better.node);
         match transfer(&replica, Some(better.node), HAND_OVER_TIME_MAX).await {
             Ok(_) => tracing::info!(
-                "leadership transferred to {name}: a message then waits {} ms for other nodes, not {} ms",
+                "leadership transferred to {name}, {}: a message then waits about {} ms for other nodes, not {} ms",
+                if better.is_nearer {
+                    "which is nearer"
+                } else {
+                    "whose line loses fewer packets"
+                },
                 better.wait_then.as_millis(),
                 better.wait_now.as_millis()
             ),
             Err(error @ MembershipError::InDoubt(_)) => {
-                tracing::warn!("{name} is the nearer leader: {error}");
+                tracing::warn!("{name} is the better leader: {error}");
             }
             Err(error) => {
-                tracing::info!("{name} would be the nearer leader: {error}");
+                tracing::info!("{name} would be the better leader: {error}");
                 continue;
             }
         }
@@ -145,23 +170,44 @@ fn better_leader(reports: &[NodeReport], leader: NodeId) -> Option<BetterLeader>
     let voters: Option<Vec<&wire::MemberStatus>> =
         voters.map(|report| report.status.as_ref().ok()).collect();
     let voters = voters.filter(|voters| !voters.iter().any(|it| it.keeps_leader))?;
-    let wait_now = mean_wait(&voters, voters.iter().find(|it| it.node_id == leader.0)?)?;
+    let wait = |node, length: Length| mean_wait(&voters, node, length);
+    let wait_now = wait(leader, with_loss)?;
     let candidates = voters.iter().filter(|it| !it.drained && !it.disk_low);
-    let waits = candidates.filter_map(|it| Some((mean_wait(&voters, it)?, NodeId(it.node_id))));
-    let (wait_then, node) = waits.min()?;
-    let is_clear = wait_then + GAIN_MIN.max(wait_now / GAIN_PARTS) <= wait_now;
-    is_clear.then_some(BetterLeader {
+    let candidates = candidates.map(|it| NodeId(it.node_id));
+    let (wait_then, node) = (candidates.filter_map(|it| Some((wait(it, with_loss)?, it)))).min()?;
+    let is_clear = |now: Duration, then, parts| then + GAIN_MIN.max(now / parts) <= now;
+    let is_nearer = is_clear(wait(leader, distance)?, wait(node, distance)?, GAIN_PARTS);
+    let parts = if is_nearer {
+        GAIN_PARTS
+    } else {
+        GAIN_PARTS_BY_LOSS
+    };
+    is_clear(wait_now, wait_then, parts).then_some(BetterLeader {
         node,
         wait_now,
         wait_then,
+        is_nearer,
     })
 }
 
+/// How long a link counts.
+type Length = fn(&wire::RoundTrip) -> Duration;
+
+fn distance(link: &wire::RoundTrip) -> Duration {
+    Duration::from_micros(link.micros)
+}
+
+fn with_loss(link: &wire::RoundTrip) -> Duration {
+    let more = link.micros.saturating_mul(link.lost_per_million().into()) / DOUBLING_LOSS;
+    distance(link) + Duration::from_micros(more)
+}
+
 /// How long a message waits for other nodes if `leader` leads: the mean of the voters.
-fn mean_wait(voters: &[&wire::MemberStatus], leader: &wire::MemberStatus) -> Option<Duration> {
+fn mean_wait(voters: &[&wire::MemberStatus], leader: NodeId, length: Length) -> Option<Duration> {
+    let leader = voters.iter().find(|it| it.node_id == leader.0)?;
     let measured = |from: &wire::MemberStatus, to: &wire::MemberStatus| {
         let round_trip = from.round_trips.iter().find(|it| it.node == to.node_id);
-        round_trip.map(|it| Duration::from_micros(it.micros))
+        round_trip.map(length)
     };
     // The mean of both ends, so that each leader gets the same figure for a link.
     let to_leader = |voter: &&wire::MemberStatus| {
@@ -191,6 +237,7 @@ mod tests {
             let to = |node: u64| wire::RoundTrip {
                 node,
                 micros: 1000 * links[usize::try_from(id + node - 3).unwrap()],
+                lost_per_million: None,
             };
             let status = wire::MemberStatus {
                 node_id: id,
@@ -232,6 +279,29 @@ mod tests {
     }
 
     #[test]
+    fn a_site_that_loses_packets_does_not_lead_unless_the_others_are_hardly_better() {
+        // Round trips, and the loss of the same links in a thousand packets.
+        for (links, loss, by_leader) in [
+            ([100; 3], [20, 20, 0], [Some(2), None, None]),
+            ([100; 3], [5, 5, 0], [None; 3]),
+            ([100; 3], [28, 20, 14], [None; 3]),
+            ([82, 162, 240], [50, 50, 0], [Some(2), None, Some(2)]),
+            ([82, 162, 240], [0, 50, 50], [None, Some(1), Some(1)]),
+            ([1; 3], [50, 50, 0], [None; 3]),
+        ] {
+            let mut voters = voters(links);
+            for status in voters.iter_mut().flat_map(|it| &mut it.status) {
+                for link in &mut status.round_trips {
+                    let at = usize::try_from(status.node_id + link.node - 3).unwrap();
+                    link.lost_per_million = Some(1000 * loss[at]);
+                }
+            }
+            let found = [1, 2, 3].map(|leader| next(&voters, leader));
+            assert_eq!(found, by_leader, "{links:?}, {loss:?}");
+        }
+    }
+
+    #[test]
     fn nothing_moves_against_an_operator_or_while_something_is_unknown() {
         type Change = fn(&mut wire::MemberStatus);
         let cases: [(Change, _); 4] = [
@@ -255,14 +325,14 @@ mod tests {
         let placement = Placement::default();
         let after = |count, ms| {
             (0..count).for_each(|_| placement.record(2, "eu".into(), Duration::from_millis(ms)));
-            placement.round_trips()[0].micros / 1000
+            placement.round_trips(|_| None)[0].micros / 1000
         };
         assert_eq!(
             [after(1, 80), after(SAMPLES - 1, 900), after(1, 900)],
             [80, 80, 900]
         );
         placement.forget(2);
-        assert_eq!(placement.round_trips(), []);
+        assert_eq!(placement.round_trips(|_| None), []);
     }
 
     #[test]
@@ -270,6 +340,6 @@ mod tests {
         let placement = Placement::default();
         placement.record(2, "eu".into(), Duration::from_millis(1));
         placement.record(2, "ap".into(), Duration::from_millis(160));
-        assert_eq!(placement.round_trips()[0].micros, 160_000);
+        assert_eq!(placement.round_trips(|_| None)[0].micros, 160_000);
     }
 }

@@ -1,0 +1,41 @@
+//! TCP between nodes. Their lines are long, lose packets, and may pass a tunnel.
+
+pub(crate) mod small_packets;
+mod statistics;
+
+use socket2::SockRef;
+use tokio::net::TcpStream;
+
+pub(crate) use statistics::Counted;
+pub use statistics::{Segments, Statistics};
+
+/// Asks for the congestion control BBR on this connection alone. Returns false if the kernel does not offer it.
+///
+/// CUBIC, the usual default, takes each lost packet for congestion, and begins slowly after each pause. At 100 ms and
+/// 2 % loss it sends about 100 kB a second. The connection must be open, because a route can name another algorithm,
+/// which replaces an earlier choice.
+pub(crate) fn use_bbr(stream: &TcpStream) -> bool {
+    let chosen = SockRef::from(stream).set_tcp_congestion(b"bbr");
+    let chosen = chosen.inspect_err(|error| tracing::debug!("a connection has no BBR: {error}"));
+    chosen.is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::listen::Listener;
+
+    #[tokio::test]
+    async fn a_connection_gets_bbr_where_the_kernel_offers_it_and_its_peer_keeps_what_it_has() {
+        let algorithm = |stream: &TcpStream| SockRef::from(stream).tcp_congestion().unwrap();
+        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let ours = TcpStream::connect(listener.address().unwrap());
+        let (ours, (theirs, _)) = (ours.await.unwrap(), listener.accept().await);
+        for stream in [&ours, &theirs] {
+            SockRef::from(stream).set_tcp_congestion(b"reno").unwrap();
+        }
+        let expected: &[u8] = if use_bbr(&ours) { b"bbr" } else { b"reno" };
+        assert!(algorithm(&ours).starts_with(expected));
+        assert!(algorithm(&theirs).starts_with(b"reno"));
+    }
+}

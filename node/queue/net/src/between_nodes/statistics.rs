@@ -1,0 +1,244 @@
+//! What is known of the connections of one channel: how many segments the kernel had to send again, and whether a
+//! connection is new.
+
+use std::io;
+use std::ops::Add;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::TcpStream;
+use tokio::time::Instant;
+
+/// Segments count for the period in which they were sent, and for the next one.
+const PERIOD: Duration = Duration::from_secs(300);
+
+/// How often a connection that sends reads the kernel's counters.
+const READ_EVERY: Duration = Duration::from_secs(1);
+
+/// Segments with data.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Segments {
+    /// With those that were sent again.
+    pub sent: u64,
+    pub sent_again: u64,
+}
+
+impl Add for Segments {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            sent: self.sent + other.sent,
+            sent_again: self.sent_again + other.sent_again,
+        }
+    }
+}
+
+/// Clones share the data.
+#[derive(Clone, Default)]
+pub struct Statistics(Arc<Mutex<State>>);
+
+#[derive(Default)]
+struct State {
+    period_began: Option<Instant>,
+    this_period: Segments,
+    last_period: Segments,
+    has_new_bbr_connection: bool,
+}
+
+impl Statistics {
+    /// The segments of the last five to ten minutes.
+    #[must_use]
+    pub fn segments(&self) -> Segments {
+        let mut state = self.0.lock();
+        state.end_old_period();
+        state.last_period + state.this_period
+    }
+
+    /// Whether a connection with BBR has opened since the last call.
+    #[must_use]
+    pub fn take_new_bbr_connection(&self) -> bool {
+        std::mem::take(&mut self.0.lock().has_new_bbr_connection)
+    }
+
+    pub(crate) fn note_new_bbr_connection(&self) {
+        self.0.lock().has_new_bbr_connection = true;
+    }
+
+    fn count(&self, segments: Segments) {
+        let mut state = self.0.lock();
+        state.end_old_period();
+        state.this_period = state.this_period + segments;
+    }
+}
+
+impl State {
+    fn end_old_period(&mut self) {
+        let age = self.period_began.get_or_insert_with(Instant::now).elapsed();
+        if age >= PERIOD {
+            let ended = std::mem::take(&mut self.this_period);
+            self.last_period = if age < 2 * PERIOD {
+                ended
+            } else {
+                Segments::default()
+            };
+            self.period_began = Some(Instant::now());
+        }
+    }
+}
+
+/// A connection that counts its segments in [`Statistics`].
+pub(crate) struct Counted {
+    stream: TcpStream,
+    statistics: Statistics,
+    counted: kernel::Counters,
+    next_read: Instant,
+}
+
+impl Counted {
+    pub(crate) fn new(stream: TcpStream, statistics: Statistics) -> Self {
+        Self {
+            stream,
+            statistics,
+            counted: kernel::Counters::default(),
+            next_read: Instant::now(),
+        }
+    }
+
+    fn count_if_due(&mut self) {
+        let now = Instant::now();
+        if now < self.next_read {
+            return;
+        }
+        self.next_read = now + READ_EVERY;
+        if let Ok(counters) = kernel::counters(&self.stream) {
+            let before = std::mem::replace(&mut self.counted, counters);
+            self.statistics.count(Segments {
+                sent: counters.sent.wrapping_sub(before.sent).into(),
+                sent_again: counters.sent_again.wrapping_sub(before.sent_again).into(),
+            });
+        }
+    }
+}
+
+impl AsyncRead for Counted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Counted {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[io::IoSlice::new(buf)])
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.count_if_due();
+        Pin::new(&mut self.stream).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.stream.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.stream).poll_shutdown(cx)
+    }
+}
+
+mod kernel {
+    use nix::{getsockopt_impl, libc, sockopt_impl};
+    use tokio::net::TcpStream;
+
+    // The first 160 bytes of `struct tcp_info` in linux/tcp.h, which Linux has had since 4.6. New fields are appended.
+    sockopt_impl!(
+        #[allow(unreachable_pub, reason = "the macro makes the type public")]
+        TcpInfo,
+        GetOnly,
+        libc::IPPROTO_TCP,
+        libc::TCP_INFO,
+        [u32; 40]
+    );
+    const TOTAL_RETRANS: usize = 25;
+    const DATA_SEGS_OUT: usize = 39;
+
+    /// Since the connection has opened. They wrap around.
+    #[derive(Clone, Copy, Default)]
+    pub(super) struct Counters {
+        pub(super) sent: u32,
+        pub(super) sent_again: u32,
+    }
+
+    pub(super) fn counters(stream: &TcpStream) -> nix::Result<Counters> {
+        let info = nix::sys::socket::getsockopt(stream, TcpInfo)?;
+        Ok(Counters {
+            sent: info[DATA_SEGS_OUT],
+            sent_again: info[TOTAL_RETRANS],
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::time::sleep;
+
+    use super::*;
+    use crate::listen::Listener;
+
+    #[tokio::test]
+    async fn each_segment_with_data_is_counted_once() {
+        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        let stream = TcpStream::connect(listener.address().unwrap());
+        let statistics = Statistics::default();
+        let mut ours = Counted::new(stream.await.unwrap(), statistics.clone());
+        let (mut theirs, _) = listener.accept().await;
+        for sent in 0..5 {
+            ours.next_read = Instant::now();
+            ours.write_u8(1).await.unwrap();
+            let counted = statistics.segments();
+            assert_eq!(counted.sent - counted.sent_again, sent);
+            theirs.read_u8().await.unwrap();
+            theirs.write_u8(1).await.unwrap();
+            ours.read_u8().await.unwrap();
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loss_is_forgotten_after_five_to_ten_minutes() {
+        let lossy = Segments {
+            sent: 100,
+            sent_again: 5,
+        };
+        let statistics = Statistics::default();
+        statistics.count(lossy);
+        sleep(PERIOD).await;
+        statistics.count(lossy);
+        assert_eq!(statistics.segments(), lossy + lossy);
+        sleep(PERIOD).await;
+        assert_eq!(statistics.segments(), lossy);
+        statistics.count(lossy);
+        sleep(2 * PERIOD).await;
+        assert_eq!(statistics.segments(), Segments::default());
+    }
+}
