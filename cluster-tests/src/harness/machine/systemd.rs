@@ -171,7 +171,7 @@ impl Server {
     pub fn use_reno(&self) {
         let line = "echo reno >/proc/sys/net/ipv4/tcp_congestion_control";
         let target = self.first.to_string();
-        crate::harness::world::must("nsenter", &["--target", &target, "--net", "sh", "-c", line]);
+        must("nsenter", &["--target", &target, "--net", "sh", "-c", line]);
     }
 
     /// Runs a line that must succeed. Returns its output.
