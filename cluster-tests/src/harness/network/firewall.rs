@@ -58,9 +58,10 @@ impl Filter {
             Self::Loses(percent) => {
                 let share = f64::from(percent) / 100.0;
                 let rule = format!("-m statistic --mode random --probability {share} -j DROP");
-                run(&format!(
-                    "iptables -w -t raw {change} PREROUTING {between} {rule}"
-                ));
+                run_at(
+                    to,
+                    &format!("iptables -w -t raw {change} PREROUTING {between} {rule}"),
+                );
             }
         }
     }

@@ -49,9 +49,18 @@ fn a_loss_of_packets_is_shown_and_is_no_fault(
 ) {
     let links = links(run, &[(leader, one)]);
     run.filter(&links, Filter::Loses(10));
-    let link = format!("% from {leader} to {one}");
-    run.sandbox
-        .wait_until_it_says(other, "status", &["Packet loss: ", &link]);
+    wait_for("a loss of 1 % or more in the status", || {
+        let status = run.sandbox.status_of(other)?;
+        let sender = status["nodes"]
+            .as_array()?
+            .iter()
+            .find(|it| it["name"] == leader)?;
+        let loss = sender["packet_loss"]
+            .as_array()?
+            .iter()
+            .find(|it| it["to"] == one)?;
+        (loss["per_million"].as_u64()? >= 10_000).then_some(())
+    });
     accept_mail(run, &nodes);
     run.sandbox.wait_until_healthy();
     run.end_filter(&links, Filter::Loses(10));
