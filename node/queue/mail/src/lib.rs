@@ -9,7 +9,7 @@
 //! | `content/` | header fields, and those that the cluster adds |
 //! | `dsn/` | bounces and other notifications to senders |
 //! | `ip/`, `routing/` | networks and blocklists; the order of MX hosts, MTA-STS and retry delays |
-//! | `advised.rs`, `down_reason.rs`, `readable.rs` | fixes, reasons and numbers for people to read |
+//! | `advised.rs`, `down_reason.rs`, `readable.rs`, `sentence.rs` | fixes, reasons, numbers and times for people to read |
 //! | `printable.rs` | which characters of another machine's text are never shown |
 //! | `released/` | the one place that parses Holdfast's own sentences |
 //! | `mutant.rs` | deliberate bugs that the tests must find |
@@ -30,6 +30,7 @@ pub mod printable;
 pub mod readable;
 pub mod released;
 pub mod routing;
+pub mod sentence;
 pub mod status;
 pub mod time;
 
@@ -43,5 +44,6 @@ pub use envelope::{
 pub use ids::{MessageId, NodeId};
 pub use ip::network::Network;
 pub use mutant::mutant;
+pub use sentence::Sentence;
 pub use status::Status;
 pub use time::Timestamp;

@@ -6,6 +6,7 @@ pub(crate) mod chart;
 mod client;
 mod connections;
 pub(crate) mod cost;
+pub(crate) mod filters;
 mod form;
 mod problem;
 mod reply;

@@ -24,7 +24,7 @@ use crate::page::{Frame, Problem, grouped, render, span_in_words};
 use crate::search::blind_copies::BlindCopies;
 use crate::search::newest::{self, Search};
 use crate::search::words::{self, Words};
-use crate::web::Reservation;
+use crate::web::{Reservation, filters};
 use crate::{Portal, domain_status};
 use actions::{Button, LastAction};
 pub(crate) use line::{Delivery, Line, fate_text};

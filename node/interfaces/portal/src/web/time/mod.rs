@@ -78,7 +78,7 @@ pub(crate) struct Time {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Style {
+pub(super) enum Style {
     Minute,
     Second,
     Until(Timestamp),
@@ -135,7 +135,7 @@ impl Parts {
 }
 
 impl Time {
-    fn new(at: Timestamp, style: Style) -> Self {
+    pub(super) fn new(at: Timestamp, style: Style) -> Self {
         let now = now();
         Self { at, style, now }
     }
