@@ -2,7 +2,8 @@
 //!
 //! Each file in `cluster-tests/releases/` is the folder of a sandbox with one node, which that release's binary has
 //! written with [`write`]. The files never change, and their keys protect nothing. `BLESS=1 ops/upgrade-from REV` adds
-//! the file of a new release.
+//! the file of a new release. A file is named by its version. Two releases are 0.1.0, so their names add the feature
+//! level.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -29,31 +30,31 @@ const LINES: [usize; 6] = [1, 100, 20_000, 1, 100, 20_000];
 #[test]
 #[ignore = "needs ops/test"]
 fn format_1_opens_whole() {
-    apart(|| read(&stored("5c4ba26")));
+    apart(|| read(&stored("0.1.0-level4")));
 }
 
 #[test]
 #[ignore = "needs ops/test"]
 fn format_2_opens_whole() {
-    apart(|| read(&stored("e1697d0")));
+    apart(|| read(&stored("0.1.0-level5")));
 }
 
 #[test]
 #[ignore = "needs ops/test"]
 fn format_3_opens_whole() {
-    apart(|| read(&stored("afdb259")));
+    apart(|| read(&stored("0.2.0")));
 }
 
 #[test]
 #[ignore = "needs ops/test"]
 fn format_4_opens_whole() {
-    apart(|| read(&stored("8df435e")));
+    apart(|| read(&stored("0.3.0")));
 }
 
 #[test]
 #[ignore = "needs ops/test"]
 fn format_5_opens_whole() {
-    apart(|| read(&stored("7d7f96b")));
+    apart(|| read(&stored("0.4.0")));
 }
 
 #[test]
@@ -65,7 +66,7 @@ fn what_the_version_before_has_stored_opens_whole() {
         write(&old_binary(), &archive);
         read(&archive);
         if std::env::var_os("BLESS").is_some() {
-            let release = std::env::var("HOLDFAST_OLD_REV").expect("ops/upgrade-from names it");
+            let release = std::env::var("HOLDFAST_OLD_VERSION").expect("ops/upgrade-from names it");
             assert!(!stored(&release).exists(), "{release} has its file");
             fs::copy(archive, stored(&release)).expect("a copy");
         }

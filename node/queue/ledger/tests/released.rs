@@ -1,7 +1,7 @@
-//! Below level 6, `apply` does what the release e1697d0 did. Otherwise old and new nodes would differ during an
+//! Below level 6, `apply` does what the second release 0.1.0 did. Otherwise old and new nodes would differ during an
 //! upgrade.
 //!
-//! `released/e1697d0.log` has random logs that the ledger of that release applied: mail, outcomes, reviews,
+//! `released/0.1.0-level5.log` has random logs that the ledger of that release applied: mail, outcomes, reviews,
 //! notifications, manual changes, settings and merges. A line is an entry: its index, its bytes, and a digest of all
 //! rows and of the replies afterwards. The file never changes.
 
@@ -9,7 +9,10 @@ use holdfast_ledger::{Batch, MemoryKv, Replies, apply_batch};
 
 #[test]
 fn an_old_log_gives_the_rows_and_replies_of_its_release() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/e1697d0.log");
+    let path = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/tests/released/0.1.0-level5.log"
+    );
     let log = std::fs::read_to_string(path).unwrap();
     assert!(log.lines().count() >= 1_000, "the log is missing");
     let mut kv = MemoryKv::new();
