@@ -1,36 +1,33 @@
 //! The books balance. Random commands of all kinds meet, and after each of them every accepted recipient is open,
 //! delivered, or listed with its fate, until the time of the list is over or a person removes it.
 
-mod audit;
-mod bootstrap;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_ledger::query::{self, QueueEntry};
 use holdfast_ledger::{
-    Batch, Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, MemoryKv, Outcome,
-    PlanChange, PolicyChange, Primary, Reply, ReportFate, ReportOutcome, Route, Silence, State,
-    Verdict, apply_batch, level,
+    Cause, Command, Content, Disposal, Ended, Fate, Finished, GRACE_TIME, PolicyChange, Reply,
+    ReportFate, Route, Silence, State, Verdict,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, Authentication, BodyRef, Domain, Envelope, MessageId, NodeId, Proof, Recipient,
-    ReversePath, Timestamp,
+    Address, Authentication, Domain, Envelope, MessageId, Proof, ReversePath, Timestamp,
 };
 
-const HOUR: u64 = 3_600_000;
-const NODE: NodeId = NodeId(1);
-const DOMAINS: [&str; 3] = ["a.example", "b.example", "pc.a.example"];
-const ALL: usize = usize::MAX;
+use crate::commands::{self, NODE, address};
+use crate::{ALL, HOUR, Random, START, Who, World, audit, domain, pending};
 
-/// A message, and the index of one of its recipients.
-type Who = (MessageId, u32);
+const DOMAINS: [&str; 3] = ["a.example", "b.example", "pc.a.example"];
 
 #[test]
 fn every_accepted_recipient_is_accounted_for() {
     let mut seen = BTreeSet::new();
     for seed in 0..8 {
-        let mut world = World::new(seed);
+        let random = Random::Linear {
+            state: seed,
+            increment: 1,
+        };
+        let mut world = World::<Books>::new(random, START);
+        world.set_up();
         if seed % 4 == 0 {
             world.bounce_many();
         }
@@ -38,7 +35,7 @@ fn every_accepted_recipient_is_accounted_for() {
             let command = world.command();
             world.enter(command);
         }
-        seen.append(&mut world.seen);
+        seen.append(&mut world.model.seen);
     }
     let expected = [
         "bounced",
@@ -56,11 +53,7 @@ fn every_accepted_recipient_is_accounted_for() {
 }
 
 #[derive(Default)]
-struct World {
-    random: u64,
-    kv: MemoryKv,
-    index: u64,
-    now: u64,
+struct Books {
     accepted: BTreeSet<Who>,
     /// The primary has said yes, and the ledger was told.
     delivered: BTreeSet<Who>,
@@ -82,47 +75,29 @@ struct Places {
     finished: BTreeMap<Who, (Ended, Finished)>,
 }
 
-impl World {
-    fn new(seed: u64) -> Self {
-        let mut world = Self {
-            random: seed,
-            now: 1_800_000_000_000,
-            ..Self::default()
-        };
-        world.enter(bootstrap::at_level(level::NEWEST));
+impl World<Books> {
+    fn set_up(&mut self) {
+        self.enter(commands::bootstrap());
         for name in &DOMAINS[..2] {
-            let host = "mx.example".into();
-            let port = 25;
-            world.enter(Command::SetDomain {
-                domain: domain(name),
-                primary: Primary { host, port },
-                must_be_new: true,
-                must_exist: false,
-            });
+            self.enter(commands::set_domain(domain(name), true));
         }
-        world.enter(Command::SetRoute {
+        self.enter(Command::SetRoute {
             domain: domain(DOMAINS[0]),
             route: Route {
                 direct: true,
                 ..Route::default()
             },
         });
-        world
     }
 
     fn enter(&mut self, command: Command) {
-        self.index += 1;
         let before = self.places();
         let reports = self.reports_after(&command);
         self.note_settled_reports(&command);
-        let batch = Batch {
-            at: Timestamp(self.now),
-            commands: vec![command.clone()],
-        };
-        let replies = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new()).unwrap();
+        let reply = self.apply(&self.batch(command.clone()));
         audit::audit(&self.kv);
         let after = self.places();
-        if !matches!(replies[0], Reply::Refused(_)) {
+        if !matches!(reply, Reply::Refused(_)) {
             self.note(&command, &before, &after);
         }
         self.check_moves(&command, &before, &after);
@@ -132,7 +107,7 @@ impl World {
         let fates = query::fates(&self.kv).unwrap();
         let ended = fates.delivered + fates.bounced + fates.dropped + fates.discarded;
         assert_eq!(
-            self.accepted.len() as u64 + fates.reopened,
+            self.model.accepted.len() as u64 + fates.reopened,
             after.open.len() as u64 + ended,
             "the counts balance after {command:?}"
         );
@@ -149,12 +124,12 @@ impl World {
             return;
         };
         for report in query::reports(&self.kv, None, ALL).unwrap() {
-            let named = &self.untold[&report.message];
+            let named = &self.model.untold[&report.message];
             for outcome in outcomes.iter().filter(|it| it.seq == report.seq) {
                 if outcome.fate == ReportFate::Delivered {
-                    self.arrived.extend(named);
+                    self.model.arrived.extend(named);
                 } else if outcome.fate == ReportFate::Dropped {
-                    self.notified.retain(|who| !named.contains(who));
+                    self.model.notified.retain(|who| !named.contains(who));
                 }
             }
         }
@@ -168,7 +143,7 @@ impl World {
         for it in outcomes.iter().filter(|it| it.verdict.is_delivered()) {
             // No node can deliver a message whose content is gone.
             if query::envelope(&self.kv, it.message).unwrap().is_some() {
-                for untold in self.untold.values_mut() {
+                for untold in self.model.untold.values_mut() {
                     untold.remove(&(it.message, it.recipient));
                 }
             }
@@ -176,8 +151,10 @@ impl World {
         let (withdrawn, left): (Vec<_>, _) = self
             .reports()
             .into_iter()
-            .partition(|it| self.untold[it].is_empty());
-        self.seen.extend(withdrawn.first().map(|_| "withdrawn"));
+            .partition(|it| self.model.untold[it].is_empty());
+        self.model
+            .seen
+            .extend(withdrawn.first().map(|_| "withdrawn"));
         Some(left)
     }
 
@@ -186,27 +163,31 @@ impl World {
         match command {
             Command::Accept { envelope } => {
                 let recipients = 0..u32::try_from(envelope.recipients.len()).unwrap();
-                self.accepted.extend(recipients.map(|to| (envelope.id, to)));
+                self.model
+                    .accepted
+                    .extend(recipients.map(|to| (envelope.id, to)));
                 for domain in envelope.domains() {
                     let hold = query::policy(&self.kv, &domain).unwrap().hold;
                     let safe = hold.map_or(GRACE_TIME, |hold| hold.min(GRACE_TIME));
                     let until = Timestamp(self.now).plus(safe);
-                    self.safe_until.insert((envelope.id, domain), until);
+                    self.model.safe_until.insert((envelope.id, domain), until);
                 }
             }
             Command::Settle { outcomes, .. } => {
                 let delivered = outcomes.iter().filter(|it| it.verdict.is_delivered());
                 let delivered = delivered.map(|it| (it.message, it.recipient));
-                self.delivered
+                self.model
+                    .delivered
                     .extend(delivered.filter(|who| !after.open.contains_key(who)));
             }
             Command::Dispose { how, .. } if *how == Disposal::Redeliver => {
                 let is_back = |who: &Who| !before.open.contains_key(who);
-                self.seen
+                self.model
+                    .seen
                     .extend(after.open.keys().any(is_back).then_some("redelivered"));
             }
             Command::Report { merged, .. } if !merged.is_empty() => {
-                self.seen.insert("merged");
+                self.model.seen.insert("merged");
             }
             _ => {}
         }
@@ -230,7 +211,10 @@ impl World {
             }
             match after.finished.get(who) {
                 Some((to, mail)) => self.check_end(*who, *state, to, mail),
-                None => assert!(self.delivered.contains(who), "{who:?} is gone: {command:?}"),
+                None => assert!(
+                    self.model.delivered.contains(who),
+                    "{who:?} is gone: {command:?}"
+                ),
             }
         }
         let is_purged = matches!(
@@ -242,7 +226,8 @@ impl World {
         );
         for (who, (_, old)) in &before.finished {
             let Some((_, new)) = after.finished.get(who) else {
-                let is_over = old.listed_until <= now || is_purged || self.delivered.contains(who);
+                let is_over =
+                    old.listed_until <= now || is_purged || self.model.delivered.contains(who);
                 assert!(
                     is_over || after.open.contains_key(who),
                     "{who:?} is no longer listed"
@@ -256,7 +241,7 @@ impl World {
                         old.recipients.iter().all(|to| may_be_evicted(&to.fate)),
                         "{old:?}"
                     );
-                    self.seen.insert("evicted");
+                    self.model.seen.insert("evicted");
                 }
                 _ => {}
             }
@@ -267,13 +252,16 @@ impl World {
                 ..
             } = to.fate
             {
-                self.seen.insert("unreachable");
+                self.model.seen.insert("unreachable");
             }
             if let Fate::Bounced {
                 is_notified: true, ..
             } = to.fate
             {
-                assert!(self.arrived.contains(who), "no notification about {who:?}");
+                assert!(
+                    self.model.arrived.contains(who),
+                    "no notification about {who:?}"
+                );
             }
         }
     }
@@ -293,16 +281,16 @@ impl World {
             && cause == Cause::Expired
         {
             let domain = envelope.recipients[who.1 as usize].address.domain();
-            let safe_until = self.safe_until[&(who.0, domain.unwrap().clone())];
+            let safe_until = self.model.safe_until[&(who.0, domain.unwrap().clone())];
             assert!(safe_until <= now, "a change of a setting has ended {who:?}");
         }
-        self.seen.insert(match to.fate {
+        self.model.seen.insert(match to.fate {
             Fate::Dropped { why, .. } => {
                 let is_right = match why {
                     Silence::Forged => envelope.proof() == Proof::Forged,
                     Silence::Spam => envelope.proof() == Proof::Unknown && to.is_spam,
                     Silence::NullSender => envelope.reverse_path == ReversePath::Null,
-                    Silence::DeliveredBefore => self.delivered.contains(&who),
+                    Silence::DeliveredBefore => self.model.delivered.contains(&who),
                     Silence::NotWanted | Silence::Unreachable => false,
                 };
                 assert!(is_right, "the sender of {who:?} is not told: {why}");
@@ -315,11 +303,7 @@ impl World {
     fn places(&self) -> Places {
         let mut places = Places::default();
         for domain in DOMAINS.map(domain) {
-            for (state, row) in self.rows(&domain) {
-                places
-                    .open
-                    .extend(row.pending.iter().map(|to| ((row.message, *to), state)));
-            }
+            places.open.extend(self.open(&domain));
             for mail in query::finished(&self.kv, &domain, None, ALL).unwrap() {
                 for to in &mail.recipients {
                     let place = (to.clone(), mail.clone());
@@ -329,24 +313,10 @@ impl World {
         }
         places
     }
-
-    fn rows(&self, domain: &Domain) -> Vec<(State, QueueEntry)> {
-        let queued = query::queued(&self.kv, domain, None, ALL).unwrap();
-        let refused = query::refused(&self.kv, domain, ALL).unwrap();
-        let on_hold = query::on_hold(&self.kv, domain, None, ALL).unwrap();
-        let on_hold = on_hold.into_iter().map(|row| match row.discard_at {
-            None => (State::OnHold, row),
-            Some(_) => (State::Deleted, row),
-        });
-        (queued.into_iter().map(|row| (State::Queued, row)))
-            .chain(refused.into_iter().map(|row| (State::Refused, row)))
-            .chain(on_hold)
-            .collect()
-    }
 }
 
 /// The commands.
-impl World {
+impl World<Books> {
     fn command(&mut self) -> Command {
         self.now += self.pick(&[0, 1_000, 1_000, 1_000, 60_000, 60_000, HOUR]);
         self.now += 30 * HOUR * u64::from(self.below(60) == 0);
@@ -355,7 +325,7 @@ impl World {
         let finished = query::finished(&self.kv, &domain, None, ALL).unwrap();
         match self.below(20) {
             0..=3 => self.accept(),
-            4..=7 => self.settle(domain, &rows, &finished),
+            4..=7 => self.settle(domain, rows, &finished),
             8 | 9 => Command::Review {
                 domain,
                 seqs: rows.iter().map(|(_, row)| row.seq).collect(),
@@ -364,14 +334,14 @@ impl World {
                 use Disposal::{Bounce, Delete, Discard, Hold, Release, Requeue, Undelete};
                 let how = self.pick(&[Requeue, Discard, Bounce, Hold, Release, Delete, Undelete]);
                 let (state, row) = self.pick(&rows);
-                dispose(domain, how, row.message, state)
+                commands::dispose(domain, how, &[row.message], false, &[state])
             }
             12 | 13 if !finished.is_empty() => {
                 use Disposal::{Dismiss, Purge, Redeliver};
                 let how = self.pick(&[Redeliver, Redeliver, Redeliver, Dismiss, Purge]);
                 let mail = self.pick(&finished);
                 let state = self.pick(&mail.recipients).fate.state();
-                dispose(domain, how, mail.message, state)
+                commands::dispose(domain, how, &[mail.message], false, &[state])
             }
             14 => self.setting(domain),
             15 if self.below(4) == 0 => Command::GiveWay {
@@ -390,19 +360,17 @@ impl World {
         }
         for domain in DOMAINS.map(domain) {
             for (state, row) in self.rows(&domain) {
-                self.enter(dispose(
-                    domain.clone(),
-                    Disposal::Bounce,
-                    row.message,
-                    state,
-                ));
+                let how = Disposal::Bounce;
+                let bounce =
+                    commands::dispose(domain.clone(), how, &[row.message], false, &[state]);
+                self.enter(bounce);
             }
         }
     }
 
     fn accept(&mut self) -> Command {
         let to = (0..=self.below(3)).map(|number| format!("{number}@{}", self.pick(&DOMAINS)));
-        let to = to.collect();
+        let to = to.map(|to| address(&to)).collect();
         let proof = self.pick(&[
             Proof::Proven,
             Proof::Unknown,
@@ -411,8 +379,7 @@ impl World {
         ]);
         let mut envelope = self.envelope(to);
         if self.below(8) > 0 {
-            let sender = Address::parse("ann@sender.example", false).unwrap();
-            envelope.reverse_path = ReversePath::Mailbox(sender);
+            envelope.reverse_path = ReversePath::Mailbox(address("ann@sender.example"));
         }
         envelope.authentication = Some(Authentication {
             proof,
@@ -425,26 +392,18 @@ impl World {
     fn settle(
         &mut self,
         domain: Domain,
-        rows: &[(State, QueueEntry)],
+        rows: Vec<(State, QueueEntry)>,
         finished: &[Finished],
     ) -> Command {
-        let node = NODE;
-        let ttl_ms = 60_000;
         let Some(lease) = query::lease(&self.kv, &domain).unwrap() else {
-            return Command::AcquireLease {
-                domain,
-                node,
-                ttl_ms,
-            };
+            return commands::acquire_lease(domain);
         };
-        let open = rows
-            .iter()
-            .flat_map(|(_, row)| row.pending.iter().map(|to| (row.message, *to)));
+        let open = pending(rows.into_iter().map(|(_, row)| row).collect());
         let late = finished
             .last()
             .map(|it| (it.message, it.recipients[0].recipient));
-        let mut outcomes = Vec::new();
-        for (message, recipient) in open.take(6).chain(late) {
+        let mut verdicts = Vec::new();
+        for who in open.into_iter().take(6).chain(late) {
             use Verdict::{Deferred, Delivered, Refused, RefusedAsSpam};
             let verdict = self.pick(&[
                 Delivered,
@@ -454,36 +413,15 @@ impl World {
                 Refused,
                 RefusedAsSpam,
             ]);
-            let reply = "an answer".to_owned();
-            outcomes.push(Outcome {
-                message,
-                recipient,
-                verdict,
-                reply,
-            });
+            verdicts.push((who, verdict));
         }
-        let epoch = lease.epoch;
-        Command::Settle {
-            domain,
-            node,
-            epoch,
-            outcomes,
-        }
+        commands::settle(domain, lease.epoch, &verdicts, "an answer")
     }
 
     fn setting(&mut self, domain: Domain) -> Command {
         let hold_ms = Some(self.pick(&[60_000, 48 * HOUR, 0]));
         match self.below(4) {
-            0 => Command::SetPlan {
-                name: "plan".into(),
-                change: PlanChange {
-                    currency: Some("EUR".into()),
-                    hold_ms,
-                    ..PlanChange::default()
-                },
-                must_be_new: false,
-                must_exist: false,
-            },
+            0 => commands::set_plan("plan", hold_ms, false),
             1 => Command::Subscribe {
                 domain,
                 plan: Some(self.pick(&["plan", ""]).into()),
@@ -504,14 +442,8 @@ impl World {
 
     /// The next step of the node that writes and sends notifications.
     fn notify(&mut self) -> Command {
-        let node = NODE;
-        let ttl_ms = 60_000;
         let Some(lease) = query::bounce_sender(&self.kv).unwrap() else {
-            return Command::LeaseBounceSender {
-                node,
-                ttl_ms,
-                epoch: 0,
-            };
+            return commands::lease_bounce_sender();
         };
         let epoch = lease.epoch;
         let mut due = query::pending_dsns(&self.kv, None, ALL).unwrap();
@@ -535,35 +467,29 @@ impl World {
             }
         }
         let Some((first, others)) = due.split_first().filter(|_| self.below(4) > 0) else {
+            use ReportFate::{Delivered, Dropped};
             let reports = query::reports(&self.kv, None, 3).unwrap();
-            let outcomes = reports.iter().map(|report| ReportOutcome {
-                seq: report.seq,
-                fate: self.pick(&[
-                    ReportFate::Delivered,
-                    ReportFate::Delivered,
-                    ReportFate::Dropped,
-                ]),
-                reply: String::new(),
-            });
-            return Command::SettleReports {
-                node,
-                epoch,
-                outcomes: outcomes.collect(),
-            };
+            let fates =
+                (reports.iter()).map(|it| (it.seq, self.pick(&[Delivered, Delivered, Dropped])));
+            return commands::settle_reports(epoch, fates);
         };
-        let envelope = self.envelope(vec!["ann@sender.example".into()]);
+        let envelope = self.envelope(vec![address("ann@sender.example")]);
         for pending in &due {
             for to in &pending.recipients {
                 let who = (pending.about, to.recipient);
-                self.untold.entry(envelope.id).or_default().insert(who);
+                self.model
+                    .untold
+                    .entry(envelope.id)
+                    .or_default()
+                    .insert(who);
                 assert!(
-                    self.notified.insert(who),
+                    self.model.notified.insert(who),
                     "the sender of {who:?} is told twice"
                 );
             }
         }
         Command::Report {
-            node,
+            node: NODE,
             epoch,
             about: first.about,
             kind: Kind::Failed,
@@ -573,23 +499,9 @@ impl World {
         }
     }
 
-    fn envelope(&mut self, to: Vec<String>) -> Envelope {
+    fn envelope(&mut self, to: Vec<Address>) -> Envelope {
         let id = MessageId::new(Timestamp(self.now), self.index.into());
-        let to = to
-            .iter()
-            .map(|to| Recipient::new(Address::parse(to, false).unwrap()));
-        let len = 1 + self.below(200);
-        let digest = [0; 32];
-        Envelope::new(BodyRef { id, len, digest }, to.collect())
-    }
-
-    fn pick<T: Clone>(&mut self, values: &[T]) -> T {
-        values[self.below(values.len() as u64) as usize].clone()
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.random = (self.random.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
-        (self.random >> 33) % end
+        commands::envelope(id, 1 + self.below(200), to)
     }
 }
 
@@ -602,19 +514,4 @@ fn may_be_evicted(fate: &Fate) -> bool {
         Fate::Bounced { cause, .. } | Fate::Dropped { cause, .. } => *cause == Cause::Refused,
         Fate::Discarded { .. } => false,
     }
-}
-
-fn dispose(domain: Domain, how: Disposal, message: MessageId, state: State) -> Command {
-    Command::Dispose {
-        domain,
-        how,
-        messages: vec![message],
-        queued: false,
-        by: "ann".into(),
-        states: vec![state],
-    }
-}
-
-fn domain(name: &str) -> Domain {
-    Domain::parse(name).unwrap()
 }

@@ -2,29 +2,26 @@
 //! about delivered mail, and at the end every sender who should be told was told. A message is accepted if, and
 //! only if, one of its domains has room.
 
-mod audit;
-mod bootstrap;
-
 use std::collections::BTreeMap;
 
 use holdfast_ledger::{
-    Batch, Command, Disposal, MemoryKv, Outcome, PolicyChange, Primary, Refusal, Reply, ReportFate,
-    ReportOutcome, Seq, Verdict, apply_batch, query,
+    Command, Disposal, PolicyChange, Refusal, Reply, ReportFate, Seq, Verdict, query,
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, BodyRef, Domain, Envelope, MessageId, NodeId, Notify, Recipient, ReversePath,
-    Timestamp,
+    BodyRef, Domain, Envelope, MessageId, Notify, Recipient, ReversePath, Timestamp,
 };
 
-const START: u64 = 1_800_000_000_000;
+use crate::commands::{self, NODE, address};
+use crate::{HOUR, Random, START, Who, World, audit, domain, pending};
+
 const DOMAINS: [&str; 3] = ["a.example", "b.example", "a.example.org"];
 const STEPS: u64 = 2500;
 
 #[test]
 fn every_sender_is_told_once_and_only_of_mail_that_failed() {
     for seed in 0..24 {
-        World::new(seed).run();
+        World::<Bounces>::new(Random::SplitMix(seed), START).run();
     }
 }
 
@@ -48,12 +45,8 @@ struct Sent {
     told_late: Vec<u32>,
 }
 
-struct World {
-    seed: u64,
-    random: u64,
-    kv: MemoryKv,
-    index: u64,
-    now: u64,
+#[derive(Default)]
+struct Bounces {
     sent: BTreeMap<MessageId, Sent>,
     leases: BTreeMap<Domain, u64>,
     sender_epoch: u64,
@@ -61,44 +54,13 @@ struct World {
     full: usize,
 }
 
-impl World {
-    fn new(seed: u64) -> Self {
-        Self {
-            seed,
-            random: seed,
-            kv: MemoryKv::new(),
-            index: 0,
-            now: START,
-            sent: BTreeMap::new(),
-            leases: BTreeMap::new(),
-            sender_epoch: 0,
-            notified: 0,
-            full: 0,
-        }
-    }
-
+impl World<Bounces> {
     fn run(mut self) {
-        self.enter(bootstrap::at_level(holdfast_ledger::level::NEWEST));
-        for name in DOMAINS {
-            let domain = Domain::parse(name).unwrap();
-            self.enter(Command::SetDomain {
-                domain: domain.clone(),
-                primary: Primary {
-                    host: "mx.example".to_owned(),
-                    port: 25,
-                },
-                must_be_new: true,
-                must_exist: false,
-            });
-            let reply = self.enter(Command::AcquireLease {
-                domain: domain.clone(),
-                node: NodeId(1),
-                ttl_ms: 60_000,
-            });
-            let Reply::Lease { epoch, .. } = reply else {
-                panic!("{reply:?}");
-            };
-            self.leases.insert(domain, epoch);
+        self.enter(commands::bootstrap());
+        for domain in DOMAINS.map(domain) {
+            self.enter(commands::set_domain(domain.clone(), true));
+            let epoch = self.lease(commands::acquire_lease(domain.clone()));
+            self.model.leases.insert(domain, epoch);
         }
         self.lease_bounce_sender();
         for step in 0..STEPS {
@@ -119,9 +81,8 @@ impl World {
         }
         self.compare();
         // All mail expires, and all notifications are written.
-        self.now += 400 * 24 * 3_600_000;
-        for name in DOMAINS {
-            let domain = Domain::parse(name).unwrap();
+        self.now += 400 * 24 * HOUR;
+        for domain in DOMAINS.map(domain) {
             let change = PolicyChange {
                 hold_ms: Some(1),
                 ..PolicyChange::default()
@@ -130,18 +91,18 @@ impl World {
                 domain: domain.clone(),
                 change,
             });
-            let all = self.queued(&domain);
+            let all = self.seqs(&domain);
             for seqs in all.chunks(100) {
                 self.review_these(&domain, seqs.to_vec());
             }
         }
-        self.now += 3_600_000;
+        self.now += HOUR;
         self.lease_bounce_sender();
         while !query::pending_dsns(&self.kv, None, 1).unwrap().is_empty() {
             self.report();
         }
         self.compare();
-        for sent in self.sent.values() {
+        for sent in self.model.sent.values() {
             for (recipient, fate) in (0..).zip(&sent.fates) {
                 let kind = match fate {
                     Fate::Failed => Some(Kind::Failed),
@@ -154,28 +115,20 @@ impl World {
                     .iter()
                     .filter(|notified| **notified == recipient)
                     .count();
-                assert_eq!(
-                    notified,
-                    usize::from(wanted),
-                    "seed {}: {fate:?}",
-                    self.seed
-                );
+                assert_eq!(notified, usize::from(wanted), "{fate:?}");
             }
         }
         assert!(
-            self.notified > 20 && self.full > 5,
-            "seed {}: hardly anything happened",
-            self.seed
+            self.model.notified > 20 && self.model.full > 5,
+            "hardly anything happened"
         );
     }
 
     fn set_policy(&mut self) {
-        let spans = [0, 1000, 600_000, u64::MAX];
-        let hold = [0, 3_600_000, 36_000_000][self.below(3) as usize];
         let change = PolicyChange {
-            hold_ms: Some(hold),
-            delay_ms: Some([0, 1_800_000][self.below(2) as usize]),
-            probation_ms: Some(spans[self.below(4) as usize]),
+            hold_ms: Some(self.pick(&[0, HOUR, 10 * HOUR])),
+            delay_ms: Some(self.pick(&[0, HOUR / 2])),
+            probation_ms: Some(self.pick(&[0, 1000, 600_000, u64::MAX])),
             quota_bytes: Some(self.below(3) * 200_000),
             quota_messages: Some(self.below(3) * 6),
             full_for_good: Some(self.below(2) == 0),
@@ -189,23 +142,22 @@ impl World {
     }
 
     fn lease_bounce_sender(&mut self) {
-        let reply = self.enter(Command::LeaseBounceSender {
-            node: NodeId(1),
-            ttl_ms: 60_000,
-            epoch: 0,
-        });
-        let Reply::Lease { epoch, .. } = reply else {
-            panic!("{reply:?}");
-        };
-        self.sender_epoch = epoch;
+        self.model.sender_epoch = self.lease(commands::lease_bounce_sender());
+    }
+
+    /// Returns the epoch.
+    fn lease(&mut self, command: Command) -> u64 {
+        match self.enter(command) {
+            Reply::Lease { epoch, .. } => epoch,
+            other => panic!("{other:?}"),
+        }
     }
 
     fn accept(&mut self) {
         let envelope = self.envelope();
         let id = envelope.id;
         let len = envelope.body.len;
-        let domains: Vec<Domain> = domains_of(&envelope);
-        let room = domains.iter().any(|domain| {
+        let room = envelope.domains().iter().any(|domain| {
             let policy = query::policy(&self.kv, domain).unwrap();
             let stored = query::counts(&self.kv, domain).unwrap();
             policy
@@ -228,11 +180,11 @@ impl World {
                     notified: vec![],
                     told_late: vec![],
                 };
-                self.sent.insert(id, sent);
+                self.model.sent.insert(id, sent);
             }
             Reply::Refused(Refusal::FullForNow | Refusal::FullForGood) => {
                 assert!(!room, "what fits is accepted");
-                self.full += 1;
+                self.model.full += 1;
             }
             other => panic!("{other:?}"),
         }
@@ -241,85 +193,59 @@ impl World {
     fn settle(&mut self) {
         let domain = self.domain();
         let rows = query::queued(&self.kv, &domain, None, 8).unwrap();
-        let mut outcomes = Vec::new();
-        for row in rows {
-            for recipient in &row.pending {
-                let verdict = match self.below(7) {
-                    0 | 1 => Verdict::Refused,
-                    2 => Verdict::Delivered,
-                    3 => Verdict::Relayed,
-                    4 => Verdict::Deferred,
-                    5 => Verdict::InDoubt,
-                    _ => continue,
-                };
-                outcomes.push(Outcome {
-                    message: row.message,
-                    recipient: *recipient,
-                    verdict,
-                    reply: "550 said".to_owned(),
-                });
-            }
+        let mut verdicts = Vec::new();
+        for who in pending(rows) {
+            let verdict = match self.below(7) {
+                0 | 1 => Verdict::Refused,
+                2 => Verdict::Delivered,
+                3 => Verdict::Relayed,
+                4 => Verdict::Deferred,
+                5 => Verdict::InDoubt,
+                _ => continue,
+            };
+            verdicts.push((who, verdict));
         }
-        let reply = self.enter(Command::Settle {
-            domain: domain.clone(),
-            node: NodeId(1),
-            epoch: self.leases[&domain],
-            outcomes: outcomes.clone(),
-        });
-        assert_eq!(reply, Reply::Done);
-        let refused = self.refused(&domain);
-        for outcome in outcomes {
-            let kept = refused.contains(&(outcome.message, outcome.recipient));
-            let sent = self.sent.get_mut(&outcome.message);
+        let epoch = self.model.leases[&domain];
+        let settle = commands::settle(domain.clone(), epoch, &verdicts, "550 said");
+        assert_eq!(self.enter(settle), Reply::Done);
+        let refused = pending(self.refused(&domain));
+        for (who, verdict) in verdicts {
             // A notification to a customer's own domain is also in the queue.
-            let Some(sent) = sent else { continue };
-            sent.fates[outcome.recipient as usize] = match outcome.verdict {
+            let Some(sent) = self.model.sent.get_mut(&who.0) else {
+                continue;
+            };
+            sent.fates[who.1 as usize] = match verdict {
                 Verdict::Delivered => Fate::Delivered,
                 Verdict::Relayed => Fate::Relayed,
-                Verdict::Deferred
-                | Verdict::InDoubt
-                | Verdict::Blocked
-                | Verdict::Stalled
-                | Verdict::Spared => Fate::Waiting,
-                Verdict::Refused if kept => Fate::Refused,
-                Verdict::Refused
-                | Verdict::RefusedAsSpam
-                | Verdict::RefusedForAll
-                | Verdict::RefusedRecipient => Fate::Failed,
+                Verdict::Refused if refused.contains(&who) => Fate::Refused,
+                Verdict::Refused => Fate::Failed,
+                _ => Fate::Waiting,
             };
         }
     }
 
     fn dispose(&mut self) {
         let domain = self.domain();
-        let (how, fate) = [
+        let (how, fate) = self.pick(&[
             (Disposal::Requeue, Fate::Waiting),
             (Disposal::Discard, Fate::Discarded),
             (Disposal::Bounce, Fate::Failed),
-        ][self.below(3) as usize];
+        ]);
         let queued = how != Disposal::Requeue && self.below(4) == 0;
-        let mut messages: Vec<MessageId> = self.refused(&domain).iter().map(|row| row.0).collect();
-        messages.truncate(2);
+        let before = pending(self.refused(&domain));
+        let messages: Vec<MessageId> = before.iter().take(2).map(|who| who.0).collect();
         if messages.is_empty() {
             return;
         }
-        let before = self.refused(&domain);
-        let waiting = self.waiting(&domain);
-        let reply = self.enter(Command::Dispose {
-            domain: domain.clone(),
-            how,
-            messages: messages.clone(),
-            queued,
-            by: "ann".to_owned(),
-            states: Vec::new(),
-        });
+        let waiting = pending(self.queued(&domain));
+        let reply = self.enter(commands::dispose(domain, how, &messages, queued, &[]));
         assert!(
             matches!(reply, Reply::Disposed { more: false, .. }),
             "{reply:?}"
         );
         let also = waiting.into_iter().filter(|_| queued);
         for (id, recipient) in before.into_iter().chain(also) {
-            if let Some(sent) = self.sent.get_mut(&id)
+            if let Some(sent) = self.model.sent.get_mut(&id)
                 && messages.contains(&id)
             {
                 sent.fates[recipient as usize] = fate;
@@ -329,28 +255,24 @@ impl World {
 
     fn review(&mut self) {
         let domain = self.domain();
-        let mut seqs = self.queued(&domain);
+        let mut seqs = self.seqs(&domain);
         seqs.truncate(50);
         self.review_these(&domain, seqs);
     }
 
     fn review_these(&mut self, domain: &Domain, seqs: Vec<Seq>) {
-        let before: Vec<_> = self
-            .refused(domain)
-            .into_iter()
-            .chain(self.waiting(domain))
-            .collect();
+        let before = pending([self.refused(domain), self.queued(domain)].concat());
         let reply = self.enter(Command::Review {
             domain: domain.clone(),
             seqs,
         });
         assert!(matches!(reply, Reply::Disposed { .. }), "{reply:?}");
-        let refused = self.refused(domain);
-        let waiting = self.waiting(domain);
+        let refused = pending(self.refused(domain));
+        let waiting = pending(self.queued(domain));
         let policy = query::policy(&self.kv, domain).unwrap();
         let now = query::now(&self.kv).unwrap();
         for row in before {
-            let Some(sent) = self.sent.get_mut(&row.0) else {
+            let Some(sent) = self.model.sent.get_mut(&row.0) else {
                 continue;
             };
             let fate = &mut sent.fates[row.1 as usize];
@@ -375,13 +297,13 @@ impl World {
         if pending.is_empty() {
             return;
         }
-        let pending = pending[self.below(pending.len() as u64) as usize].clone();
+        let pending = self.pick(&pending);
         let stale = self.below(5);
         let original = query::envelope(&self.kv, pending.about).unwrap().unwrap();
         let ReversePath::Mailbox(sender) = &original.reverse_path else {
             panic!("nothing is due to <>");
         };
-        let id = MessageId::new(Timestamp(self.now), u128::from(self.next()));
+        let id = self.random_id();
         let envelope = Envelope {
             id,
             reverse_path: ReversePath::Null,
@@ -395,8 +317,8 @@ impl World {
             ..original
         };
         let command = Command::Report {
-            node: NodeId(1),
-            epoch: self.sender_epoch - u64::from(stale == 0),
+            node: NODE,
+            epoch: self.model.sender_epoch - u64::from(stale == 0),
             about: pending.about,
             kind: pending.kind,
             version: pending.version - u64::from(stale == 1),
@@ -415,8 +337,9 @@ impl World {
         }
         assert!(matches!(reply, Reply::Accepted { .. }), "{reply:?}");
         assert_eq!(self.enter(command), reply, "said again, it is the same");
-        self.notified += 1;
+        self.model.notified += 1;
         let sent = self
+            .model
             .sent
             .get_mut(&pending.about)
             .expect("no answer to an answer");
@@ -428,7 +351,7 @@ impl World {
                         Kind::Relayed => Fate::Relayed,
                         _ => Fate::Failed,
                     };
-                    assert_eq!(fate, expected, "seed {}", self.seed);
+                    assert_eq!(fate, expected);
                     sent.notified.push(who.recipient);
                 }
                 Kind::Delayed => {
@@ -443,92 +366,55 @@ impl World {
     }
 
     fn settle_reports(&mut self) {
+        use ReportFate::{Deferred, Delivered, Dropped};
+        let epoch = self.model.sender_epoch;
         let reports = query::reports(&self.kv, None, 5).unwrap();
-        let outcomes = reports
-            .into_iter()
-            .map(|report| ReportOutcome {
-                seq: report.seq,
-                fate: [
-                    ReportFate::Delivered,
-                    ReportFate::Deferred,
-                    ReportFate::Dropped,
-                ][self.below(3) as usize],
-                reply: String::new(),
-            })
-            .collect();
-        let reply = self.enter(Command::SettleReports {
-            node: NodeId(1),
-            epoch: self.sender_epoch,
-            outcomes,
-        });
-        assert_eq!(reply, Reply::Done);
+        let fates = (reports.iter()).map(|it| (it.seq, self.pick(&[Delivered, Deferred, Dropped])));
+        let settle = commands::settle_reports(epoch, fates);
+        assert_eq!(self.enter(settle), Reply::Done);
     }
 
     fn compare(&self) {
         audit::audit(&self.kv);
-        for name in DOMAINS {
-            let domain = Domain::parse(name).unwrap();
+        for domain in DOMAINS.map(domain) {
             for (fate, rows) in [
-                (Fate::Waiting, self.waiting(&domain)),
+                (Fate::Waiting, self.queued(&domain)),
                 (Fate::Refused, self.refused(&domain)),
             ] {
-                let mut expected: Vec<(MessageId, u32)> = self
-                    .sent
-                    .iter()
-                    .flat_map(|(id, sent)| {
-                        (0..)
-                            .zip(&sent.fates)
-                            .map(move |(n, fate)| (*id, n, *fate, sent))
-                    })
-                    .filter(|(_, n, found, sent)| {
-                        let to = &sent.envelope.recipients[*n as usize].address;
-                        *found == fate && to.domain() == Some(&domain)
-                    })
-                    .map(|(id, n, ..)| (id, n))
-                    .collect();
-                let mut rows: Vec<_> = rows
-                    .into_iter()
-                    .filter(|row| self.sent.contains_key(&row.0))
-                    .collect();
-                rows.sort_unstable();
-                expected.sort_unstable();
-                assert_eq!(rows, expected, "seed {}: {fate:?}", self.seed);
+                let mut found = pending(rows);
+                found.retain(|who| self.model.sent.contains_key(&who.0));
+                found.sort_unstable();
+                assert_eq!(found, self.expected(&domain, fate), "{fate:?}");
             }
         }
     }
 
-    fn queued(&self, domain: &Domain) -> Vec<Seq> {
-        let queued = query::queued(&self.kv, domain, None, usize::MAX).unwrap();
-        let refused = query::refused(&self.kv, domain, usize::MAX).unwrap();
-        let seqs: Vec<_> = queued
-            .into_iter()
-            .chain(refused)
-            .map(|row| row.seq)
-            .collect();
-        let known = |seq: &Seq| self.sent.values().any(|sent| sent.seq == *seq);
-        seqs.into_iter().filter(known).collect()
+    /// The domain's recipients that have this fate in the model, sorted.
+    fn expected(&self, domain: &Domain, fate: Fate) -> Vec<Who> {
+        let mut expected = Vec::new();
+        for (id, sent) in &self.model.sent {
+            for (index, to) in (0..).zip(&sent.envelope.recipients) {
+                if sent.fates[index as usize] == fate && to.address.domain() == Some(domain) {
+                    expected.push((*id, index));
+                }
+            }
+        }
+        expected
     }
 
-    fn refused(&self, domain: &Domain) -> Vec<(MessageId, u32)> {
-        rows(query::refused(&self.kv, domain, usize::MAX).unwrap())
-    }
-
-    fn waiting(&self, domain: &Domain) -> Vec<(MessageId, u32)> {
-        rows(query::queued(&self.kv, domain, None, usize::MAX).unwrap())
+    /// The queued and the refused messages, without notifications.
+    fn seqs(&self, domain: &Domain) -> Vec<Seq> {
+        let rows = self.queued(domain).into_iter().chain(self.refused(domain));
+        let known = |seq: &Seq| self.model.sent.values().any(|sent| sent.seq == *seq);
+        rows.map(|row| row.seq).filter(known).collect()
     }
 
     fn enter(&mut self, command: Command) -> Reply {
-        self.index += 1;
-        let batch = Batch {
-            at: Timestamp(self.now),
-            commands: vec![command],
-        };
-        let replies = apply_batch(&mut self.kv, self.index, &batch, &mut Vec::new()).unwrap();
-        replies.into_iter().next().unwrap()
+        self.apply(&self.batch(command))
     }
 
     fn envelope(&mut self) -> Envelope {
-        let id = MessageId::new(Timestamp(self.now), u128::from(self.next()));
+        let id = self.random_id();
         let notify = match self.below(5) {
             0 => Some(Notify::default()),
             1 => Some(Notify {
@@ -541,60 +427,25 @@ impl World {
             }),
             _ => None,
         };
-        let recipients = (0..=self.below(3))
-            .map(|n| Address::parse(&format!("{n}@{}", self.domain()), false).unwrap())
-            .map(|address| Recipient {
-                notify,
-                ..Recipient::new(address)
-            })
+        let to = (0..=self.below(3))
+            .map(|n| address(&format!("{n}@{}", self.domain())))
             .collect();
         // External senders, customers, and the null sender.
-        let from = [
-            "ann@sender.example",
-            "ann@sender.example",
-            "joe@a.example",
-            "",
-        ][self.below(4) as usize];
-        let body = BodyRef {
-            id,
-            len: self.below(100_000),
-            digest: [0; 32],
-        };
-        Envelope {
-            reverse_path: match from {
-                "" => ReversePath::Null,
-                from => ReversePath::Mailbox(Address::parse(from, false).unwrap()),
-            },
-            ..Envelope::new(body, recipients)
+        let external = "ann@sender.example";
+        let from = self.pick(&[external, external, "joe@a.example", ""]);
+        let mut envelope = commands::envelope(id, self.below(100_000), to);
+        if !from.is_empty() {
+            envelope.reverse_path = ReversePath::Mailbox(address(from));
         }
+        for to in &mut envelope.recipients {
+            to.notify = notify;
+        }
+        envelope
     }
 
     fn domain(&mut self) -> Domain {
-        Domain::parse(DOMAINS[self.below(3) as usize]).unwrap()
+        domain(self.pick(&DOMAINS))
     }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.next() % end
-    }
-
-    /// SplitMix64: small, and equal on every platform.
-    fn next(&mut self) -> u64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.random;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        z ^ (z >> 31)
-    }
-}
-
-fn rows(rows: Vec<query::QueueEntry>) -> Vec<(MessageId, u32)> {
-    rows.into_iter()
-        .flat_map(|row| row.pending.into_iter().map(move |n| (row.message, n)))
-        .collect()
-}
-
-fn domains_of(envelope: &Envelope) -> Vec<Domain> {
-    envelope.domains().into_iter().collect()
 }
 
 fn wants(envelope: &Envelope, recipient: u32, kind: Kind) -> bool {
