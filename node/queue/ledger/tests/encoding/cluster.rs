@@ -5,7 +5,7 @@ use holdfast_ledger::members::drill::{
     DrillEvent, DrillKind, DrillPlan, DrillReport, DrillSchedule, DrillTime, DrillVerdict,
 };
 use holdfast_ledger::{Command, Member, Role};
-use holdfast_mail::{NodeId, Timestamp};
+use holdfast_mail::Timestamp;
 
 use crate::{ID, NODE};
 
@@ -44,16 +44,7 @@ pub(crate) fn commands() -> Vec<Command> {
             secret_hash: [5; 32],
             member: member.clone(),
         },
-        Command::RemoveMember { node },
         Command::ChangeMember { member },
-        Command::SetDrained {
-            node,
-            drained: true,
-        },
-        Command::RaiseLevel {
-            level: 3,
-            members: vec![node, NodeId(9)],
-        },
         Command::BeginDrill {
             id: ID,
             plan: DrillPlan {
@@ -120,10 +111,6 @@ pub(crate) fn commands() -> Vec<Command> {
                 ..DrillSchedule::default()
             }),
         },
-        Command::ScheduleDrill {
-            name: "weekly".to_owned(),
-            schedule: None,
-        },
         Command::OfferAuthority {
             authority: [6; 32],
             certificate: vec![1, 2],
@@ -142,9 +129,6 @@ pub(crate) fn commands() -> Vec<Command> {
             certificate: [7; 32],
             authority: [6; 32],
             expires_at: Timestamp(9),
-        },
-        Command::Revoke {
-            name: "ann".to_owned(),
         },
         acme(AcmeChange::Use(AcmeDirectory {
             url: "https://ca.example/dir".to_owned(),
@@ -180,7 +164,6 @@ pub(crate) fn commands() -> Vec<Command> {
             says: "sweep".to_owned(),
             command: Box::new(Command::Sweep),
         },
-        Command::Note,
     ]
 }
 

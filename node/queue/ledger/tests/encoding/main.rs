@@ -180,6 +180,7 @@ fn of_scenarios() -> Vec<Command> {
     commands
 }
 
+/// Commands with values that a scenario has no words for.
 fn examples() -> Vec<Command> {
     [
         messages::commands(),

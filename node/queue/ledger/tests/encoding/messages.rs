@@ -5,8 +5,8 @@ use holdfast_ledger::{
 };
 use holdfast_mail::dsn::Kind;
 use holdfast_mail::{
-    Address, Authentication, BodyRef, BodyType, Domain, Envelope, MessageId, Notify, Recipient,
-    Ret, ReversePath, Timestamp,
+    Address, Authentication, BodyRef, BodyType, Envelope, MessageId, Notify, Recipient, Ret,
+    ReversePath, Timestamp,
 };
 
 use crate::{NODE, domain};
@@ -66,33 +66,8 @@ pub(crate) fn commands() -> Vec<Command> {
         Command::Cancel {
             message: MessageId(u128::MAX),
         },
-        Command::AcquireLease {
-            domain: domain(),
-            node,
-            ttl_ms: 60_000,
-        },
-        Command::RenewLeases {
-            node,
-            leases: vec![(domain(), 7), (Domain::parse("a.example").unwrap(), 8)],
-            ttl_ms: 60_000,
-        },
-        Command::ReleaseLease {
-            domain: domain(),
-            node,
-            epoch: u64::MAX,
-        },
-        Command::Flush {
-            domain: domain(),
-            via: "etrn".to_owned(),
-        },
-        Command::Sweep,
         settle(),
         relayed(),
-        Command::LeaseBounceSender {
-            node,
-            ttl_ms: 60_000,
-            epoch: 7,
-        },
         report(Kind::Failed),
         report(Kind::Delayed),
         report(Kind::Relayed),
@@ -118,10 +93,6 @@ pub(crate) fn commands() -> Vec<Command> {
         dispose(Disposal::Release, false),
         dispose(Disposal::Delete, false),
         dispose(Disposal::Undelete, false),
-        Command::Review {
-            domain: domain(),
-            seqs: vec![Seq(1), Seq(u64::MAX)],
-        },
     ]
 }
 
