@@ -1,11 +1,9 @@
 //! Filters, with an rspamd and a name server of the tests' own.
 
+use holdfast_fixtures::dns::name_server_with;
+use holdfast_fixtures::http;
 use holdfast_ledger::{Filter, SenderCheck};
-use mail_auth::hickory_resolver::proto::op::{Message, MessageType, ResponseCode};
-use mail_auth::hickory_resolver::proto::rr::rdata::A;
-use mail_auth::hickory_resolver::proto::rr::{RData, Record, RecordType};
 use tokio::io::{AsyncBufReadExt, BufReader};
-use tokio::net::UdpSocket;
 
 use super::pass_through::passing;
 use super::*;
@@ -17,36 +15,13 @@ const OTHER: &str = "198.51.100.1";
 /// `zen.example` has one client. `world.example` has every address, as some lists do after their end. The domain of
 /// `parked.example` was sold. `silent.example` does not answer.
 async fn blocklists() -> SocketAddr {
-    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
-    let address = socket.local_addr().unwrap();
-    tokio::spawn(async move {
-        let mut bytes = [0; 1500];
-        loop {
-            let (length, from) = socket.recv_from(&mut bytes).await.unwrap();
-            let asked = Message::from_vec(&bytes[..length]).unwrap();
-            let query = asked.queries[0].clone();
-            let name = query.name.to_ascii().to_lowercase();
-            let found = match name.trim_end_matches('.') {
-                "9.100.51.198.zen.example" => Some([127_u8, 0, 0, 4]),
-                name if name.ends_with(".world.example") => Some([127, 0, 0, 2]),
-                name if name.ends_with(".parked.example") => Some([192, 0, 2, 80]),
-                name if name.ends_with(".silent.example") => continue,
-                _ => None,
-            };
-            let mut answer = Message::new(asked.id, MessageType::Response, asked.op_code);
-            answer.metadata.recursion_available = true;
-            answer.add_query(query.clone());
-            if let Some(ip) = found.filter(|_| query.query_type == RecordType::A) {
-                let data = RData::A(A(ip.into()));
-                answer.add_answer(Record::from_rdata(query.name.clone(), 60, data));
-            } else {
-                answer.metadata.response_code = ResponseCode::NXDomain;
-            }
-            let answer = answer.to_vec().unwrap();
-            socket.send_to(&answer, from).await.unwrap();
-        }
-    });
-    address
+    name_server_with(|name| match name {
+        "9.100.51.198.zen.example" => vec!["A 127.0.0.4".to_owned()],
+        _ if name.ends_with(".world.example") => vec!["A 127.0.0.2".to_owned()],
+        _ if name.ends_with(".parked.example") => vec!["A 192.0.2.80".to_owned()],
+        _ => Vec::new(),
+    })
+    .await
 }
 
 /// An rspamd that finds the action in the message. Returns its address, and the last question.
@@ -92,9 +67,7 @@ async fn question(stream: TcpStream) -> String {
         }
         None => r#"{"action":"no action","score":0.5}"#.to_owned(),
     };
-    let length = judged.len();
-    let reply =
-        format!("HTTP/1.1 200 OK\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n{judged}");
+    let reply = http::answer("200 OK\r\nConnection: close", &judged);
     stream.write_all(reply.as_bytes()).await.unwrap();
     asked + &content
 }

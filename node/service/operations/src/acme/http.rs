@@ -57,10 +57,8 @@ impl HttpClient for Client {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_net::dns::Memory;
-    use holdfast_net::listen::Listener;
+    use holdfast_fixtures::{dns, http};
     use holdfast_net::{authority, operator_identity, tls};
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
     use super::*;
 
@@ -72,28 +70,13 @@ mod tests {
         let certificate = ca.sign_server(&request, "localhost").unwrap();
         let chain = operator_identity::block("CERTIFICATE", &certificate);
         let identity = tls::Identity::parse(&chain, &key).unwrap();
-        let server = tls::web_server(identity).unwrap();
-        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let port = listener.address().unwrap().port();
-        let serving = tokio::spawn(async move {
-            let (stream, _) = listener.accept().await;
-            let Ok(mut stream) = server.accept(stream).await else {
-                return String::new();
-            };
-            let mut asked = vec![0; 4096];
-            let len = stream.read(&mut asked).await.unwrap();
-            // The client may have closed the connection already.
-            let _sent = stream.write_all(answer.as_bytes()).await;
-            let _closed = stream.shutdown().await;
-            String::from_utf8_lossy(&asked[..len]).into_owned()
-        });
+        let (address, serving) = http::answer_once(identity, answer);
+        let port = address.port();
         let stranger = authority::Authority::create([2; 16]).unwrap();
         let trusted = if is_trusted { &ca } else { &stranger };
         let pem = operator_identity::block("CERTIFICATE", &trusted.certificate);
         let client = Client {
-            resolver: Arc::new(
-                Resolver::new(&[NO_NAME_SERVER.parse().unwrap()], Memory::None).unwrap(),
-            ),
+            resolver: Arc::new(dns::silent()),
             authorities: Authorities::parse(&pem).unwrap(),
         };
         let request = Request::get(format!("https://localhost:{port}/dir?a=b"));
@@ -112,15 +95,9 @@ mod tests {
         Ok(body.to_vec())
     }
 
-    /// Nothing listens there, so that no question leaves the machine.
-    const NO_NAME_SERVER: &str = "127.0.0.1:9";
-
     #[tokio::test]
     async fn an_authority_is_asked_under_its_certificate_and_its_answer_has_a_bound() {
-        let answer = |length: usize| {
-            let body = "x".repeat(length);
-            format!("HTTP/1.1 200 OK\r\ncontent-length: {length}\r\n\r\n{body}")
-        };
+        let answer = |length: usize| http::answer("200 OK", &"x".repeat(length));
         assert_eq!(asked(answer(3), true).await, Ok(b"xxx".to_vec()));
         let long = asked(answer(ANSWER_OCTETS_MAX + 1), true)
             .await
@@ -133,9 +110,7 @@ mod tests {
     #[tokio::test]
     async fn an_authority_without_tls_is_not_asked() {
         let client = Client {
-            resolver: Arc::new(
-                Resolver::new(&[NO_NAME_SERVER.parse().unwrap()], Memory::None).unwrap(),
-            ),
+            resolver: Arc::new(dns::silent()),
             authorities: Authorities::parse(&operator_identity::block(
                 "CERTIFICATE",
                 &authority::Authority::create([1; 16]).unwrap().certificate,

@@ -81,10 +81,8 @@ async fn fetch(
 
 #[cfg(test)]
 mod tests {
-    use holdfast_net::listen::Listener;
+    use holdfast_fixtures::http::{answer, answer_once};
     use holdfast_net::tls;
-    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-    use tokio::net::TcpStream;
 
     use super::*;
 
@@ -94,21 +92,7 @@ mod tests {
     async fn fetched(answer: String, is_trusted: bool) -> Result<String, String> {
         let identity = tls::Identity::self_signed(HOST).unwrap();
         let key = identity.key().unwrap();
-        let server = tls::web_server(identity).unwrap();
-        let listener = Listener::bind("127.0.0.1:0".parse().unwrap()).unwrap();
-        let address = listener.address().unwrap();
-        let serving = tokio::spawn(async move {
-            let (stream, _): (TcpStream, _) = listener.accept().await;
-            let Ok(mut stream) = server.accept(stream).await else {
-                return String::new();
-            };
-            let mut asked = vec![0; 4096];
-            let len = stream.read(&mut asked).await.unwrap();
-            // The client may have closed the connection already.
-            let _sent = stream.write_all(answer.as_bytes()).await;
-            let _closed = stream.shutdown().await;
-            String::from_utf8_lossy(&asked[..len]).into_owned()
-        });
+        let (address, serving) = answer_once(identity, answer);
         let trust = if is_trusted {
             Trust::Key(key)
         } else {
@@ -119,13 +103,6 @@ mod tests {
         let asked = serving.await.unwrap();
         assert!(!is_trusted || asked.starts_with("GET /.well-known/mta-sts.txt HTTP/1.1\r\n"));
         fetched
-    }
-
-    fn answer(head: &str, body: &str) -> String {
-        format!(
-            "HTTP/1.1 {head}\r\ncontent-length: {}\r\n\r\n{body}",
-            body.len()
-        )
     }
 
     #[tokio::test]
