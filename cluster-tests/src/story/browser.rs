@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::{BufReader, Read, Write};
 use std::net::{IpAddr, Ipv4Addr, TcpStream};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -13,6 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
+use super::Reply;
 use crate::harness::{PATIENCE, free_port, wait_for, wait_without_failing};
 
 /// Without these, each window starts processes for an address bar and for extensions, which no test sees.
@@ -144,25 +145,14 @@ impl Browser {
         stream
             .write_all(request.as_bytes())
             .expect("the driver listens");
-        let mut answer = String::new();
-        let mut buffer = [0; 65536];
+        let mut stream = BufReader::new(stream);
+        let reply = Reply::read_head(&mut stream).expect("the driver answers");
         // The driver keeps the connection open in any case, so the length shows where the answer ends.
-        loop {
-            if let Some((head, body)) = answer.split_once("\r\n\r\n") {
-                let length = head.lines().find_map(|line| {
-                    let (name, value) = line.split_once(':')?;
-                    let is_length = name.eq_ignore_ascii_case("content-length");
-                    is_length.then(|| value.trim().parse::<usize>().ok())?
-                });
-                if length.is_some_and(|length| body.len() >= length) {
-                    let answer: Value = serde_json::from_str(body).expect("JSON");
-                    return answer["value"].clone();
-                }
-            }
-            let read = stream.read(&mut buffer).expect("the driver answers");
-            assert!(read > 0, "the driver hung up: {answer}");
-            answer.push_str(&String::from_utf8_lossy(&buffer[..read]));
-        }
+        let length = reply.header("content-length").expect("a length");
+        let mut body = vec![0; length.parse().expect("a number")];
+        stream.read_exact(&mut body).expect("the driver answers");
+        let answer: Value = serde_json::from_str(&String::from_utf8_lossy(&body)).expect("JSON");
+        answer["value"].clone()
     }
 }
 

@@ -6,8 +6,8 @@ use std::process::Command;
 
 use tempfile::TempDir;
 
-use super::Certificate;
 use super::programs::debian::{Running, folder};
+use super::{Certificate, http_server};
 use crate::harness::free_port;
 
 pub struct FileServer {
@@ -48,10 +48,7 @@ impl FileServer {
 
     /// Sets the answer for a file's name. `head` is the status, and more lines if need be.
     pub fn answers(&self, name: &str, head: &str, body: &str) {
-        let answer = format!(
-            "HTTP/1.0 {head}\r\nContent-Length: {}\r\n\r\n{body}",
-            body.len()
-        );
+        let answer = http_server::answer("1.0", head, body);
         fs::write(self.folder.path().join(name), answer).expect("a file");
     }
 

@@ -3,17 +3,17 @@
 //! The path decides the answer: `/hangs` gives none, `/moved` redirects to `/new`, `/shaky` fails at the first request
 //! with each id and is slow at the others, and any other path accepts.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufReader, Read, Write};
 use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use http::{HeaderMap, HeaderName};
 use parking_lot::Mutex;
 use serde_json::Value;
 use standardwebhooks::Webhook;
 
+use super::http_server;
 use crate::harness::wait_for;
 
 /// Long enough for a node to die before it has the answer.
@@ -53,18 +53,11 @@ impl Hook {
     #[must_use]
     pub fn at(address: IpAddr) -> Self {
         let listener = TcpListener::bind((address, 0)).expect("a port");
-        listener.set_nonblocking(true).expect("a socket");
         let address = listener.local_addr().expect("an address");
-        let inside = Arc::default();
-        let alive: Weak<Mutex<Inside>> = Arc::downgrade(&inside);
-        thread::spawn(move || {
-            while let Some(inside) = alive.upgrade() {
-                match listener.accept() {
-                    // A node may die at any time.
-                    Ok((stream, _)) => drop(thread::spawn(move || serve(&stream, &inside))),
-                    Err(_) => thread::sleep(Duration::from_millis(20)),
-                }
-            }
+        let inside: Arc<Mutex<Inside>> = Arc::default();
+        http_server::listen(listener, Arc::downgrade(&inside), |stream, inside| {
+            // A node may die at any time.
+            drop(thread::spawn(move || serve(&stream, &inside)));
         });
         Self { address, inside }
     }
@@ -99,7 +92,7 @@ impl Hook {
 
 fn serve(mut stream: &TcpStream, inside: &Mutex<Inside>) -> io::Result<()> {
     stream.set_nonblocking(false)?;
-    let (path, headers, body) = read(&mut BufReader::new(stream))?;
+    let (path, headers, body) = http_server::read_request(&mut BufReader::new(stream))?;
     let id = headers
         .get("webhook-id")
         .and_then(|it| it.to_str().ok())
@@ -134,32 +127,5 @@ fn serve(mut stream: &TcpStream, inside: &Mutex<Inside>) -> io::Result<()> {
         }
         _ => "200 OK",
     };
-    write!(stream, "HTTP/1.1 {answer}\r\ncontent-length: 0\r\n\r\n")
-}
-
-/// The path, the header and the body.
-pub(super) fn read(from: &mut impl BufRead) -> io::Result<(String, HeaderMap, String)> {
-    let mut lines = from.lines();
-    let first = lines.next().ok_or(io::ErrorKind::UnexpectedEof)??;
-    let path = first.split(' ').nth(1).unwrap_or_default().to_owned();
-    let mut headers = HeaderMap::new();
-    let mut length = first.starts_with("GET ").then_some(0);
-    for line in lines {
-        let line = line?;
-        let Some((name, value)) = line.split_once(": ") else {
-            break;
-        };
-        let name: HeaderName = name.parse().map_err(io::Error::other)?;
-        if name == http::header::CONTENT_LENGTH {
-            length = value.parse().ok();
-        }
-        headers.append(name, value.parse().map_err(io::Error::other)?);
-    }
-    let mut body = vec![0; length.ok_or(io::ErrorKind::UnexpectedEof)?];
-    from.read_exact(&mut body)?;
-    Ok((
-        path,
-        headers,
-        String::from_utf8(body).map_err(io::Error::other)?,
-    ))
+    stream.write_all(http_server::answer("1.1", answer, "").as_bytes())
 }

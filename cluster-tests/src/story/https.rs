@@ -3,7 +3,6 @@
 use std::io::{self, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Weak};
-use std::thread;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -13,7 +12,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 
-use super::{Certificate, hook};
+use super::{Certificate, http_server};
 
 /// The status with any further header lines, and the body.
 pub(super) type Answer = (&'static str, Value);
@@ -35,15 +34,9 @@ pub(super) fn start(
         .with_safe_default_protocol_versions()
         .and_then(|it| it.with_no_client_auth().with_single_cert(chain, key));
     let tls = Arc::new(tls.expect("a certificate with its key"));
-    listener.set_nonblocking(true).expect("a socket");
-    thread::spawn(move || {
-        while let Some(service) = service.upgrade() {
-            match listener.accept() {
-                // A node may end a connection at any time.
-                Ok((stream, _)) => drop(serve(stream, Arc::clone(&tls), &service)),
-                Err(_) => thread::sleep(Duration::from_millis(5)),
-            }
-        }
+    http_server::listen(listener, service, move |stream, service| {
+        // A node may end a connection at any time.
+        drop(serve(stream, Arc::clone(&tls), &service));
     });
 }
 
@@ -57,16 +50,13 @@ fn serve(
     stream.set_read_timeout(Some(Duration::from_secs(30)))?;
     let connection = ServerConnection::new(tls).map_err(io::Error::other)?;
     let mut stream = StreamOwned::new(connection, stream);
-    let (target, headers, form) = hook::read(&mut BufReader::new(&mut stream))?;
+    let (target, headers, form) = http_server::read_request(&mut BufReader::new(&mut stream))?;
     let login = headers.get("authorization").and_then(|it| it.to_str().ok());
     let (status, body) = service
         .lock()
         .answer(&target, login.unwrap_or_default(), &form);
-    let body = body.to_string();
-    let length = body.len();
-    let answer = format!(
-        "HTTP/1.1 {status}\r\ncontent-type: application/json; charset=utf-8\r\ncontent-length: {length}\r\n\r\n{body}"
-    );
+    let head = format!("{status}\r\ncontent-type: application/json; charset=utf-8");
+    let answer = http_server::answer("1.1", &head, &body.to_string());
     stream.write_all(answer.as_bytes())?;
     stream.conn.send_close_notify();
     stream.flush()

@@ -7,6 +7,7 @@ mod code;
 mod file_server;
 mod graph;
 mod hook;
+mod http_server;
 mod https;
 mod lasting_issuer;
 mod line;

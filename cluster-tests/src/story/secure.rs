@@ -1,4 +1,4 @@
-//! A client whose session continues under TLS, with `openssl s_client`.
+//! A client of TLS, with `openssl s_client`.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::{IpAddr, SocketAddr};
@@ -7,15 +7,9 @@ use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 
-/// A TLS client that checks no certificate. Loading the system's authorities would take nine tenths of its start.
-pub(super) fn s_client(to: SocketAddr) -> Command {
-    let mut command = Command::new("openssl");
-    command.args(["s_client", "-quiet", "-connect", &to.to_string()]);
-    command.args(["-no-CAfile", "-no-CApath", "-no-CAstore"]);
-    command
-}
+const STARTTLS: &[&str] = &["-starttls", "smtp"];
 
-/// A session after STARTTLS.
+/// A session under TLS.
 pub struct Secure {
     pub(super) lines: BufReader<ChildStdout>,
     pub(super) out: ChildStdin,
@@ -34,20 +28,28 @@ impl Drop for Ended {
 }
 
 impl Secure {
+    /// An SMTP session after STARTTLS.
     #[must_use]
     pub fn connect(to: SocketAddr) -> Self {
-        Self::connect_with(to, &[])
+        Self::open(None, to, STARTTLS)
     }
 
     /// Connects from an address of this machine.
     #[must_use]
     pub fn connect_from(from: IpAddr, to: SocketAddr) -> Self {
-        Self::connect_with(to, &["-bind", &SocketAddr::new(from, 0).to_string()])
+        Self::open(Some(from), to, STARTTLS)
     }
 
-    fn connect_with(to: SocketAddr, options: &[&str]) -> Self {
-        let mut client = s_client(to)
-            .args(["-starttls", "smtp"])
+    /// It checks no certificate. Loading the system's authorities would take nine tenths of its start.
+    pub(super) fn open(from: Option<IpAddr>, to: SocketAddr, options: &[&str]) -> Self {
+        let mut command = Command::new("openssl");
+        // Without `-quiet`, openssl would stop at the end of its input.
+        command.args(["s_client", "-quiet", "-connect", &to.to_string()]);
+        command.args(["-no-CAfile", "-no-CApath", "-no-CAstore"]);
+        if let Some(from) = from {
+            command.args(["-bind", &SocketAddr::new(from, 0).to_string()]);
+        }
+        let mut client = command
             .args(options)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -12,7 +12,7 @@ use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureSch
 use socket2::{Domain, Socket, Type};
 
 use super::Reply;
-use super::web::{FORM, encoded};
+use super::web::{FORM, encoded, line};
 use crate::harness::PATIENCE;
 
 /// A body moves in pieces of this size.
@@ -107,35 +107,24 @@ impl Tab {
     }
 
     fn receive(&mut self, mut from: Connection, pace: Pace<'_>) -> io::Result<(Reply, Vec<u8>)> {
-        let mut head = String::new();
-        while !head.ends_with("\r\n\r\n") {
-            head += &line(&mut from)?;
-        }
-        let field = |name| {
-            head.lines()
-                .find_map(|line| line.strip_prefix::<&str>(name))
-        };
+        let mut reply = Reply::read_head(&mut from)?;
         let mut content = Vec::new();
-        if let Some(length) = field("content-length: ") {
+        if let Some(length) = reply.header("content-length") {
             let length = length.parse().map_err(io::Error::other)?;
             append(&mut from, length, &mut content, pace)?;
         } else {
             append_chunks(&mut from, &mut content, pace)?;
         }
-        let code = head.split(' ').nth(1).unwrap_or_default();
-        let code = code.parse().map_err(io::Error::other)?;
-        let is_page = field("content-type: text/").is_some();
-        let (body, file) = if is_page {
-            (String::from_utf8_lossy(&content).into_owned(), Vec::new())
-        } else {
-            (String::new(), content)
-        };
-        let reply = Reply { code, head, body };
+        let kind = reply.header("content-type").unwrap_or_default();
+        if kind.starts_with("text/") {
+            reply.body = String::from_utf8_lossy(&content).into_owned();
+            content.clear();
+        }
         if let Some(cookie) = reply.cookie() {
             cookie.clone_into(&mut self.cookie);
         }
         self.idle = Some(from);
-        Ok((reply, file))
+        Ok((reply, content))
     }
 
     fn connect(&self) -> io::Result<Connection> {
@@ -158,14 +147,6 @@ impl Tab {
         let tls = ClientConnection::new(Arc::new(config), self.to.ip().into());
         let tls = tls.map_err(io::Error::other)?;
         Ok(BufReader::new(StreamOwned::new(tls, stream)))
-    }
-}
-
-fn line(from: &mut Connection) -> io::Result<String> {
-    let mut line = String::new();
-    match from.read_line(&mut line)? {
-        0 => Err(ErrorKind::UnexpectedEof.into()),
-        _ => Ok(line),
     }
 }
 

@@ -1,15 +1,15 @@
 //! A client of a node's portal over HTTPS, from any address of this machine, with `openssl s_client`.
 
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{IpAddr, SocketAddr};
-use std::process::{Child, ChildStdout, Stdio};
+use std::process::ChildStdout;
 use std::sync::Arc;
 use std::thread;
 
 use parking_lot::Mutex;
 use serde_json::Value;
 
-use super::secure::s_client;
+use super::secure::{Ended, Secure};
 
 /// A client.
 #[derive(Clone, Debug)]
@@ -29,14 +29,32 @@ pub struct Reply {
 }
 
 impl Reply {
+    /// Reads up to the body, which stays empty.
+    pub(super) fn read_head(from: &mut impl BufRead) -> io::Result<Self> {
+        let mut head = String::new();
+        while !head.ends_with("\r\n\r\n") {
+            head += &line(from)?;
+        }
+        let code = head.split(' ').nth(1).unwrap_or_default();
+        Ok(Self {
+            code: code.parse().map_err(io::Error::other)?,
+            head: head.trim_end().to_owned(),
+            body: String::new(),
+        })
+    }
+
+    /// The value of the first header with this name.
+    pub(super) fn header(&self, name: &str) -> Option<&str> {
+        let mut headers = self.head.lines().filter_map(|line| line.split_once(':'));
+        let (_, value) = headers.find(|(found, _)| found.eq_ignore_ascii_case(name))?;
+        Some(value.trim())
+    }
+
     /// The cookie that the answer sets: `NAME=VALUE`.
     #[must_use]
     pub fn cookie(&self) -> Option<&str> {
-        self.head.lines().find_map(|line| {
-            let (name, value) = line.split_once(": ")?;
-            let (cookie, _) = value.split_once(';')?;
-            name.eq_ignore_ascii_case("set-cookie").then_some(cookie)
-        })
+        let (cookie, _) = self.header("set-cookie")?.split_once(';')?;
+        Some(cookie)
     }
 
     /// The value of the page's first field with this name.
@@ -61,7 +79,7 @@ impl Reply {
 
 /// A page that stays open until this is dropped.
 pub struct OpenPage {
-    client: Child,
+    _client: Ended,
     said: Arc<Mutex<String>>,
 }
 
@@ -71,14 +89,6 @@ impl OpenPage {
     pub fn text(&self) -> String {
         let said = self.said.lock();
         said.clone()
-    }
-}
-
-impl Drop for OpenPage {
-    fn drop(&mut self) {
-        // The process may have ended already.
-        drop(self.client.kill());
-        drop(self.client.wait());
     }
 }
 
@@ -211,7 +221,10 @@ impl Web {
                 line.clear();
             }
         });
-        OpenPage { client, said }
+        OpenPage {
+            _client: client,
+            said,
+        }
     }
 
     /// Announces a form of this length, and sends only `sent` octets of it.
@@ -220,7 +233,7 @@ impl Web {
         let head = head.replace("Content-Length: 0", &format!("Content-Length: {octets}"));
         let (client, _) = self.ask(&(head + &"a".repeat(sent)));
         OpenPage {
-            client,
+            _client: client,
             said: Arc::default(),
         }
     }
@@ -246,18 +259,11 @@ impl Web {
         kind: &str,
         body: &str,
     ) -> Result<Reply, String> {
-        let (mut client, mut lines) = self.ask(&self.request(method, path, kind, body));
-        let mut text = String::new();
-        lines.read_to_string(&mut text).expect("an answer");
-        drop(client.kill());
-        drop(client.wait());
-        let (head, body) = text.split_once("\r\n\r\n").unwrap_or((&text, ""));
-        let code = head.split(' ').nth(1).and_then(|code| code.parse().ok());
-        Ok(Reply {
-            code: code.ok_or_else(|| format!("{method} {path}: no answer: {text}"))?,
-            head: head.to_owned(),
-            body: body.to_owned(),
-        })
+        let (_client, mut lines) = self.ask(&self.request(method, path, kind, body));
+        let mut reply = Reply::read_head(&mut lines)
+            .map_err(|why| format!("{method} {path}: no answer: {why}"))?;
+        lines.read_to_string(&mut reply.body).expect("an answer");
+        Ok(reply)
     }
 
     /// Uses HTTP/1.0, where the end of the connection is the end of the answer.
@@ -271,23 +277,19 @@ impl Web {
         )
     }
 
-    fn ask(&self, request: &str) -> (Child, BufReader<ChildStdout>) {
-        let mut command = s_client(self.to);
-        if let Some(from) = self.from {
-            command.args(["-bind", &SocketAddr::new(from, 0).to_string()]);
-        }
-        let mut client = command
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("openssl");
-        // Without `-quiet`, openssl would stop at the end of its input.
-        let mut out = client.stdin.take().expect("a pipe");
+    fn ask(&self, request: &str) -> (Ended, BufReader<ChildStdout>) {
+        let mut session = Secure::open(self.from, self.to, &[]);
         // Without a connection there is no answer either.
-        drop(out.write_all(request.as_bytes()));
-        let lines = BufReader::new(client.stdout.take().expect("a pipe"));
-        (client, lines)
+        drop(session.out.write_all(request.as_bytes()));
+        (session.client, session.lines)
+    }
+}
+
+pub(super) fn line(from: &mut impl BufRead) -> io::Result<String> {
+    let mut line = String::new();
+    match from.read_line(&mut line)? {
+        0 => Err(ErrorKind::UnexpectedEof.into()),
+        _ => Ok(line),
     }
 }
 
